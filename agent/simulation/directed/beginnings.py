@@ -9,13 +9,25 @@ from agent.decision.command import StopService
 from agent.decision.group import Durability
 from agent.decision.lease import LeaseState
 from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import Directed, usual
+from agent.simulation.directed.schedule import directed, usual
 from agent.simulation.directed.stage import Moves, Stage, writes_lease
 from agent.simulation.plan import Plan
 
 
+def _with_a_primary(seed: int) -> Plan:
+    return _in(Durability.SYNC if seed % 2 else Durability.ASYNC)(seed)
+
+
+def _in(durability: Durability) -> Callable[[int], Plan]:
+    return lambda seed: replace(usual(60.0, durability=durability)(seed), runs_before=("h1", "h2", "h3")[seed % 3])
+
+
+@directed("taken-over-as-it-runs", family="late", plan=_with_a_primary)
 def install_agents(stage: Stage) -> Moves:
-    """Nothing goes wrong: nobody stops it."""
+    """Agents come to a primary that serves clients.
+
+    Nothing goes wrong: nobody stops it.
+    """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
     life = primary.database.life
     yield from stage.led()
@@ -24,8 +36,12 @@ def install_agents(stage: Stage) -> Moves:
         stage.world.invariants.broken("progress-after-heal", f"{primary.name} served clients, and was stopped to be taken over")
 
 
+@directed("coordinator-comes-last", family="late", plan=_with_a_primary)
 def install_agents_before_the_coordinator(stage: Stage) -> Moves:
-    """The primary's agent comes first, and reaches no coordinator for a while."""
+    """Agents come to a primary that serves clients, and it hears no coordinator yet.
+
+    The primary's agent comes first, and reaches no coordinator for a while.
+    """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
     stage.part_from_consul(primary)
     yield 6.0
@@ -38,8 +54,12 @@ def install_agents_before_the_coordinator(stage: Stage) -> Moves:
         stage.world.invariants.broken("progress-after-heal", f"{primary.name} served clients, and was stopped to be taken over")
 
 
+@directed("formed-and-gone", family="late", plan=_in(Durability.ASYNC))
 def die_as_the_group_is_formed(stage: Stage) -> Moves:
-    """The first record is written, its writer's agent dies before it knows, and its host is cut off: in `async` another leads."""
+    """Who forms the group around itself dies as it does.
+
+    The first record is written, its writer's agent dies before it knows, and its host is cut off: in `async` another leads.
+    """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
 
     def die() -> None:
@@ -51,16 +71,24 @@ def die_as_the_group_is_formed(stage: Stage) -> Moves:
     yield from stage.another_leads(primary, "no member took over after the first leader failed", within_s=40.0)
 
 
+@directed("first-record-lost", family="late", plan=_with_a_primary)
 def refuse_the_first_record(stage: Stage) -> Moves:
-    """A word is given anew while the record is on its way: the group is formed a moment later, by whatever way."""
+    """The first record never arrives.
+
+    A word is given anew while the record is on its way: the group is formed a moment later, by whatever way.
+    """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
     stage.gate(lambda request: writes_lease(request, primary), Fate(is_dropped=True), times=1 + stage.rng.randrange(3))
     yield from stage.until(lambda: stage.record is not None, 30.0)
     yield from stage.somebody_leads("no leader was elected after the first record was lost")
 
 
+@directed("crashed-on-trial", family="late", plan=_in(Durability.SYNC))
 def crash_as_it_is_stopped(stage: Stage) -> Moves:
-    """Its watchdog guards it on trial. Then it forms the group as a standby, and in `sync` nobody else can lead."""
+    """The first record never arrives, and the primary crashes as it is stopped.
+
+    Its watchdog guards it on trial. Then it forms the group as a standby, and in `sync` nobody else can lead.
+    """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
 
     def is_being_stopped() -> bool:
@@ -72,34 +100,3 @@ def crash_as_it_is_stopped(stage: Stage) -> Moves:
     primary.kill_service("it crashed")
     yield from stage.until(lambda: stage.record is not None, 30.0)
     yield from stage.somebody_leads("no leader was elected after the primary crashed during its shutdown")
-
-
-def _with_a_primary(seed: int) -> Plan:
-    return _in(Durability.SYNC if seed % 2 else Durability.ASYNC)(seed)
-
-
-def _in(durability: Durability) -> Callable[[int], Plan]:
-    return lambda seed: replace(usual(60.0, durability=durability)(seed), runs_before=("h1", "h2", "h3")[seed % 3])
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed("taken-over-as-it-runs", "Agents come to a primary that serves clients.", "late", install_agents, _with_a_primary),
-    Directed(
-        "coordinator-comes-last",
-        "Agents come to a primary that serves clients, and it hears no coordinator yet.",
-        "late",
-        install_agents_before_the_coordinator,
-        _with_a_primary,
-    ),
-    Directed(
-        "formed-and-gone", "Who forms the group around itself dies as it does.", "late", die_as_the_group_is_formed, _in(Durability.ASYNC)
-    ),
-    Directed("first-record-lost", "The first record never arrives.", "late", refuse_the_first_record, _with_a_primary),
-    Directed(
-        "crashed-on-trial",
-        "The first record never arrives, and the primary crashes as it is stopped.",
-        "late",
-        crash_as_it_is_stopped,
-        _in(Durability.SYNC),
-    ),
-)

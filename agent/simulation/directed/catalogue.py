@@ -32,24 +32,25 @@ from agent.simulation.directed.schedule import Directed
 from agent.simulation.directed.stage import play
 from agent.simulation.world import Ending, World
 
-SCHEDULES: tuple[Directed, ...] = (
-    *lease.SCHEDULES,
-    *promises.SCHEDULES,
-    *fences.SCHEDULES,
-    *data.SCHEDULES,
-    *redis.SCHEDULES,
-    *edits.SCHEDULES,
-    *late.SCHEDULES,
-    *restarts.SCHEDULES,
-    *promotions.SCHEDULES,
-    *beginnings.SCHEDULES,
-    *pauses.SCHEDULES,
-    *orders.SCHEDULES,
-    *restores.SCHEDULES,
-    *shutdowns.SCHEDULES,
-    *sites.SCHEDULES,
-    *strict.SCHEDULES,
+_MODULES = (
+    lease,
+    promises,
+    fences,
+    data,
+    redis,
+    edits,
+    late,
+    restarts,
+    promotions,
+    beginnings,
+    pauses,
+    orders,
+    restores,
+    shutdowns,
+    sites,
+    strict,
 )
+SCHEDULES = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Directed))
 BY_NAME = {directed.name: directed for directed in SCHEDULES}
 
 

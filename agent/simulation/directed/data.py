@@ -9,32 +9,11 @@ from functools import partial
 from agent.decision.group import Durability
 from agent.decision.view import ServiceState
 from agent.simulation.consul import Fate, Request
-from agent.simulation.directed.schedule import Directed, configure, usual
+from agent.simulation.directed.schedule import configure, directed, usual
 from agent.simulation.directed.stage import Moves, Stage, writes_lease
 from agent.simulation.host import Host
 from agent.simulation.plan import Plan
 from agent.simulation.redis import Server
-
-
-def lose_the_promised_one(stage: Stage) -> Moves:
-    """Only a standby that lags is left beside the promised one, which hangs."""
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    stage.part(holder.name, [third.name])
-    yield 1.0 + stage.rng.uniform(0.0, 1.0)
-    stage.keep_frozen(heir, 20.0)
-    stage.isolate(holder)
-
-
-def lead_for_a_moment(stage: Stage) -> Moves:
-    """The heir of a holder leads for a moment only: the one it waited for has not caught up."""
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    stage.part(holder.name, [third.name])
-    yield 1.0 + stage.rng.uniform(0.0, 0.5)
-    holder.kill_service("it crashed")
-    yield from stage.until(lambda: heir.database.state is ServiceState.PRIMARY)
-    stage.isolate(heir)
 
 
 def _hang_until_nobody_waits(stage: Stage, standbys: list[Host]) -> Moves:
@@ -43,20 +22,149 @@ def _hang_until_nobody_waits(stage: Stage, standbys: list[Host]) -> Moves:
     yield from stage.until(lambda: stage.record is not None and stage.record.sync_set == ())
 
 
-def come_back_behind(stage: Stage) -> Moves:
-    """Both standbys hang until the leader goes on alone; one comes back and has not caught up when the leader is lost."""
+def _write_alone(stage: Stage, lasts_s: float = 15.0) -> Moves:
+    """Nothing streams from the leader for longer than `max_lag` allows."""
     yield from stage.led()
+    holder, heir, third = stage.cast()
+    stage.part(holder.name, [heir.name, third.name])
+    yield lasts_s
+
+
+def _lose_power(stage: Stage) -> Moves:
+    """All hosts at once, a while after somebody led."""
+    yield from stage.led()
+    yield stage.rng.uniform(1.0, 4.0)
+    for host in stage.world.members:
+        host.power_off()
+
+
+def _with_append_only_files(seed: int) -> Plan:
+    return replace(usual(60.0, engine="redis", durability=Durability.ASYNC)(seed), appends=True)
+
+
+@directed("newest-file-damaged", family="late", plan=_with_append_only_files)
+def lose_power_and_the_newest_file(stage: Stage) -> Moves:
+    """After a power cut the last leader's Redis cannot load its data.
+
+    After a power cut the last leader's append-only file is damaged: the others have all but the last moment.
+    """
+    yield from _lose_power(stage)
     holder, _, _ = stage.cast()
-    others = [host for host in stage.world.members if host is not holder]
-    yield from _hang_until_nobody_waits(stage, others)
+    server = holder.database
+    assert isinstance(server, Server)
+    server.is_unloadable = True
+    yield stage.rng.uniform(1.0, 12.0)
+    for host in stage.world.members:
+        host.power_on()
+    yield from stage.another_leads(holder, "no member took over from the last leader, whose file is damaged")
+
+
+@directed("all-files-whole", family="late", plan=_with_append_only_files)
+def lose_power_alone(stage: Stage) -> Moves:
+    """After a power cut every Redis has its append-only file.
+
+    After a power cut all files are whole: the last leader's has most, though its note may be the oldest.
+    """
+    yield from _lose_power(stage)
+    holder, _, _ = stage.cast()
+    kept = set(holder.database.log)
+    for host in stage.world.members:
+        host.power_on()
+    yield from stage.somebody_leads("no leader was elected although all files are intact")
+    leader = next(host for host in stage.world.members if host.database.serves)
+    if missing := kept.difference(leader.database.log):
+        stage.world.invariants.broken("no-acknowledged-loss", f"{leader.name} leads without {len(missing)} writes that are on the disk")
+
+
+@directed(
+    "master-ahead-of-all",
+    family="late",
+    plan=lambda seed: replace(
+        usual(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=20)(seed),
+        saves_every_s=None,
+    ),
+)
+def lose_a_master_that_none_has_kept_up_with(stage: Stage) -> Moves:
+    """A Redis whose replicas all lag is killed.
+
+    What a Redis had in memory is gone with it: the replicas lag, and one of them has to lead all the same.
+    """
+    yield from _write_alone(stage, 4.0)
+    holder, heir, third = stage.cast()
+    holder.kill_service("it was out of memory")
+    stage.join(holder.name, [heir.name, third.name])
+    yield from stage.somebody_leads("the master is gone, and no replica may lead", within_s=4.0)
+
+
+@directed("rebooted-without-a-standby", family="late", plan=usual(60.0, durability=Durability.ASYNC, max_lag_bytes=20))
+def reboot_when_none_has_enough(stage: Stage) -> Moves:
+    """In async the leader's host reboots while its standbys lag too far.
+
+    The leader's host loses its power and comes back: what it says of itself then is its last checkpoint.
+    """
+    yield from _write_alone(stage)
+    holder, _, _ = stage.cast()
+    holder.power_off()
+    stage.world.after(stage.rng.uniform(1.0, 12.0), holder.power_on)
+    yield 20.0
+
+
+@directed("hung-without-a-standby", family="late", plan=usual(60.0, durability=Durability.ASYNC, max_lag_bytes=20))
+def hang_when_none_has_enough(stage: Stage) -> Moves:
+    """In async the leader's Postgres hangs while its standbys lag too far.
+
+    The leader's Postgres hangs, and says nothing of itself.
+    """
+    yield from _write_alone(stage)
+    holder, _, _ = stage.cast()
+    stage.keep_frozen(holder, 15.0)
+    yield 20.0
+
+
+@directed("back-without-room", family="lab", plan=usual(40.0, sync_timeout_s=20.0))
+def come_back_without_room(stage: Stage) -> Moves:
+    """A holder came back to its own lease and cannot promote.
+
+    A holder was fenced and takes its own lease back before anybody else is heard, but has no room to promote: a standby has to lead.
+    """
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    for host in (holder, heir, third):
+        stage.isolate(host)
+    yield from stage.until(lambda: not holder.database.is_running)
+    holder.database.is_full = True
+    stage.join(holder.name, stage.world.consul.servers)
+    yield from stage.until(lambda: holder.database.is_running)
     yield 1.0
-    others[0].database.is_frozen = False
-    yield from stage.until(lambda: stage.record is not None and bool(stage.record.sync_set))
-    stage.isolate(holder)
+    for host in (holder, heir, third):
+        stage.join(host.name, stage.world.hosts)
+    yield from stage.another_leads(holder, "the leader's disk is full, and no other member is eligible")
 
 
+@directed("promised-one-excluded", family="B3", plan=usual(60.0))
+def exclude_the_promised_one(stage: Stage) -> Moves:
+    """The standby in the set may not lead any more.
+
+    The promised standby is taken out of the running by an edit, and later the leader is lost: the third has to lead.
+    """
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+    spec = stage.world.plan.spec
+    members = {**spec.members, heir.name: replace(spec.members[heir.name], nofailover=True)}
+    for host in stage.world.voters:
+        configure(stage.world, host.name, replace(spec, members=members))
+        yield stage.rng.uniform(0.2, 1.0)
+    yield 8.0
+    holder.power_off()
+    yield from stage.another_leads(holder, "neither the synchronous standby nor any other member is eligible")
+
+
+@directed("forgotten-by-all", family="A4", plan=usual())
 def forget_all(stage: Stage) -> Moves:
-    """The leader has writes that nobody else has when the key and every state folder are lost, and its service has to be started first."""
+    """The key and every state folder are lost, and the newest data starts last.
+
+    The leader has writes that nobody else has when the key and every state folder are lost, and its service has to be started first.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     others = [host for host in stage.world.members if host is not holder]
@@ -69,8 +177,12 @@ def forget_all(stage: Stage) -> Moves:
         host.forget()
 
 
+@directed("forgotten-growth", family="late", plan=usual(40.0))
 def forget_a_growing_set(stage: Stage) -> Moves:
-    """Consul's disk hangs as the set grows, and the agent starts anew: it knows nothing of that renewal. The newcomer falls silent."""
+    """The agent restarts while it records a new synchronous standby.
+
+    Consul's disk hangs as the set grows, and the agent starts anew: it knows nothing of that renewal. The newcomer falls silent.
+    """
     found: list[Host] = []
     late = Fate(delay_s=8.0 + stage.rng.uniform(0.0, 1.0))
 
@@ -90,8 +202,12 @@ def forget_a_growing_set(stage: Stage) -> Moves:
     stage.isolate(found[0])
 
 
+@directed("hung-until-it-shrinks", family="B3", plan=usual())
 def hang_until_it_shrinks(stage: Stage) -> Moves:
-    """The promised one hangs for so long that nobody waits for it; that never comes into the record, and the leader is lost."""
+    """Commits do not wait for a standby in the recorded sync set.
+
+    The promised one hangs for so long that nobody waits for it; that never comes into the record, and the leader is lost.
+    """
     yield from stage.led()
     holder, heir, _ = stage.cast()
     stage.gate(lambda r: writes_lease(r, holder, lambda record: record.sync_set == ()), Fate(is_dropped=True), times=50)
@@ -102,169 +218,46 @@ def hang_until_it_shrinks(stage: Stage) -> Moves:
     heir.database.is_frozen = False
 
 
-def exclude_the_promised_one(stage: Stage) -> Moves:
-    """The promised standby is taken out of the running by an edit, and later the leader is lost: the third has to lead."""
-    yield from stage.led()
-    holder, heir, _ = stage.cast()
-    spec = stage.world.plan.spec
-    members = {**spec.members, heir.name: replace(spec.members[heir.name], nofailover=True)}
-    for host in stage.world.voters:
-        configure(stage.world, host.name, replace(spec, members=members))
-        yield stage.rng.uniform(0.2, 1.0)
-    yield 8.0
-    holder.power_off()
-    yield from stage.another_leads(holder, "neither the synchronous standby nor any other member is eligible")
+@directed("promised-one-lost", family="B3", plan=usual())
+def lose_the_promised_one(stage: Stage) -> Moves:
+    """Only a standby that lags is left.
 
-
-def come_back_without_room(stage: Stage) -> Moves:
-    """A holder was fenced and takes its own lease back before anybody else is heard, but has no room to promote: a standby has to lead."""
+    Only a standby that lags is left beside the promised one, which hangs.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
-    for host in (holder, heir, third):
-        stage.isolate(host)
-    yield from stage.until(lambda: not holder.database.is_running)
-    holder.database.is_full = True
-    stage.join(holder.name, stage.world.consul.servers)
-    yield from stage.until(lambda: holder.database.is_running)
+    stage.part(holder.name, [third.name])
+    yield 1.0 + stage.rng.uniform(0.0, 1.0)
+    stage.keep_frozen(heir, 20.0)
+    stage.isolate(holder)
+
+
+@directed("led-for-a-moment", family="B3", plan=lambda seed: replace(usual()(seed), stream_share=0.15))
+def lead_for_a_moment(stage: Stage) -> Moves:
+    """Who took over is lost before its standby has caught up.
+
+    The heir of a holder leads for a moment only: the one it waited for has not caught up.
+    """
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    stage.part(holder.name, [third.name])
+    yield 1.0 + stage.rng.uniform(0.0, 0.5)
+    holder.kill_service("it crashed")
+    yield from stage.until(lambda: heir.database.state is ServiceState.PRIMARY)
+    stage.isolate(heir)
+
+
+@directed("back-but-behind", family="B3", plan=lambda seed: replace(usual()(seed), stream_share=0.05))
+def come_back_behind(stage: Stage) -> Moves:
+    """A standby that came back is not yet where the leader is.
+
+    Both standbys hang until the leader goes on alone; one comes back and has not caught up when the leader is lost.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    others = [host for host in stage.world.members if host is not holder]
+    yield from _hang_until_nobody_waits(stage, others)
     yield 1.0
-    for host in (holder, heir, third):
-        stage.join(host.name, stage.world.hosts)
-    yield from stage.another_leads(holder, "the leader's disk is full, and no other member is eligible")
-
-
-def _write_alone(stage: Stage, lasts_s: float = 15.0) -> Moves:
-    """Nothing streams from the leader for longer than `max_lag` allows."""
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    stage.part(holder.name, [heir.name, third.name])
-    yield lasts_s
-
-
-def reboot_when_none_has_enough(stage: Stage) -> Moves:
-    """The leader's host loses its power and comes back: what it says of itself then is its last checkpoint."""
-    yield from _write_alone(stage)
-    holder, _, _ = stage.cast()
-    holder.power_off()
-    stage.world.after(stage.rng.uniform(1.0, 12.0), holder.power_on)
-    yield 20.0
-
-
-def hang_when_none_has_enough(stage: Stage) -> Moves:
-    """The leader's Postgres hangs, and says nothing of itself."""
-    yield from _write_alone(stage)
-    holder, _, _ = stage.cast()
-    stage.keep_frozen(holder, 15.0)
-    yield 20.0
-
-
-def lose_a_master_that_none_has_kept_up_with(stage: Stage) -> Moves:
-    """What a Redis had in memory is gone with it: the replicas lag, and one of them has to lead all the same."""
-    yield from _write_alone(stage, 4.0)
-    holder, heir, third = stage.cast()
-    holder.kill_service("it was out of memory")
-    stage.join(holder.name, [heir.name, third.name])
-    yield from stage.somebody_leads("the master is gone, and no replica may lead", within_s=4.0)
-
-
-def _lose_power(stage: Stage) -> Moves:
-    """All hosts at once, a while after somebody led."""
-    yield from stage.led()
-    yield stage.rng.uniform(1.0, 4.0)
-    for host in stage.world.members:
-        host.power_off()
-
-
-def lose_power_and_the_newest_file(stage: Stage) -> Moves:
-    """After a power cut the last leader's append-only file is damaged: the others have all but the last moment."""
-    yield from _lose_power(stage)
-    holder, _, _ = stage.cast()
-    server = holder.database
-    assert isinstance(server, Server)
-    server.is_unloadable = True
-    yield stage.rng.uniform(1.0, 12.0)
-    for host in stage.world.members:
-        host.power_on()
-    yield from stage.another_leads(holder, "no member took over from the last leader, whose file is damaged")
-
-
-def lose_power_alone(stage: Stage) -> Moves:
-    """After a power cut all files are whole: the last leader's has most, though its note may be the oldest."""
-    yield from _lose_power(stage)
-    holder, _, _ = stage.cast()
-    kept = set(holder.database.log)
-    for host in stage.world.members:
-        host.power_on()
-    yield from stage.somebody_leads("no leader was elected although all files are intact")
-    leader = next(host for host in stage.world.members if host.database.serves)
-    if missing := kept.difference(leader.database.log):
-        stage.world.invariants.broken("no-acknowledged-loss", f"{leader.name} leads without {len(missing)} writes that are on the disk")
-
-
-def _with_append_only_files(seed: int) -> Plan:
-    return replace(usual(60.0, engine="redis", durability=Durability.ASYNC)(seed), appends=True)
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed(
-        "newest-file-damaged",
-        "After a power cut the last leader's Redis cannot load its data.",
-        "late",
-        lose_power_and_the_newest_file,
-        _with_append_only_files,
-    ),
-    Directed(
-        "all-files-whole", "After a power cut every Redis has its append-only file.", "late", lose_power_alone, _with_append_only_files
-    ),
-    Directed(
-        "master-ahead-of-all",
-        "A Redis whose replicas all lag is killed.",
-        "late",
-        lose_a_master_that_none_has_kept_up_with,
-        lambda seed: replace(
-            usual(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=20)(seed),
-            saves_every_s=None,
-        ),
-    ),
-    Directed(
-        "rebooted-without-a-standby",
-        "In async the leader's host reboots while its standbys lag too far.",
-        "late",
-        reboot_when_none_has_enough,
-        usual(60.0, durability=Durability.ASYNC, max_lag_bytes=20),
-    ),
-    Directed(
-        "hung-without-a-standby",
-        "In async the leader's Postgres hangs while its standbys lag too far.",
-        "late",
-        hang_when_none_has_enough,
-        usual(60.0, durability=Durability.ASYNC, max_lag_bytes=20),
-    ),
-    Directed(
-        "back-without-room",
-        "A holder came back to its own lease and cannot promote.",
-        "lab",
-        come_back_without_room,
-        usual(40.0, sync_timeout_s=20.0),  # a set that shrank in the cut leaves nobody who is known to have everything
-    ),
-    Directed("promised-one-excluded", "The standby in the set may not lead any more.", "B3", exclude_the_promised_one, usual(60.0)),
-    Directed("forgotten-by-all", "The key and every state folder are lost, and the newest data starts last.", "A4", forget_all, usual()),
-    Directed(
-        "forgotten-growth", "The agent restarts while it records a new synchronous standby.", "late", forget_a_growing_set, usual(40.0)
-    ),
-    Directed("hung-until-it-shrinks", "Commits do not wait for a standby in the recorded sync set.", "B3", hang_until_it_shrinks, usual()),
-    Directed("promised-one-lost", "Only a standby that lags is left.", "B3", lose_the_promised_one, usual()),
-    Directed(
-        "led-for-a-moment",
-        "Who took over is lost before its standby has caught up.",
-        "B3",
-        lead_for_a_moment,
-        lambda seed: replace(usual()(seed), stream_share=0.15),
-    ),
-    Directed(
-        "back-but-behind",
-        "A standby that came back is not yet where the leader is.",
-        "B3",
-        come_back_behind,
-        lambda seed: replace(usual()(seed), stream_share=0.05),
-    ),
-)
+    others[0].database.is_frozen = False
+    yield from stage.until(lambda: stage.record is not None and bool(stage.record.sync_set))
+    stage.isolate(holder)

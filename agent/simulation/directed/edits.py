@@ -7,75 +7,16 @@ from dataclasses import replace
 from agent.decision.group import Durability
 from agent.decision.lease import Terms
 from agent.decision.view import IntentKind, ServiceState
-from agent.simulation.directed.schedule import Directed, configure, usual
+from agent.simulation.directed.schedule import configure, directed, usual
 from agent.simulation.directed.stage import Moves, Stage
 
 
-def change_durability_on_the_way(stage: Stage) -> Moves:
-    """The standbys' files say async already. The one in the set takes over and has no room to promote; the other one lacks writes."""
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    for host in (heir, third):
-        configure(stage.world, host.name, replace(stage.world.plan.spec, durability=Durability.ASYNC))
-    yield 1.0
-    stage.part(holder.name, [third.name])
-    yield stage.rng.uniform(1.0, 2.5)
-    heir.database.is_full = True
-    holder.power_off()
-    yield 25.0
-
-
-def fail_over_on_the_way(stage: Stage) -> Moves:
-    """One file names another witness, which does not run yet. Its node takes over, and is lost in its turn."""
-    yield from stage.led()
-    holder, heir, _ = stage.cast()
-    configure(stage.world, heir.name, replace(stage.world.plan.spec, witnesses=("h9",)))
-    yield 1.0
-    holder.power_off()
-    yield from stage.until(lambda: heir.database.state is ServiceState.PRIMARY, 20.0)
-    holder.power_on()
-    yield from stage.until(stage.world.is_well, 20.0)
-    yield 5.0
-    heir.power_off()
-    yield from stage.somebody_leads("a file is on its way, and none of those that have the old one may lead")
-
-
-def shorten_the_ttl(stage: Stage) -> Moves:
-    """All are reloaded between two renewals, which came more seldom than the new ttl lasts. The leader is well, and has to stay."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    yield 5.0 + stage.rng.uniform(0.0, 4.0)
-    for host in stage.world.voters:
-        configure(stage.world, host.name, replace(stage.world.plan.spec, terms=Terms(5.0, 0.5), renew_s=1.0))
-    yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 10.0)
-    if holder.database.state is not ServiceState.PRIMARY:
-        stage.world.invariants.broken("progress-after-heal", "a healthy leader was fenced by a reload")
-
-
-def pause_a_leader_that_is_lost(stage: Stage) -> Moves:
-    """It dies before it can pause. Whoever comes next leads first: a pause forbids to promote."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stage.ask(IntentKind.PAUSE)
-    holder.power_off()
-    yield from stage.somebody_leads("a pause that was asked of the last leader keeps the next one from leading")
-
-
-def pause_on_a_full_disk(stage: Stage) -> Moves:
-    """The leader cannot note that the group pauses. It is well, and has to stay."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    holder.disk.is_full = True
-    stage.ask(IntentKind.PAUSE)
-    yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 15.0)
-    if holder.database.state is not ServiceState.PRIMARY:
-        stage.world.invariants.broken("progress-after-heal", "a healthy leader was fenced because its state disk was full")
-    holder.disk.is_full = False
-    stage.ask(IntentKind.RESUME)
-
-
+@directed("max-lag-on-the-way", family="C5", plan=usual(durability=Durability.ASYNC, max_lag_bytes=5))
 def raise_max_lag_host_by_host(stage: Stage) -> Moves:
-    """Both standbys exceed max_lag when the leader dies. The one with less WAL gets the higher limit first."""
+    """max_lag is raised host by host during an outage.
+
+    Both standbys exceed max_lag when the leader dies. The one with less WAL gets the higher limit first.
+    """
     yield from stage.led()
     holder, ahead, behind = stage.cast()
     for host in (behind, ahead):
@@ -90,29 +31,84 @@ def raise_max_lag_host_by_host(stage: Stage) -> Moves:
         stage.world.invariants.broken("no-acknowledged-loss", "the member with the most WAL was not promoted")
 
 
-SCHEDULES: tuple[Directed, ...] = (
-    Directed(
-        "max-lag-on-the-way",
-        "max_lag is raised host by host during an outage.",
-        "C5",
-        raise_max_lag_host_by_host,
-        usual(durability=Durability.ASYNC, max_lag_bytes=5),
-    ),
-    Directed("pause-then-lost", "A pause is asked of a leader that is lost.", "late", pause_a_leader_that_is_lost, usual(50.0)),
-    Directed("pause-on-a-full-disk", "A leader's own disk is full.", "late", pause_on_a_full_disk, usual(60.0, failsafe=False)),
-    Directed(
-        "async-on-the-way",
-        "A failover goes wrong while files change from sync to async.",
-        "late",
-        change_durability_on_the_way,
-        usual(50.0),
-    ),
-    Directed("witness-on-the-way", "Two failovers while a new witness comes into the files.", "late", fail_over_on_the_way, usual(90.0)),
-    Directed(
-        "shorter-ttl",
-        "A ttl becomes shorter than what has passed since the last renewal.",
-        "late",
-        shorten_the_ttl,
-        usual(60.0, terms=Terms(30.0, 0.5), renew_s=10.0),
-    ),
-)
+@directed("pause-then-lost", family="late", plan=usual(50.0))
+def pause_a_leader_that_is_lost(stage: Stage) -> Moves:
+    """A pause is asked of a leader that is lost.
+
+    It dies before it can pause. Whoever comes next leads first: a pause forbids to promote.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.ask(IntentKind.PAUSE)
+    holder.power_off()
+    yield from stage.somebody_leads("a pause that was asked of the last leader keeps the next one from leading")
+
+
+@directed("pause-on-a-full-disk", family="late", plan=usual(60.0, failsafe=False))
+def pause_on_a_full_disk(stage: Stage) -> Moves:
+    """A leader's own disk is full.
+
+    The leader cannot note that the group pauses. It is well, and has to stay.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    holder.disk.is_full = True
+    stage.ask(IntentKind.PAUSE)
+    yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 15.0)
+    if holder.database.state is not ServiceState.PRIMARY:
+        stage.world.invariants.broken("progress-after-heal", "a healthy leader was fenced because its state disk was full")
+    holder.disk.is_full = False
+    stage.ask(IntentKind.RESUME)
+
+
+@directed("async-on-the-way", family="late", plan=usual(50.0))
+def change_durability_on_the_way(stage: Stage) -> Moves:
+    """A failover goes wrong while files change from sync to async.
+
+    The standbys' files say async already. The one in the set takes over and has no room to promote; the other one lacks writes.
+    """
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    for host in (heir, third):
+        configure(stage.world, host.name, replace(stage.world.plan.spec, durability=Durability.ASYNC))
+    yield 1.0
+    stage.part(holder.name, [third.name])
+    yield stage.rng.uniform(1.0, 2.5)
+    heir.database.is_full = True
+    holder.power_off()
+    yield 25.0
+
+
+@directed("witness-on-the-way", family="late", plan=usual(90.0))
+def fail_over_on_the_way(stage: Stage) -> Moves:
+    """Two failovers while a new witness comes into the files.
+
+    One file names another witness, which does not run yet. Its node takes over, and is lost in its turn.
+    """
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+    configure(stage.world, heir.name, replace(stage.world.plan.spec, witnesses=("h9",)))
+    yield 1.0
+    holder.power_off()
+    yield from stage.until(lambda: heir.database.state is ServiceState.PRIMARY, 20.0)
+    holder.power_on()
+    yield from stage.until(stage.world.is_well, 20.0)
+    yield 5.0
+    heir.power_off()
+    yield from stage.somebody_leads("a file is on its way, and none of those that have the old one may lead")
+
+
+@directed("shorter-ttl", family="late", plan=usual(60.0, terms=Terms(30.0, 0.5), renew_s=10.0))
+def shorten_the_ttl(stage: Stage) -> Moves:
+    """A ttl becomes shorter than what has passed since the last renewal.
+
+    All are reloaded between two renewals, which came more seldom than the new ttl lasts. The leader is well, and has to stay.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    yield 5.0 + stage.rng.uniform(0.0, 4.0)
+    for host in stage.world.voters:
+        configure(stage.world, host.name, replace(stage.world.plan.spec, terms=Terms(5.0, 0.5), renew_s=1.0))
+    yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 10.0)
+    if holder.database.state is not ServiceState.PRIMARY:
+        stage.world.invariants.broken("progress-after-heal", "a healthy leader was fenced by a reload")

@@ -7,73 +7,10 @@ from dataclasses import replace
 
 from agent.decision.group import Durability
 from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import FORCED, Directed, usual
+from agent.simulation.directed.schedule import FORCED, directed, usual
 from agent.simulation.directed.stage import Moves, Stage, writes_lease, writes_receipt
 from agent.simulation.host import Host
 from agent.simulation.plan import CONSUL_NAMES, NAMES
-
-
-def pause_and_cut(stage: Stage) -> Moves:
-    """A pause is asked for and never commits; the holder is cut off and its agent dies; then the group is to go on."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stage.gate(lambda r: writes_lease(r, holder, lambda record: record.paused), Fate(is_dropped=True), times=20)
-    stage.strike("pause", holder, length_s=6.0 + stage.rng.uniform(0.0, 3.0))
-    yield from stage.until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 3.0)
-    stage.isolate(holder)
-    holder.kill_agent(restart_s=20.0)
-
-
-def freeze_with_watchdog(stage: Stage) -> Moves:
-    """Agent and watchdog stand still: only what they told the kernel before is left."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stage.strike("freeze_agent_and_watchdog", holder, length_s=15.0)
-    stage.isolate(holder)
-
-
-def freeze_as_it_promotes(stage: Stage) -> Moves:
-    """Who is elected stands still right before its promotion, until another one leads; then it goes on for one step, and dies."""
-    yield from stage.led()
-    former, _, _ = stage.cast()
-    found: list[Host] = []
-
-    def stop(host: Host) -> None:
-        if not found:
-            found.append(host)
-            stage.strike("freeze_agent", host, length_s=11.0 + stage.rng.uniform(0.0, 2.0))
-
-    def die(host: Host) -> None:
-        stage.world.after(0.001, lambda: host.kill_agent(restart_s=8.0))
-
-    stage.at_step("PromoteService", "place_history", stop)
-    former.kill_service("it crashed")
-    yield from stage.until(lambda: bool(found))
-    stage.at_step("PromoteService", "promote", lambda host: die(host) if host in found else None)
-
-
-def start_by_hand(stage: Stage) -> Moves:
-    """The old primary's service crashed, another leads, and somebody starts the old one."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    holder.kill_service("it crashed")
-    yield from stage.until(lambda: stage.is_led_by_another(holder))
-    yield stage.rng.uniform(0.0, 1.0)
-    holder.kill_service("an operator stops it")
-    holder.start_service()
-    stage.world.invariants.look()
-
-
-def address_by_hand(stage: Stage) -> Moves:
-    """Somebody puts the address on a host that is none of the group's; then the lease moves."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stranger = stage.world.hosts[CONSUL_NAMES[0]]
-    holder.take_address("somebody")
-    stranger.address.put(None)
-    holder.kill_service("it crashed")
-    yield 10.0
-    stranger.take_address("somebody")
 
 
 def _forced_out(stage: Stage, then: Callable[[Host], None]) -> Moves:
@@ -84,21 +21,6 @@ def _forced_out(stage: Stage, then: Callable[[Host], None]) -> Moves:
     stage.part(holder.name, [name for name in NAMES if name != holder.name])
     stage.gate(lambda r: any(writes_lease(r, host) for host in stage.world.voters if host is not holder), Fate(), lambda: then(holder))
     yield from stage.until(lambda: stage.record is not None and stage.record.holder != holder.name, 30.0)
-
-
-def force_out_and_cut(stage: Stage) -> Moves:
-    """The one that was forced out never hears of it: until its deadline it takes writes."""
-    yield from _forced_out(stage, stage.isolate)
-
-
-def force_out_and_replace(stage: Stage) -> Moves:
-    """Who forced it out cannot lead either and gives up: the next one has to wait as well."""
-    yield from _forced_out(stage, stage.isolate)
-    taker, _, _ = stage.cast()
-    end_s = stage.world.now_s + 4.0
-    while stage.record is not None and stage.record.holder == taker.name and stage.world.now_s < end_s:
-        taker.watchdog.kill()
-        yield 0.05
 
 
 def force_out_unfenced(stage: Stage) -> Moves:
@@ -117,40 +39,125 @@ def force_out_unfenced(stage: Stage) -> Moves:
     stage.join(found[0].name, [name for name in NAMES if name not in {found[0].name, taker.name}])
 
 
+@directed("forced-out-behind-a-cut", family="A2", plan=FORCED)
+def force_out_and_cut(stage: Stage) -> Moves:
+    """Who is forced out never hears of it.
+
+    The one that was forced out never hears of it: until its deadline it takes writes.
+    """
+    yield from _forced_out(stage, stage.isolate)
+
+
+@directed("forced-out-then-replaced", family="A3", plan=FORCED)
+def force_out_and_replace(stage: Stage) -> Moves:
+    """Who forced another out gives up at once.
+
+    Who forced it out cannot lead either and gives up: the next one has to wait as well.
+    """
+    yield from _forced_out(stage, stage.isolate)
+    taker, _, _ = stage.cast()
+    end_s = stage.world.now_s + 4.0
+    while stage.record is not None and stage.record.holder == taker.name and stage.world.now_s < end_s:
+        taker.watchdog.kill()
+        yield 0.05
+
+
+@directed("forced-out-unfenced", family="veto", plan=FORCED)
+def forced_out_unfenced(stage: Stage) -> Moves:
+    """Nothing fences who was forced out."""
+    return force_out_unfenced(stage)
+
+
+@directed("forced-out-and-killed", family="A2", plan=FORCED)
 def force_out_and_kill(stage: Stage) -> Moves:
-    """The agent of the one that was forced out dies as it says that its service is over."""
+    """An agent dies as it writes its receipt.
+
+    The agent of the one that was forced out dies as it says that its service is over.
+    """
     yield from _forced_out(stage, lambda _: None)
     holder = next(host for host in stage.world.members if host.disk.is_full)
     holder.disk.is_full = False
     stage.gate(lambda r: writes_receipt(r, holder), Fate(), lambda: holder.kill_agent(restart_s=8.0))
 
 
-SCHEDULES: tuple[Directed, ...] = (
-    Directed("forced-out-behind-a-cut", "Who is forced out never hears of it.", "A2", force_out_and_cut, FORCED),
-    Directed("forced-out-then-replaced", "Who forced another out gives up at once.", "A3", force_out_and_replace, FORCED),
-    Directed("forced-out-unfenced", "Nothing fences who was forced out.", "veto", force_out_unfenced, FORCED),
-    Directed("forced-out-and-killed", "An agent dies as it writes its receipt.", "A2", force_out_and_kill, FORCED),
-    Directed("pause-asked-for-then-cut", "A pause is asked for and cannot commit.", "A17", pause_and_cut, usual()),
-    Directed(
-        "frozen-with-its-watchdog",
-        "Agent and watchdog of the holder stand still.",
-        "A18",
-        freeze_with_watchdog,
-        lambda seed: replace(usual()(seed), has_kernel_layer=True),
-    ),
-    Directed(
-        "frozen-as-it-promotes",
-        "An agent stands still in the middle of its promotion.",
-        "D",
-        freeze_as_it_promotes,
-        usual(durability=Durability.ASYNC),
-    ),
-    Directed("foreign-hand", "The former primary is started manually while another member leads.", "A8", start_by_hand, usual()),
-    Directed(
-        "address-by-hand",
-        "The VIP is on a host without a running agent.",
-        "fault 51",
-        address_by_hand,
-        lambda seed: replace(usual()(seed), has_vip=True),
-    ),
-)
+@directed("pause-asked-for-then-cut", family="A17", plan=usual())
+def pause_and_cut(stage: Stage) -> Moves:
+    """A pause is asked for and cannot commit.
+
+    A pause is asked for and never commits; the holder is cut off and its agent dies; then the group is to go on.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.gate(lambda r: writes_lease(r, holder, lambda record: record.paused), Fate(is_dropped=True), times=20)
+    stage.strike("pause", holder, length_s=6.0 + stage.rng.uniform(0.0, 3.0))
+    yield from stage.until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 3.0)
+    stage.isolate(holder)
+    holder.kill_agent(restart_s=20.0)
+
+
+@directed("frozen-with-its-watchdog", family="A18", plan=lambda seed: replace(usual()(seed), has_kernel_layer=True))
+def freeze_with_watchdog(stage: Stage) -> Moves:
+    """Agent and watchdog of the holder stand still.
+
+    Agent and watchdog stand still: only what they told the kernel before is left.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.strike("freeze_agent_and_watchdog", holder, length_s=15.0)
+    stage.isolate(holder)
+
+
+@directed("frozen-as-it-promotes", family="D", plan=usual(durability=Durability.ASYNC))
+def freeze_as_it_promotes(stage: Stage) -> Moves:
+    """An agent stands still in the middle of its promotion.
+
+    Who is elected stands still right before its promotion, until another one leads; then it goes on for one step, and dies.
+    """
+    yield from stage.led()
+    former, _, _ = stage.cast()
+    found: list[Host] = []
+
+    def stop(host: Host) -> None:
+        if not found:
+            found.append(host)
+            stage.strike("freeze_agent", host, length_s=11.0 + stage.rng.uniform(0.0, 2.0))
+
+    def die(host: Host) -> None:
+        stage.world.after(0.001, lambda: host.kill_agent(restart_s=8.0))
+
+    stage.at_step("PromoteService", "place_history", stop)
+    former.kill_service("it crashed")
+    yield from stage.until(lambda: bool(found))
+    stage.at_step("PromoteService", "promote", lambda host: die(host) if host in found else None)
+
+
+@directed("foreign-hand", family="A8", plan=usual())
+def start_by_hand(stage: Stage) -> Moves:
+    """The former primary is started manually while another member leads.
+
+    The old primary's service crashed, another leads, and somebody starts the old one.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    holder.kill_service("it crashed")
+    yield from stage.until(lambda: stage.is_led_by_another(holder))
+    yield stage.rng.uniform(0.0, 1.0)
+    holder.kill_service("an operator stops it")
+    holder.start_service()
+    stage.world.invariants.look()
+
+
+@directed("address-by-hand", family="fault 51", plan=lambda seed: replace(usual()(seed), has_vip=True))
+def address_by_hand(stage: Stage) -> Moves:
+    """The VIP is on a host without a running agent.
+
+    Somebody puts the address on a host that is none of the group's; then the lease moves.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stranger = stage.world.hosts[CONSUL_NAMES[0]]
+    holder.take_address("somebody")
+    stranger.address.put(None)
+    holder.kill_service("it crashed")
+    yield 10.0
+    stranger.take_address("somebody")

@@ -13,15 +13,46 @@ from agent.decision.lease import Terms
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Fate
 from agent.simulation.directed.fences import force_out_unfenced
-from agent.simulation.directed.schedule import TWO_VOTERS, WITH_WITNESS, Directed, configure, plan_of, usual
+from agent.simulation.directed.schedule import TWO_VOTERS, WITH_WITNESS, configure, directed, plan_of, usual
 from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat, writes_lease, writes_vote
 from agent.simulation.host import Host
 from agent.simulation.plan import NAMES
 from agent.simulation.store import Image
 
 
+def _hide(stage: Stage, host: Host, from_host: Host) -> None:
+    """It reaches neither Consul nor that host."""
+    stage.part_from_consul(host)
+    stage.part(host.name, [from_host.name])
+
+
+def _lead_out_of_sight(stage: Stage, former: Host, leader: Host, third: Host) -> Moves:
+    """It takes over without the third's knowledge, and Consul comes back from before."""
+    image = stage.world.consul.store.image()
+    stage.part_from_consul(third)
+    yield from stage.until(lambda: stage.is_led_by_another(former))
+    yield 10.0 + stage.rng.uniform(0.0, 5.0)
+    yield from stage.renewed()
+    _hide(stage, leader, third)
+    stage.restore(image)
+    stage.join(third.name, stage.world.consul.servers)
+    yield 1.5
+
+
+def _restore_without_memory(stage: Stage, image: Image, holder: Host, others: tuple[Host, ...]) -> None:
+    """The holder is out of sight, and the others know only what is on their disks."""
+    stage.isolate(holder)
+    for host in others:
+        stage.strike("power_off", host)
+    stage.restore(image)
+
+
+@directed("formed-late", family="late", plan=usual(40.0))
 def form_late(stage: Stage) -> Moves:
-    """The first try to form the group comes when another leads, out of Consul's sight; the key is gone, and who had sent it forgot all."""
+    """A try to form the group comes when another leads.
+
+    The first try to form the group comes when another leads, out of Consul's sight; the key is gone, and who had sent it forgot all.
+    """
     first = stage.world.hosts["h1"]
     stage.gate(lambda r: writes_lease(r, first), Fate(delay_s=20.0))
     yield from stage.led()
@@ -36,14 +67,12 @@ def form_late(stage: Stage) -> Moves:
     first.forget()
 
 
-def _hide(stage: Stage, host: Host, from_host: Host) -> None:
-    """It reaches neither Consul nor that host."""
-    stage.part_from_consul(host)
-    stage.part(host.name, [from_host.name])
-
-
+@directed("holder-off-the-list", family="late", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=30.0))
 def take_the_holder_off_the_list(stage: Stage) -> Moves:
-    """One file does not list the leader any more, which is out of sight. The key is deleted, and the member that is left forgot all."""
+    """A file does not list the leader, and the key is deleted.
+
+    One file does not list the leader any more, which is out of sight. The key is deleted, and the member that is left forgot all.
+    """
     yield from stage.led()
     holder, other, witness = stage.cast()
     for host in (holder, witness):
@@ -54,8 +83,12 @@ def take_the_holder_off_the_list(stage: Stage) -> Moves:
     other.spec = replace(other.spec, members={other.name: other.spec.members[other.name]})
 
 
+@directed("copy-of-a-vote", family="late", plan=usual(45.0, durability=Durability.ASYNC))
 def copy_a_vote(stage: Stage) -> Moves:
-    """A voter took its vote back, and the whole folder was deleted. A copy of the vote comes while it promises to the lease made anew."""
+    """A vote that was taken back comes once more.
+
+    A voter took its vote back, and the whole folder was deleted. A copy of the vote comes while it promises to the lease made anew.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     arrive = stage.copy_of(lambda r: writes_vote(r, third, down=True))
@@ -77,8 +110,12 @@ def copy_a_vote(stage: Stage) -> Moves:
     arrive()
 
 
+@directed("copy-of-a-heartbeat", family="late", plan=usual(40.0, durability=Durability.ASYNC))
 def copy_a_heartbeat(stage: Stage) -> Moves:
-    """Consul comes back from before a takeover. Who took over is out of sight, and a copy of its heartbeat says that it knows of none."""
+    """A heartbeat of long ago comes once more to a Consul of then.
+
+    Consul comes back from before a takeover. Who took over is out of sight, and a copy of its heartbeat says that it knows of none.
+    """
     yield from stage.led()
     former, _, _ = stage.cast()
     leader = stage.world.hosts["h2"]
@@ -91,8 +128,12 @@ def copy_a_heartbeat(stage: Stage) -> Moves:
     arrive()
 
 
+@directed("copy-of-an-earlier-life", family="late", plan=usual(45.0, durability=Durability.ASYNC))
 def copy_a_heartbeat_of_an_earlier_life(stage: Stage) -> Moves:
-    """The same, but the agent was restarted since that heartbeat."""
+    """A heartbeat of an earlier life comes once more to a Consul of then.
+
+    The same, but the agent was restarted since that heartbeat.
+    """
     yield from stage.led()
     former, _, _ = stage.cast()
     leader = stage.world.hosts["h2"]
@@ -108,21 +149,12 @@ def copy_a_heartbeat_of_an_earlier_life(stage: Stage) -> Moves:
     arrive()
 
 
-def _lead_out_of_sight(stage: Stage, former: Host, leader: Host, third: Host) -> Moves:
-    """It takes over without the third's knowledge, and Consul comes back from before."""
-    image = stage.world.consul.store.image()
-    stage.part_from_consul(third)
-    yield from stage.until(lambda: stage.is_led_by_another(former))
-    yield 10.0 + stage.rng.uniform(0.0, 5.0)
-    yield from stage.renewed()
-    _hide(stage, leader, third)
-    stage.restore(image)
-    stage.join(third.name, stage.world.consul.servers)
-    yield 1.5
-
-
+@directed("veto-lifted", family="late", plan=usual(50.0, durability=Durability.ASYNC, patience_s=3.0))
 def lift_a_veto(stage: Stage) -> Moves:
-    """Nothing fences who was forced out, and one voter sees it take writes. An old heartbeat of that voter comes late."""
+    """An old heartbeat does not show what its sender sees by now.
+
+    Nothing fences who was forced out, and one voter sees it take writes. An old heartbeat of that voter comes late.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     others = [host for host in stage.world.voters if host is not holder]
@@ -136,8 +168,12 @@ def lift_a_veto(stage: Stage) -> Moves:
             arrive()
 
 
+@directed("resume-comes-late", family="late", plan=usual(40.0))
 def resume_late(stage: Stage) -> Moves:
-    """Paused, resumed, paused again: the resume is late, and commits after the agent was stopped, because all is paused."""
+    """A renewal that lifts a pause commits in the next one.
+
+    Paused, resumed, paused again: the resume is late, and commits after the agent was stopped, because all is paused.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     dog = holder.watchdog
@@ -155,8 +191,12 @@ def resume_late(stage: Stage) -> Moves:
     stage.isolate(holder)
 
 
+@directed("forgotten-voters", family="late", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=30.0))
 def forget_fewer_voters(stage: Stage) -> Moves:
-    """A record with fewer voters comes late. Who sent it forgot that, and lives by the promise of the one that is no voter any more."""
+    """A record with fewer voters comes after its sender has forgotten it.
+
+    A record with fewer voters comes late. Who sent it forgot that, and lives by the promise of the one that is no voter any more.
+    """
     yield from stage.led()
     holder, heir, _ = stage.cast()
     fewer = Fate(delay_s=1.5, loses_answer=True)
@@ -171,8 +211,12 @@ def forget_fewer_voters(stage: Stage) -> Moves:
     _hide(stage, holder, heir)
 
 
+@directed("hidden-leader", family="late", plan=usual(45.0))
 def restore_beside_a_hidden_leader(stage: Stage) -> Moves:
-    """Who leads by promises, and who promises, are out of sight; Consul comes back from before, and so does the former holder."""
+    """Consul was restored; a leader goes on by promises.
+
+    Who leads by promises, and who promises, are out of sight; Consul comes back from before, and so does the former holder.
+    """
     yield from stage.led()
     former, _, _ = stage.cast()
     image = stage.world.consul.store.image()
@@ -187,16 +231,12 @@ def restore_beside_a_hidden_leader(stage: Stage) -> Moves:
     stage.join(former.name, stage.world.consul.servers)
 
 
-def _restore_without_memory(stage: Stage, image: Image, holder: Host, others: tuple[Host, ...]) -> None:
-    """The holder is out of sight, and the others know only what is on their disks."""
-    stage.isolate(holder)
-    for host in others:
-        stage.strike("power_off", host)
-    stage.restore(image)
-
-
+@directed("pause-restored-away", family="late", plan=usual(40.0))
 def restore_a_pause_away(stage: Stage) -> Moves:
-    """A paused leader is out of sight. The others, which knew of the pause, start anew, and Consul comes back from before it."""
+    """Consul was restored to before a pause.
+
+    A paused leader is out of sight. The others, which knew of the pause, start anew, and Consul comes back from before it.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     image = stage.world.consul.store.image()
@@ -206,8 +246,12 @@ def restore_a_pause_away(stage: Stage) -> Moves:
     _restore_without_memory(stage, image, holder, (heir, third))
 
 
+@directed("terms-restored-away", family="late", plan=usual(40.0))
 def restore_shorter_terms(stage: Stage) -> Moves:
-    """The same with a longer ttl instead of a pause."""
+    """Consul was restored to before a longer ttl.
+
+    The same with a longer ttl instead of a pause.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     image = stage.world.consul.store.image()
@@ -216,50 +260,3 @@ def restore_shorter_terms(stage: Stage) -> Moves:
     yield 2.5
     yield from stage.renewed()
     _restore_without_memory(stage, image, holder, (heir, third))
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed("formed-late", "A try to form the group comes when another leads.", "late", form_late, usual(40.0)),
-    Directed(
-        "holder-off-the-list",
-        "A file does not list the leader, and the key is deleted.",
-        "late",
-        take_the_holder_off_the_list,
-        lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=30.0),
-    ),
-    Directed(
-        "copy-of-a-vote", "A vote that was taken back comes once more.", "late", copy_a_vote, usual(45.0, durability=Durability.ASYNC)
-    ),
-    Directed(
-        "copy-of-a-heartbeat",
-        "A heartbeat of long ago comes once more to a Consul of then.",
-        "late",
-        copy_a_heartbeat,
-        usual(40.0, durability=Durability.ASYNC),
-    ),
-    Directed(
-        "copy-of-an-earlier-life",
-        "A heartbeat of an earlier life comes once more to a Consul of then.",
-        "late",
-        copy_a_heartbeat_of_an_earlier_life,
-        usual(45.0, durability=Durability.ASYNC),
-    ),
-    Directed(
-        "veto-lifted",
-        "An old heartbeat does not show what its sender sees by now.",
-        "late",
-        lift_a_veto,
-        usual(50.0, durability=Durability.ASYNC, patience_s=3.0),
-    ),
-    Directed("resume-comes-late", "A renewal that lifts a pause commits in the next one.", "late", resume_late, usual(40.0)),
-    Directed(
-        "forgotten-voters",
-        "A record with fewer voters comes after its sender has forgotten it.",
-        "late",
-        forget_fewer_voters,
-        lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=30.0),
-    ),
-    Directed("hidden-leader", "Consul was restored; a leader goes on by promises.", "late", restore_beside_a_hidden_leader, usual(45.0)),
-    Directed("pause-restored-away", "Consul was restored to before a pause.", "late", restore_a_pause_away, usual(40.0)),
-    Directed("terms-restored-away", "Consul was restored to before a longer ttl.", "late", restore_shorter_terms, usual(40.0)),
-)

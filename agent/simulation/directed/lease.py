@@ -9,7 +9,16 @@ from agent.decision.group import OnCrash
 from agent.decision.lease import LeaseState, Terms
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import SLEWED_BOOT, SLOW_HOLDER, WITH_WITNESS, Directed, configure, plan_of, usual, with_terms
+from agent.simulation.directed.schedule import (
+    SLEWED_BOOT,
+    SLOW_HOLDER,
+    WITH_WITNESS,
+    configure,
+    directed,
+    plan_of,
+    usual,
+    with_terms,
+)
 from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat, writes_lease
 from agent.simulation.host import Host
 from agent.simulation.store import Image
@@ -29,8 +38,64 @@ def isolate_without_agent(stage: Stage) -> Moves:
     holder.kill_agent(restart_s=20.0)
 
 
+def _silence_all_but(stage: Stage, *those: Host) -> None:
+    """Nobody else can say that a later epoch has begun."""
+    for host in stage.world.voters:
+        if host not in those:
+            host.kill_agent(restart_s=20.0)
+
+
+def restore_what_the_holder_saw_last(back_s: float) -> Callable[[Stage], Moves]:
+    """Consul comes back with the lease of a holder that was away, and never heard of its successor. `back_s`: when it returns."""
+
+    def moves(stage: Stage) -> Moves:
+        yield from stage.led()
+        holder, _, _ = stage.cast()
+        image = stage.world.consul.store.image()
+        stage.isolate(holder)
+        yield from stage.until(lambda: stage.is_led_by_another(holder))
+        yield stage.rng.uniform(1.0, 2.0)
+        stage.gate(lambda request: writes_heartbeat(request, request.host), Fate(is_dropped=True), times=0 if back_s else 4)
+        stage.restore(image)
+        yield back_s
+        stage.join(holder.name, [name for name in stage.world.hosts if name != holder.name])
+
+    return moves
+
+
+def _restored_after_another_set(stage: Stage, image: Image) -> Moves:
+    record = stage.record
+    before = None if record is None else record.sync_set
+    yield from stage.until(lambda: stage.record is not None and stage.record.sync_set != before)
+    yield from stage.renewed()
+    yield 1.0
+    stage.restore(image)
+
+
+@directed("edge-of-the-clocks", family="A15", plan=with_terms(80.0, 0.5, 100.0, SLOW_HOLDER))
+def edge_of_the_clocks(stage: Stage) -> Moves:
+    """The holder's clocks are as slow, the others' as fast as is allowed, and the holder is cut off."""
+    return isolate_the_holder(stage)
+
+
+@directed("slow-fence", family="A15", plan=with_terms(5.0, 3.0, 28.0))
+def slow_fence(stage: Stage) -> Moves:
+    """The agent is gone and the watchdog's fence takes nearly its whole budget."""
+    return isolate_without_agent(stage)
+
+
+@directed("slewed-clock", family="A21", plan=with_terms(30.0, 0.5, 42.0, SLEWED_BOOT))
+def slewed_clock(stage: Stage) -> Moves:
+    """One of two clocks is slewed by eight percent."""
+    return isolate_the_holder(stage)
+
+
+@directed("shorter-terms", family="A11", plan=with_terms(8.0, 0.5, 28.0))
 def shorten_terms(stage: Stage) -> Moves:
-    """The shorter ttl commits, its answer is lost, and the holder is cut off."""
+    """A shorter ttl commits and its answer is lost.
+
+    The shorter ttl commits, its answer is lost, and the holder is cut off.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     shorter = replace(stage.world.plan.spec, terms=Terms(2.0, 0.5))
@@ -43,8 +108,12 @@ def shorten_terms(stage: Stage) -> Moves:
     configure(stage.world, holder.name, shorter)
 
 
+@directed("shorter-terms-then-death", family="A11", plan=with_terms(8.0, 0.5, 28.0))
 def shorten_terms_and_die(stage: Stage) -> Moves:
-    """Two renewals with the shorter ttl have committed; the watchdog still holds the longer deadline."""
+    """After two renewals with a shorter ttl the agent dies; the watchdog holds the longer deadline.
+
+    Two renewals with the shorter ttl have committed; the watchdog still holds the longer deadline.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     shorter = replace(stage.world.plan.spec, terms=Terms(2.0, 0.5))
@@ -56,8 +125,12 @@ def shorten_terms_and_die(stage: Stage) -> Moves:
     holder.kill_agent(restart_s=20.0)
 
 
+@directed("holder-returns-as-it-is-taken", family="A1", plan=usual())
 def return_as_it_is_taken(stage: Stage) -> Moves:
-    """Consul sits on the takeover; the holder comes back to its unchanged lease and takes its next epoch."""
+    """A holder comes back as its lease is taken over.
+
+    Consul sits on the takeover; the holder comes back to its unchanged lease and takes its next epoch.
+    """
     yield from stage.led()
     holder, heir, _ = stage.cast()
     stage.isolate(holder)
@@ -65,8 +138,37 @@ def return_as_it_is_taken(stage: Stage) -> Moves:
     stage.gate(lambda r: writes_lease(r, heir), Fate(delay_s=1.0 + stage.rng.uniform(0.0, 1.5)), lambda: stage.join(holder.name, others))
 
 
+@directed("holder-cut-off", family="fault 11", plan=usual())
+def holder_cut_off(stage: Stage) -> Moves:
+    """The holder is cut off from everybody."""
+    return isolate_the_holder(stage)
+
+
+@directed("agent-gone", family="fault 3", plan=usual())
+def agent_gone(stage: Stage) -> Moves:
+    """The holder is cut off, and its agent is gone."""
+    return isolate_without_agent(stage)
+
+
+@directed("session-ended-behind-a-cut", family="A4", plan=usual())
+def end_the_session(stage: Stage) -> Moves:
+    """The session of a holder that lives by promises ends.
+
+    The holder lives by promises while its session ends: the key is unlocked, and it is not vacant.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.part_from_consul(holder)
+    yield stage.rng.uniform(0.0, 2.0)
+    stage.strike("end_session", holder)
+
+
+@directed("started-again-on-hearsay", family="A13", plan=usual(failsafe=False))
 def start_again_on_hearsay(stage: Stage) -> Moves:
-    """The agent was away for most of the lease; the new one reads it, cannot renew, and is cut off."""
+    """A restarted agent reads its lease and cannot renew it.
+
+    The agent was away for most of the lease; the new one reads it, cannot renew, and is cut off.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     holder.kill_agent(restart_s=2.6 + stage.rng.uniform(0.0, 1.0))
@@ -76,8 +178,12 @@ def start_again_on_hearsay(stage: Stage) -> Moves:
     stage.isolate(holder)
 
 
+@directed("wish-taken-back", family="A7", plan=usual(on_crash=OnCrash.RESTART))
 def take_the_wish_back(stage: Stage) -> Moves:
-    """A switchover: Consul sits on the give-up, the operator takes the wish back, and the holder reaches the third alone."""
+    """A give-up is on its way when its reason goes.
+
+    A switchover: Consul sits on the give-up, the operator takes the wish back, and the holder reaches the third alone.
+    """
     yield from stage.led()
     holder, heir, _ = stage.cast()
 
@@ -98,8 +204,12 @@ def take_the_wish_back(stage: Stage) -> Moves:
     stage.ask(IntentKind.SWITCHOVER)
 
 
+@directed("late-news", family="D", plan=usual())
 def hear_late(stage: Stage) -> Moves:
-    """A renewal commits; its holder hears of it only much later, and then nothing more."""
+    """A holder hears long after it that its renewal has committed.
+
+    A renewal commits; its holder hears of it only much later, and then nothing more.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     servers = stage.world.consul.servers
@@ -123,17 +233,12 @@ def hear_late(stage: Stage) -> Moves:
     stage.isolate(holder)
 
 
-def end_the_session(stage: Stage) -> Moves:
-    """The holder lives by promises while its session ends: the key is unlocked, and it is not vacant."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stage.part_from_consul(holder)
-    yield stage.rng.uniform(0.0, 2.0)
-    stage.strike("end_session", holder)
-
-
+@directed("key-deleted-and-folder-lost", family="A4", plan=usual())
 def delete_key_and_lose_folder(stage: Stage) -> Moves:
-    """The key is deleted while its holder is away, and the heir does not know that there ever was one."""
+    """The key is deleted, and a member has lost all memory of it.
+
+    The key is deleted while its holder is away, and the heir does not know that there ever was one.
+    """
     yield from stage.led()
     holder, heir, _ = stage.cast()
     stage.part_from_consul(holder)
@@ -142,8 +247,12 @@ def delete_key_and_lose_folder(stage: Stage) -> Moves:
     heir.forget()
 
 
+@directed("key-deleted-under-a-restart", family="A4", plan=usual())
 def delete_key_under_a_restart(stage: Stage) -> Moves:
-    """The agent dies, the key is deleted, and the new agent, which knows its lease by its disk alone, makes it anew."""
+    """The key is deleted as its holder's agent starts again.
+
+    The agent dies, the key is deleted, and the new agent, which knows its lease by its disk alone, makes it anew.
+    """
     yield from stage.led()
     yield stage.rng.uniform(2.0, 4.0)
     holder, _, _ = stage.cast()
@@ -151,17 +260,12 @@ def delete_key_under_a_restart(stage: Stage) -> Moves:
     stage.strike("delete_key", holder)
 
 
-def _silence_all_but(stage: Stage, *those: Host) -> None:
-    """Nobody else can say that a later epoch has begun."""
-    for host in stage.world.voters:
-        if host not in those:
-            host.kill_agent(restart_s=20.0)
-
-
+@directed("snapshot-restored-behind-a-cut", family="A20", plan=usual())
 def restore_behind_a_cut(stage: Stage) -> Moves:
-    """Consul comes back with the former holder's lease, while the present one is cut off and goes on. The third says nothing.
+    """Consul comes back from an old snapshot while the present holder is cut off from it.
 
-    The former holder cannot follow the present one, so its data does not reveal the later timeline.
+    Consul comes back with the former holder's lease, while the present one is cut off and goes on. The third says nothing. The former
+    holder cannot follow the present one, so its data does not reveal the later timeline.
     """
     yield from stage.led()
     former, heir, _ = stage.cast()
@@ -176,8 +280,12 @@ def restore_behind_a_cut(stage: Stage) -> Moves:
     stage.restore(image)
 
 
+@directed("snapshot-restored-under-a-restart", family="A20", plan=usual())
 def restore_under_a_restart(stage: Stage) -> Moves:
-    """As before, and the former holder's agent starts anew: only its disk knows that there was a later epoch."""
+    """Consul comes back from an old snapshot as the former holder's agent starts again.
+
+    As before, and the former holder's agent starts anew: only its disk knows that there was a later epoch.
+    """
     yield from stage.led()
     former, _, _ = stage.cast()
     image = stage.world.consul.store.image()
@@ -191,26 +299,24 @@ def restore_under_a_restart(stage: Stage) -> Moves:
     stage.restore(image)
 
 
-def restore_what_the_holder_saw_last(back_s: float) -> Callable[[Stage], Moves]:
-    """Consul comes back with the lease of a holder that was away, and never heard of its successor. `back_s`: when it returns."""
-
-    def moves(stage: Stage) -> Moves:
-        yield from stage.led()
-        holder, _, _ = stage.cast()
-        image = stage.world.consul.store.image()
-        stage.isolate(holder)
-        yield from stage.until(lambda: stage.is_led_by_another(holder))
-        yield stage.rng.uniform(1.0, 2.0)
-        stage.gate(lambda request: writes_heartbeat(request, request.host), Fate(is_dropped=True), times=0 if back_s else 4)
-        stage.restore(image)
-        yield back_s
-        stage.join(holder.name, [name for name in stage.world.hosts if name != holder.name])
-
-    return moves
+@directed("snapshot-restored-to-what-a-holder-saw-last", family="A20", plan=usual())
+def snapshot_restored_to_what_a_holder_saw_last(stage: Stage) -> Moves:
+    """Consul comes back from before a takeover; later its old holder, who was away, does, too."""
+    return restore_what_the_holder_saw_last(8.0)(stage)
 
 
+@directed("snapshot-restored-as-the-holder-comes-back", family="A20", plan=usual())
+def snapshot_restored_as_the_holder_comes_back(stage: Stage) -> Moves:
+    """The same, and the old holder is back at once."""
+    return restore_what_the_holder_saw_last(0.0)(stage)
+
+
+@directed("snapshot-restored-under-a-renewal", family="A20", plan=usual())
 def renew_over_a_restore(stage: Stage) -> Moves:
-    """Consul sits on the last renewal of a holder that hears nothing, and carries it out once it was restored from before the takeover."""
+    """A renewal that was on its way commits in a Consul that was restored from before the takeover.
+
+    Consul sits on the last renewal of a holder that hears nothing, and carries it out once it was restored from before the takeover.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     image = stage.world.consul.store.image()
@@ -226,8 +332,12 @@ def renew_over_a_restore(stage: Stage) -> Moves:
     stage.join(holder.name, [name for name in stage.world.hosts if name != holder.name])
 
 
+@directed("snapshot-restored-to-an-earlier-set", family="A20", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=40.0))
 def restore_an_earlier_set(stage: Stage) -> Moves:
-    """Consul comes back from before the sync set changed. Only the holder has seen that; the others were off."""
+    """Consul comes back with an earlier sync set of the same epoch; all but the holder were off since.
+
+    Consul comes back from before the sync set changed. Only the holder has seen that; the others were off.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     image = stage.world.consul.store.image()
@@ -237,8 +347,12 @@ def restore_an_earlier_set(stage: Stage) -> Moves:
     stage.part(holder.name, [heir.name, third.name])
 
 
+@directed("snapshot-restored-to-an-earlier-set-under-a-power-cut", family="A20", plan=usual(40.0))
 def restore_an_earlier_set_under_a_power_cut(stage: Stage) -> Moves:
-    """The same, and who is in the later set has seen it, loses its power, and is the only one to remember it: the holder is cut off."""
+    """The same, but a member of the later set saw it change, and lost its power.
+
+    The same, and who is in the later set has seen it, loses its power, and is the only one to remember it: the holder is cut off.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     image = stage.world.consul.store.image()
@@ -246,117 +360,3 @@ def restore_an_earlier_set_under_a_power_cut(stage: Stage) -> Moves:
     yield from _restored_after_another_set(stage, image)
     stage.isolate(holder)
     stage.strike("power_off", third, 0.5)
-
-
-def _restored_after_another_set(stage: Stage, image: Image) -> Moves:
-    record = stage.record
-    before = None if record is None else record.sync_set
-    yield from stage.until(lambda: stage.record is not None and stage.record.sync_set != before)
-    yield from stage.renewed()
-    yield 1.0
-    stage.restore(image)
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed(
-        "edge-of-the-clocks",
-        "The holder's clocks are as slow, the others' as fast as is allowed, and the holder is cut off.",
-        "A15",
-        isolate_the_holder,
-        with_terms(80.0, 0.5, 100.0, SLOW_HOLDER),
-    ),
-    Directed(
-        "slow-fence",
-        "The agent is gone and the watchdog's fence takes nearly its whole budget.",
-        "A15",
-        isolate_without_agent,
-        with_terms(5.0, 3.0, 28.0),
-    ),
-    Directed(
-        "slewed-clock", "One of two clocks is slewed by eight percent.", "A21", isolate_the_holder, with_terms(30.0, 0.5, 42.0, SLEWED_BOOT)
-    ),
-    Directed("shorter-terms", "A shorter ttl commits and its answer is lost.", "A11", shorten_terms, with_terms(8.0, 0.5, 28.0)),
-    Directed(
-        "shorter-terms-then-death",
-        "After two renewals with a shorter ttl the agent dies; the watchdog holds the longer deadline.",
-        "A11",
-        shorten_terms_and_die,
-        with_terms(8.0, 0.5, 28.0),
-    ),
-    Directed("holder-returns-as-it-is-taken", "A holder comes back as its lease is taken over.", "A1", return_as_it_is_taken, usual()),
-    Directed("holder-cut-off", "The holder is cut off from everybody.", "fault 11", isolate_the_holder, usual()),
-    Directed("agent-gone", "The holder is cut off, and its agent is gone.", "fault 3", isolate_without_agent, usual()),
-    Directed("session-ended-behind-a-cut", "The session of a holder that lives by promises ends.", "A4", end_the_session, usual()),
-    Directed(
-        "started-again-on-hearsay",
-        "A restarted agent reads its lease and cannot renew it.",
-        "A13",
-        start_again_on_hearsay,
-        usual(failsafe=False),
-    ),
-    Directed("wish-taken-back", "A give-up is on its way when its reason goes.", "A7", take_the_wish_back, usual(on_crash=OnCrash.RESTART)),
-    Directed("late-news", "A holder hears long after it that its renewal has committed.", "D", hear_late, usual()),
-    Directed(
-        "key-deleted-and-folder-lost",
-        "The key is deleted, and a member has lost all memory of it.",
-        "A4",
-        delete_key_and_lose_folder,
-        usual(),
-    ),
-    Directed(
-        "key-deleted-under-a-restart",
-        "The key is deleted as its holder's agent starts again.",
-        "A4",
-        delete_key_under_a_restart,
-        usual(),
-    ),
-    Directed(
-        "snapshot-restored-behind-a-cut",
-        "Consul comes back from an old snapshot while the present holder is cut off from it.",
-        "A20",
-        restore_behind_a_cut,
-        usual(),
-    ),
-    Directed(
-        "snapshot-restored-under-a-restart",
-        "Consul comes back from an old snapshot as the former holder's agent starts again.",
-        "A20",
-        restore_under_a_restart,
-        usual(),
-    ),
-    Directed(
-        "snapshot-restored-to-what-a-holder-saw-last",
-        "Consul comes back from before a takeover; later its old holder, who was away, does, too.",
-        "A20",
-        restore_what_the_holder_saw_last(8.0),
-        usual(),
-    ),
-    Directed(
-        "snapshot-restored-as-the-holder-comes-back",
-        "The same, and the old holder is back at once.",
-        "A20",
-        restore_what_the_holder_saw_last(0.0),
-        usual(),
-    ),
-    Directed(
-        "snapshot-restored-under-a-renewal",
-        "A renewal that was on its way commits in a Consul that was restored from before the takeover.",
-        "A20",
-        renew_over_a_restore,
-        usual(),
-    ),
-    Directed(
-        "snapshot-restored-to-an-earlier-set",
-        "Consul comes back with an earlier sync set of the same epoch; all but the holder were off since.",
-        "A20",
-        restore_an_earlier_set,
-        lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=40.0),
-    ),
-    Directed(
-        "snapshot-restored-to-an-earlier-set-under-a-power-cut",
-        "The same, but a member of the later set saw it change, and lost its power.",
-        "A20",
-        restore_an_earlier_set_under_a_power_cut,
-        usual(40.0),
-    ),
-)

@@ -11,7 +11,7 @@ from agent.decision.lease import lease_key, order_key
 from agent.decision.order import SILENCE_S, OrderKind, OrderRequest
 from agent.decision.view import Branch, IntentKind
 from agent.simulation.consul import Fate, Request
-from agent.simulation.directed.schedule import Directed, configure, usual
+from agent.simulation.directed.schedule import configure, directed, usual
 from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat, writes_lease
 from agent.simulation.engines import EngineName, turned
 from agent.simulation.host import Host
@@ -66,110 +66,7 @@ def old_leader_returns(stage: Stage, *, with_archive: bool) -> Moves:
     stage.expect(stage.world.situation_of(holder.name) == "diverged", SILENT_LOSS, "the old leader is not held")
 
 
-def failover_beside_a_live_leader(stage: Stage) -> Moves:
-    """Both standbys vote against a leader that they cannot reach. It still renews its lease, and serves other clients."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    stage.part(holder.name, [standby.name, third.name])
-    yield 12.0
-    yield from stage.renewed()
-    stage.strike("freeze_agent", holder, 4.0)
-    yield 1.1
-    _type(stage, OrderKind.FAILOVER, standby)
-
-
-def eligible_member_returns(stage: Stage) -> Moves:
-    """The last leader comes back after the operator has confirmed, and has not been able to take its lease yet."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    stage.gate(lambda request: writes_lease(request, holder), Fate(is_dropped=True), times=10)
-    stage.gate(_writes_order, Fate(delay_s=4.0))
-    _type(stage, OrderKind.FAILOVER, standby, then=holder.power_on)
-    yield 8.0
-    stage.expect(not standby.database.serves, SILENT_LOSS, "writes were given up although a member that has them is eligible")
-
-
-def cancelled_failover(stage: Stage) -> Moves:
-    """The takeover hangs in Consul, the operator cancels, and then the takeover arrives."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    stage.gate(lambda request: writes_lease(request, standby), Fate(delay_s=1.5))
-    stage.world.operator.type(third, OrderRequest(OrderKind.FAILOVER, standby.name), cancel_after_s=0.5)
-    yield 5.0
-
-
-def failover_outlives_a_power_cut(stage: Stage) -> Moves:
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    stage.gate(_writes_order, Fate(delay_s=0.5))
-    _type(stage, OrderKind.FAILOVER, standby)
-    yield 0.2
-    standby.power_off()
-    third.power_off()
-    yield 5.0
-    standby.power_on()
-    third.power_on()
-    yield 14.0
-    stage.expect(not standby.database.serves, SILENT_LOSS, "an order from before a restart was carried out")
-
-
-def failover_outlives_its_outage(stage: Stage) -> Moves:
-    """The order hangs in Consul. Meanwhile the leader returns, acknowledges more writes, and dies again."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    stage.part(holder.name, [standby.name, third.name])
-    stage.gate(_writes_order, Fate(delay_s=24.0))
-    _type(stage, OrderKind.FAILOVER, standby, then=holder.power_on)
-    yield 12.0
-    holder.power_off()
-    stage.join(holder.name, [standby.name, third.name])
-    yield 18.0
-    stage.expect(not standby.database.serves, SILENT_LOSS, "an order was carried out in a later outage")
-
-
 # ------------------------------------------------------------------ a lost coordinator
-
-
-def consul_is_lost(stage: Stage) -> Moves:
-    """It is wiped, restored or edited. The primary runs throughout, and a failover works afterwards."""
-    yield from stage.led()
-    holder, _, third = stage.cast()
-    life = holder.database.life
-    yield 6.0
-    stage.strike(stage.rng.choice(("wipe_consul", "restore_snapshot", "overwrite_key")), holder)
-    yield 9.0
-    request = stage.world.operator.advised(third)
-    stage.expect(request == OrderRequest(OrderKind.RECOVER, holder.name), PROGRESS, f"status names {request}")
-    stage.world.operator.type(third, OrderRequest(OrderKind.RECOVER, holder.name))
-    yield 6.0
-    stage.expect(stage.world.is_well() and holder.database.life == life, PROGRESS, "the primary did not run throughout")
-    holder.kill_service("it crashed")
-    yield from stage.another_leads(holder, "no failover follows the recovery")
-
-
-def restored_vote_counts(stage: Stage) -> Moves:
-    """A node that has missed everything finds a vote and a late heartbeat in a restored Consul, and takes the lease."""
-    yield from stage.led()
-    holder, voter, third = stage.cast()
-    stage.isolate(holder)
-    yield from stage.until(lambda: stage.says_down(voter.name))
-    image = stage.world.consul.store.image()
-    stage.isolate(third)
-    late_heartbeat = stage.copy_of(lambda request: writes_heartbeat(request, voter))
-    yield 0.3
-    stage.join(holder.name, [voter.name, *stage.world.consul.servers])
-    yield 5.0
-    stage.gate(lambda request: request.host is not third, Fate(is_dropped=True), times=1000)
-    stage.restore(image)
-    yield 7.0
-    stage.join(third.name, stage.world.consul.servers)
-    yield 3.0
-    late_heartbeat()
-    yield 4.0
 
 
 def recovery_moves_the_primary(stage: Stage, *, stops_streaming: bool) -> Moves:
@@ -189,40 +86,6 @@ def recovery_moves_the_primary(stage: Stage, *, stops_streaming: bool) -> Moves:
         yield from _leads(stage, standby)
 
 
-def chosen_member_dies(stage: Stage) -> Moves:
-    """It dies between its lease and its promotion, and a standby is left whose history the operator has rejected."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield 2.0
-    rejected = third.database
-    rejected.upstream, rejected.history = None, (*rejected.history, Branch(rejected.timeline, rejected.lsn))
-    rejected.log, rejected.timeline = [*rejected.log, *range(-1, -500, -1)], rejected.timeline + 1
-    stage.strike("freeze_agent", third, 12.0)
-    stage.part(third.name, [holder.name])
-    yield 11.0
-    stage.strike("wipe_consul", holder)
-    yield 7.0
-    _type(stage, OrderKind.RECOVER, standby)
-    yield from stage.until(lambda: stage.record is not None)
-    standby.power_off()
-    stage.keep_frozen(holder, 12.0)
-    yield 12.0
-
-
-def leader_missing_from_the_file(stage: Stage) -> Moves:
-    """The other two continue without Consul. The operator removes them from one host's configuration, and recovers there."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    _continue_apart(stage, holder, standby, third)
-    yield 1.0
-    stage.strike("wipe_consul", third)
-    configure(stage.world, third.name, replace(third.spec, members={third.name: third.spec.members[third.name]}))
-    yield 7.0
-    _type(stage, OrderKind.RECOVER, third)
-    yield 6.0
-    configure(stage.world, third.name, stage.world.plan.spec)
-
-
 # ------------------------------------------------------------------ --assume-down
 
 
@@ -230,15 +93,6 @@ def _continue_apart(stage: Stage, holder: Host, standby: Host, third: Host) -> N
     for host in (holder, standby):
         stage.part_from_consul(host)
     stage.part(third.name, [holder.name, standby.name])
-
-
-def assumed_down_too_soon(stage: Stage) -> Moves:
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    _continue_apart(stage, holder, standby, third)
-    yield 10.0
-    _type(stage, OrderKind.RECOVER, third, holder, standby)
-    yield 10.0
 
 
 def mistaken_operator(stage: Stage, *, contact_after_s: float) -> Moves:
@@ -277,68 +131,6 @@ def _recover_alone_and_reboot(stage: Stage, survivor: Host) -> Moves:
     survivor.power_off()
     survivor.power_on()
     yield from _leads(stage, survivor)
-
-
-def survivor_reboots(stage: Stage) -> Moves:
-    """It must come back without the lost voters. When they return, they must accept the new Consul."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _recover_alone_and_reboot(stage, third)
-    holder.power_on()
-    standby.power_on()
-    yield 6.0
-    stage.expect(stage.record and len(stage.record.voters) == 3, PROGRESS, "the returned nodes do not vote")
-    stage.expect(stage.world.situation_of(standby.name) != "went_back", PROGRESS, "a returned node does not accept the new Consul")
-
-
-def restore_reopens_the_order(stage: Stage) -> Moves:
-    """Consul is restored from a snapshot that was taken during a recovery. The order is open again, and blocks any other."""
-    yield from stage.led()
-    holder, standby, _ = stage.cast()
-    stage.strike("wipe_consul", holder)
-    yield 7.0
-    _type(stage, OrderKind.RECOVER, standby)
-    yield from stage.until(lambda: order_key(GROUP, "leader") in stage.world.consul.store.entries)
-    image = stage.world.consul.store.image()
-    yield from _leads(stage, standby)
-    yield 2.0
-    stage.restore(image)
-    stage.strike("freeze_agent", standby, 6.0)
-    yield 13.0
-    _type(stage, OrderKind.RECOVER, standby)
-    yield from stage.somebody_leads("the restored order blocks a new recovery", 12.0)
-
-
-def recovered_twice(stage: Stage) -> Moves:
-    """The survivor is lost in turn. The others, which never heard of it, are recovered. Then it returns, and must not outrank them."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _recover_alone_and_reboot(stage, third)
-    third.power_off()
-    stage.strike("wipe_consul", third)
-    holder.power_on()
-    standby.power_on()
-    yield SILENCE_S + 5.0
-    _type(stage, OrderKind.RECOVER, holder, third)
-    yield from _leads(stage, holder)
-    third.power_on()
-    yield 6.0
-    stage.expect(stage.world.situation_of(third.name) == "diverged", PROGRESS, "the earlier recovery outranks the later one")
-
-
-def same_timeline_twice(stage: Stage) -> Moves:
-    """A node that is assumed down has followed a promotion that no other node knows, to the same number at the same LSN."""
-    yield from stage.led()
-    _, standby, third = stage.cast()
-    yield from _recover_alone(stage, third)
-    database = standby.database
-    chosen = third.database
-    fork = chosen.history[-1].switch_lsn
-    database.log = [*chosen.log[:fork], -1, -2]
-    database.timeline = chosen.timeline
-    database.history = chosen.history
-    standby.power_on()
-    yield 6.0
 
 
 def redis_restarts_empty(stage: Stage, *, after_the_lease: bool) -> Moves:
@@ -383,8 +175,354 @@ def restored_data(stage: Stage, *, forks: bool) -> Moves:
     stage.expect({stage.world.situation_of(host.name) for host in (standby, third)} == {"diverged"}, SILENT_LOSS, "they are not held")
 
 
+def _redis(plan_of: Callable[[int], Plan]) -> Callable[[int], Plan]:
+    return lambda seed: replace(turned(plan_of(seed), EngineName.REDIS), saves_every_s=None, appends=False)
+
+
+ASYNC = partial(usual, durability=Durability.ASYNC)
+
+
+@directed("forced-and-returned", family="orders", plan=usual(36.0))
+def forced_and_returned(stage: Stage) -> Moves:
+    """The old leader returns after a forced failover."""
+    return old_leader_returns(stage, with_archive=False)
+
+
+@directed("forced-with-archive", family="orders", plan=usual(36.0))
+def forced_with_archive(stage: Stage) -> Moves:
+    """It returns, and the WAL archive has the new timeline."""
+    return old_leader_returns(stage, with_archive=True)
+
+
+@directed("forced-too-soon", family="orders", plan=usual())
+def failover_beside_a_live_leader(stage: Stage) -> Moves:
+    """The operator forces a failover while the leader renews.
+
+    Both standbys vote against a leader that they cannot reach. It still renews its lease, and serves other clients.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    stage.part(holder.name, [standby.name, third.name])
+    yield 12.0
+    yield from stage.renewed()
+    stage.strike("freeze_agent", holder, 4.0)
+    yield 1.1
+    _type(stage, OrderKind.FAILOVER, standby)
+
+
+@directed("eligible-after-all", family="orders", plan=usual(32.0))
+def eligible_member_returns(stage: Stage) -> Moves:
+    """An eligible member returns between the plan and the takeover.
+
+    The last leader comes back after the operator has confirmed, and has not been able to take its lease yet.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    yield from _lose_the_leader_alone(stage, holder, (standby, third))
+    stage.gate(lambda request: writes_lease(request, holder), Fate(is_dropped=True), times=10)
+    stage.gate(_writes_order, Fate(delay_s=4.0))
+    _type(stage, OrderKind.FAILOVER, standby, then=holder.power_on)
+    yield 8.0
+    stage.expect(not standby.database.serves, SILENT_LOSS, "writes were given up although a member that has them is eligible")
+
+
+@directed("failover-cancelled", family="orders", plan=usual())
+def cancelled_failover(stage: Stage) -> Moves:
+    """A takeover arrives after its order was withdrawn.
+
+    The takeover hangs in Consul, the operator cancels, and then the takeover arrives.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    yield from _lose_the_leader_alone(stage, holder, (standby, third))
+    stage.gate(lambda request: writes_lease(request, standby), Fate(delay_s=1.5))
+    stage.world.operator.type(third, OrderRequest(OrderKind.FAILOVER, standby.name), cancel_after_s=0.5)
+    yield 5.0
+
+
+@directed("order-and-power-cut", family="orders", plan=usual(42.0))
+def failover_outlives_a_power_cut(stage: Stage) -> Moves:
+    """All hosts restart while an order is open."""
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    yield from _lose_the_leader_alone(stage, holder, (standby, third))
+    stage.gate(_writes_order, Fate(delay_s=0.5))
+    _type(stage, OrderKind.FAILOVER, standby)
+    yield 0.2
+    standby.power_off()
+    third.power_off()
+    yield 5.0
+    standby.power_on()
+    third.power_on()
+    yield 14.0
+    stage.expect(not standby.database.serves, SILENT_LOSS, "an order from before a restart was carried out")
+
+
+@directed("order-in-next-outage", family="orders", plan=usual(52.0))
+def failover_outlives_its_outage(stage: Stage) -> Moves:
+    """An order arrives during the next outage.
+
+    The order hangs in Consul. Meanwhile the leader returns, acknowledges more writes, and dies again.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    yield from _lose_the_leader_alone(stage, holder, (standby, third))
+    stage.part(holder.name, [standby.name, third.name])
+    stage.gate(_writes_order, Fate(delay_s=24.0))
+    _type(stage, OrderKind.FAILOVER, standby, then=holder.power_on)
+    yield 12.0
+    holder.power_off()
+    stage.join(holder.name, [standby.name, third.name])
+    yield 18.0
+    stage.expect(not standby.database.serves, SILENT_LOSS, "an order was carried out in a later outage")
+
+
+@directed("consul-lost", family="orders", plan=usual(34.0))
+def consul_is_lost(stage: Stage) -> Moves:
+    """Consul loses the lease while all members are healthy.
+
+    It is wiped, restored or edited. The primary runs throughout, and a failover works afterwards.
+    """
+    yield from stage.led()
+    holder, _, third = stage.cast()
+    life = holder.database.life
+    yield 6.0
+    stage.strike(stage.rng.choice(("wipe_consul", "restore_snapshot", "overwrite_key")), holder)
+    yield 9.0
+    request = stage.world.operator.advised(third)
+    stage.expect(request == OrderRequest(OrderKind.RECOVER, holder.name), PROGRESS, f"status names {request}")
+    stage.world.operator.type(third, OrderRequest(OrderKind.RECOVER, holder.name))
+    yield 6.0
+    stage.expect(stage.world.is_well() and holder.database.life == life, PROGRESS, "the primary did not run throughout")
+    holder.kill_service("it crashed")
+    yield from stage.another_leads(holder, "no failover follows the recovery")
+
+
+@directed("restored-vote", family="orders", plan=ASYNC(34.0))
+def restored_vote_counts(stage: Stage) -> Moves:
+    """A restored vote meets a node that has missed the restore.
+
+    A node that has missed everything finds a vote and a late heartbeat in a restored Consul, and takes the lease.
+    """
+    yield from stage.led()
+    holder, voter, third = stage.cast()
+    stage.isolate(holder)
+    yield from stage.until(lambda: stage.says_down(voter.name))
+    image = stage.world.consul.store.image()
+    stage.isolate(third)
+    late_heartbeat = stage.copy_of(lambda request: writes_heartbeat(request, voter))
+    yield 0.3
+    stage.join(holder.name, [voter.name, *stage.world.consul.servers])
+    yield 5.0
+    stage.gate(lambda request: request.host is not third, Fate(is_dropped=True), times=1000)
+    stage.restore(image)
+    yield 7.0
+    stage.join(third.name, stage.world.consul.servers)
+    yield 3.0
+    late_heartbeat()
+    yield 4.0
+
+
+@directed("recovered-elsewhere", family="orders", plan=usual())
+def recovered_elsewhere(stage: Stage) -> Moves:
+    """A recovery names a standby, and the primary is slow to stop."""
+    return recovery_moves_the_primary(stage, stops_streaming=False)
+
+
+@directed("recovered-behind", family="orders", plan=ASYNC())
+def recovered_behind(stage: Stage) -> Moves:
+    """The named standby stops streaming after the plan."""
+    return recovery_moves_the_primary(stage, stops_streaming=True)
+
+
+@directed("chosen-member-dies", family="orders", plan=ASYNC(46.0, max_lag_bytes=10))
+def chosen_member_dies(stage: Stage) -> Moves:
+    """The named member dies before its promotion.
+
+    It dies between its lease and its promotion, and a standby is left whose history the operator has rejected.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    yield 2.0
+    rejected = third.database
+    rejected.upstream, rejected.history = None, (*rejected.history, Branch(rejected.timeline, rejected.lsn))
+    rejected.log, rejected.timeline = [*rejected.log, *range(-1, -500, -1)], rejected.timeline + 1
+    stage.strike("freeze_agent", third, 12.0)
+    stage.part(third.name, [holder.name])
+    yield 11.0
+    stage.strike("wipe_consul", holder)
+    yield 7.0
+    _type(stage, OrderKind.RECOVER, standby)
+    yield from stage.until(lambda: stage.record is not None)
+    standby.power_off()
+    stage.keep_frozen(holder, 12.0)
+    yield 12.0
+
+
+@directed("leader-not-in-the-file", family="orders", plan=usual())
+def leader_missing_from_the_file(stage: Stage) -> Moves:
+    """A live leader is removed from one host's configuration.
+
+    The other two continue without Consul. The operator removes them from one host's configuration, and recovers there.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    _continue_apart(stage, holder, standby, third)
+    yield 1.0
+    stage.strike("wipe_consul", third)
+    configure(stage.world, third.name, replace(third.spec, members={third.name: third.spec.members[third.name]}))
+    yield 7.0
+    _type(stage, OrderKind.RECOVER, third)
+    yield 6.0
+    configure(stage.world, third.name, stage.world.plan.spec)
+
+
+@directed("assumed-down-too-soon", family="orders", plan=usual())
+def assumed_down_too_soon(stage: Stage) -> Moves:
+    """Live nodes are assumed down after a short partition."""
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    _continue_apart(stage, holder, standby, third)
+    yield 10.0
+    _type(stage, OrderKind.RECOVER, third, holder, standby)
+    yield 10.0
+
+
+@directed("mistaken-briefly", family="orders", plan=usual(90.0))
+def mistaken_briefly(stage: Stage) -> Moves:
+    """Nodes that are assumed down are reached just after the recovery."""
+    return mistaken_operator(stage, contact_after_s=1.0)
+
+
+@directed("mistaken-for-long", family="orders", plan=usual(95.0))
+def mistaken_for_long(stage: Stage) -> Moves:
+    """They are reached when there are two primaries."""
+    return mistaken_operator(stage, contact_after_s=10.0)
+
+
+@directed("survivor-reboots", family="orders", plan=usual(110.0))
+def survivor_reboots(stage: Stage) -> Moves:
+    """The only survivor reboots, and then the lost hosts return.
+
+    It must come back without the lost voters. When they return, they must accept the new Consul.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    yield from _recover_alone_and_reboot(stage, third)
+    holder.power_on()
+    standby.power_on()
+    yield 6.0
+    stage.expect(stage.record and len(stage.record.voters) == 3, PROGRESS, "the returned nodes do not vote")
+    stage.expect(stage.world.situation_of(standby.name) != "went_back", PROGRESS, "a returned node does not accept the new Consul")
+
+
+@directed("order-restored", family="orders", plan=usual(42.0))
+def restore_reopens_the_order(stage: Stage) -> Moves:
+    """Consul is restored to a moment when an order was open.
+
+    Consul is restored from a snapshot that was taken during a recovery. The order is open again, and blocks any other.
+    """
+    yield from stage.led()
+    holder, standby, _ = stage.cast()
+    stage.strike("wipe_consul", holder)
+    yield 7.0
+    _type(stage, OrderKind.RECOVER, standby)
+    yield from stage.until(lambda: order_key(GROUP, "leader") in stage.world.consul.store.entries)
+    image = stage.world.consul.store.image()
+    yield from _leads(stage, standby)
+    yield 2.0
+    stage.restore(image)
+    stage.strike("freeze_agent", standby, 6.0)
+    yield 13.0
+    _type(stage, OrderKind.RECOVER, standby)
+    yield from stage.somebody_leads("the restored order blocks a new recovery", 12.0)
+
+
+@directed("recovered-twice", family="orders", plan=usual(180.0))
+def recovered_twice(stage: Stage) -> Moves:
+    """Each side is recovered without the other.
+
+    The survivor is lost in turn. The others, which never heard of it, are recovered. Then it returns, and must not outrank them.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    yield from _recover_alone_and_reboot(stage, third)
+    third.power_off()
+    stage.strike("wipe_consul", third)
+    holder.power_on()
+    standby.power_on()
+    yield SILENCE_S + 5.0
+    _type(stage, OrderKind.RECOVER, holder, third)
+    yield from _leads(stage, holder)
+    third.power_on()
+    yield 6.0
+    stage.expect(stage.world.situation_of(third.name) == "diverged", PROGRESS, "the earlier recovery outranks the later one")
+
+
+@directed("same-timeline-twice", family="orders", plan=usual(90.0))
+def same_timeline_twice(stage: Stage) -> Moves:
+    """Both sides have promoted to one number at one LSN.
+
+    A node that is assumed down has followed a promotion that no other node knows, to the same number at the same LSN.
+    """
+    yield from stage.led()
+    _, standby, third = stage.cast()
+    yield from _recover_alone(stage, third)
+    database = standby.database
+    chosen = third.database
+    fork = chosen.history[-1].switch_lsn
+    database.log = [*chosen.log[:fork], -1, -2]
+    database.timeline = chosen.timeline
+    database.history = chosen.history
+    standby.power_on()
+    yield 6.0
+
+
+@directed("named-redis-empty", family="orders", plan=_redis(usual(92.0)))
+def named_redis_empty(stage: Stage) -> Moves:
+    """The named Redis restarts empty after the plan."""
+    return redis_restarts_empty(stage, after_the_lease=False)
+
+
+@directed("chosen-redis-empty", family="orders", plan=_redis(usual(92.0)))
+def chosen_redis_empty(stage: Stage) -> Moves:
+    """It restarts empty before its promotion."""
+    return redis_restarts_empty(stage, after_the_lease=True)
+
+
+@directed("restore-installed", family="orders", plan=usual())
+def restore_installed(stage: Stage) -> Moves:
+    """A point-in-time restore is installed."""
+    return restored_data(stage, forks=True)
+
+
+@directed("restore-looks-ahead", family="orders", plan=usual())
+def restore_looks_ahead(stage: Stage) -> Moves:
+    """Restored data seems to continue the others' history."""
+    return restored_data(stage, forks=False)
+
+
+@directed("consul-replaced-early", family="orders", plan=usual())
+def consul_replaced_before_bootstrap(stage: Stage) -> Moves:
+    """Consul is replaced before the first lease.
+
+    The agents have met one Consul, and find another before the last member is up.
+    """
+    late = stage.world.members[-1]
+    stage.isolate(late)
+    yield 4.0
+    stage.strike("wipe_consul", late)
+    stage.join(late.name, stage.world.hosts)
+    stage.world.operator.attend(20.0)
+    yield from stage.somebody_leads("status names no command that bootstraps the group in the new coordinator")
+
+
+@directed("reinit-too-late", family="orders", plan=usual(48.0))
 def reinit_after_a_failover(stage: Stage) -> Moves:
-    """The order hangs in Consul. By the time that it arrives, the member has writes that a forced failover gave up."""
+    """A reinit arrives after the leader has changed.
+
+    The order hangs in Consul. By the time that it arrives, the member has writes that a forced failover gave up.
+    """
     yield from stage.led()
     holder, standby, third = stage.cast()
     stage.gate(lambda request: order_key(GROUP, f"reinit-{standby.name}") in (op.key for op in request.transaction), Fate(delay_s=22.0))
@@ -397,90 +535,3 @@ def reinit_after_a_failover(stage: Stage) -> Moves:
     _type(stage, OrderKind.FAILOVER, third)
     yield from _leads(stage, third)
     yield 16.0
-
-
-def _redis(plan_of: Callable[[int], Plan]) -> Callable[[int], Plan]:
-    return lambda seed: replace(turned(plan_of(seed), EngineName.REDIS), saves_every_s=None, appends=False)
-
-
-def consul_replaced_before_bootstrap(stage: Stage) -> Moves:
-    """The agents have met one Consul, and find another before the last member is up."""
-    late = stage.world.members[-1]
-    stage.isolate(late)
-    yield 4.0
-    stage.strike("wipe_consul", late)
-    stage.join(late.name, stage.world.hosts)
-    stage.world.operator.attend(20.0)
-    yield from stage.somebody_leads("status names no command that bootstraps the group in the new coordinator")
-
-
-def _schedule(name: str, sentence: str, moves: Callable[[Stage], Moves], plan: Callable[[int], Plan]) -> Directed:
-    return Directed(name, sentence, "orders", moves, plan)
-
-
-ASYNC = partial(usual, durability=Durability.ASYNC)
-SCHEDULES: tuple[Directed, ...] = (
-    _schedule(
-        "forced-and-returned",
-        "The old leader returns after a forced failover.",
-        partial(old_leader_returns, with_archive=False),
-        usual(36.0),
-    ),
-    _schedule(
-        "forced-with-archive",
-        "It returns, and the WAL archive has the new timeline.",
-        partial(old_leader_returns, with_archive=True),
-        usual(36.0),
-    ),
-    _schedule("forced-too-soon", "The operator forces a failover while the leader renews.", failover_beside_a_live_leader, usual()),
-    _schedule("eligible-after-all", "An eligible member returns between the plan and the takeover.", eligible_member_returns, usual(32.0)),
-    _schedule("failover-cancelled", "A takeover arrives after its order was withdrawn.", cancelled_failover, usual()),
-    _schedule("order-and-power-cut", "All hosts restart while an order is open.", failover_outlives_a_power_cut, usual(42.0)),
-    _schedule("order-in-next-outage", "An order arrives during the next outage.", failover_outlives_its_outage, usual(52.0)),
-    _schedule("consul-lost", "Consul loses the lease while all members are healthy.", consul_is_lost, usual(34.0)),
-    _schedule("restored-vote", "A restored vote meets a node that has missed the restore.", restored_vote_counts, ASYNC(34.0)),
-    _schedule(
-        "recovered-elsewhere",
-        "A recovery names a standby, and the primary is slow to stop.",
-        partial(recovery_moves_the_primary, stops_streaming=False),
-        usual(),
-    ),
-    _schedule(
-        "recovered-behind",
-        "The named standby stops streaming after the plan.",
-        partial(recovery_moves_the_primary, stops_streaming=True),
-        ASYNC(),
-    ),
-    _schedule("chosen-member-dies", "The named member dies before its promotion.", chosen_member_dies, ASYNC(46.0, max_lag_bytes=10)),
-    _schedule("leader-not-in-the-file", "A live leader is removed from one host's configuration.", leader_missing_from_the_file, usual()),
-    _schedule("assumed-down-too-soon", "Live nodes are assumed down after a short partition.", assumed_down_too_soon, usual()),
-    _schedule(
-        "mistaken-briefly",
-        "Nodes that are assumed down are reached just after the recovery.",
-        partial(mistaken_operator, contact_after_s=1.0),
-        usual(90.0),
-    ),
-    _schedule(
-        "mistaken-for-long", "They are reached when there are two primaries.", partial(mistaken_operator, contact_after_s=10.0), usual(95.0)
-    ),
-    _schedule("survivor-reboots", "The only survivor reboots, and then the lost hosts return.", survivor_reboots, usual(110.0)),
-    _schedule("order-restored", "Consul is restored to a moment when an order was open.", restore_reopens_the_order, usual(42.0)),
-    _schedule("recovered-twice", "Each side is recovered without the other.", recovered_twice, usual(180.0)),
-    _schedule("same-timeline-twice", "Both sides have promoted to one number at one LSN.", same_timeline_twice, usual(90.0)),
-    _schedule(
-        "named-redis-empty",
-        "The named Redis restarts empty after the plan.",
-        partial(redis_restarts_empty, after_the_lease=False),
-        _redis(usual(92.0)),
-    ),
-    _schedule(
-        "chosen-redis-empty",
-        "It restarts empty before its promotion.",
-        partial(redis_restarts_empty, after_the_lease=True),
-        _redis(usual(92.0)),
-    ),
-    _schedule("restore-installed", "A point-in-time restore is installed.", partial(restored_data, forks=True), usual()),
-    _schedule("restore-looks-ahead", "Restored data seems to continue the others' history.", partial(restored_data, forks=False), usual()),
-    _schedule("consul-replaced-early", "Consul is replaced before the first lease.", consul_replaced_before_bootstrap, usual()),
-    _schedule("reinit-too-late", "A reinit arrives after the leader has changed.", reinit_after_a_failover, usual(48.0)),
-)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import Directed, usual
+from agent.simulation.directed.schedule import directed, usual
 from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat
 from agent.simulation.host import Host
 
@@ -15,8 +15,12 @@ def _stall(stage: Stage, host: Host, length_s: float) -> Moves:
     stage.join(host.name, stage.world.consul.servers)
 
 
+@directed("paused-and-stalled-twice", family="pause", plan=usual(34.0))
 def stall_twice(stage: Stage) -> Moves:
-    """Between two stalls a renewal commits before the leader has read a new heartbeat of any voter."""
+    """The coordinator stalls twice during a pause.
+
+    Between two stalls a renewal commits before the leader has read a new heartbeat of any voter.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     stage.ask(IntentKind.PAUSE)
@@ -29,8 +33,12 @@ def stall_twice(stage: Stage) -> Moves:
     yield 8.0
 
 
+@directed("stalled-before-disarming", family="pause", plan=usual())
 def stall_before_disarming(stage: Stage) -> Moves:
-    """The pause is committed, and the coordinator stalls before the voters have confirmed it: the watchdog is still armed."""
+    """The coordinator stalls just after a pause commits.
+
+    The pause is committed, and the coordinator stalls before the voters have confirmed it: the watchdog is still armed.
+    """
     yield from stage.led()
     holder, standby, third = stage.cast()
     for host in (standby, third):
@@ -41,9 +49,3 @@ def stall_before_disarming(stage: Stage) -> Moves:
     yield from _stall(stage, holder, 8.0)
     if not holder.database.serves:
         stage.world.invariants.broken("pause-disarms", "the primary was fenced although the voters could have extended its lease")
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed("paused-and-stalled-twice", "The coordinator stalls twice during a pause.", "pause", stall_twice, usual(34.0)),
-    Directed("stalled-before-disarming", "The coordinator stalls just after a pause commits.", "pause", stall_before_disarming, usual()),
-)

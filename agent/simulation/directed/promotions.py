@@ -10,7 +10,7 @@ from agent.decision.group import Durability
 from agent.decision.lease import LeaseState, Terms
 from agent.decision.view import ServiceState
 from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import WITH_WITNESS, Directed, plan_of, usual
+from agent.simulation.directed.schedule import WITH_WITNESS, directed, plan_of, usual
 from agent.simulation.directed.stage import Moves, Stage, writes_lease
 from agent.simulation.engines import EngineName, turned
 from agent.simulation.host import Host
@@ -20,95 +20,38 @@ from agent.simulation.redis import Server
 MOST_EPOCHS = 10
 
 
-def take_over_without_room(stage: Stage) -> Moves:
-    """The leader is away for a moment. The only standby that has every write takes over, and its disk is too full to promote."""
+def _redis_that_saves(seed: int) -> Plan:
+    plan = turned(plan_of(seed, replace(WITH_WITNESS, failsafe=False), lasts_s=85.0), EngineName.REDIS)
+    return replace(plan, saves_every_s=2.0, appends=False)
+
+
+def _redis_with_one_candidate(seed: int) -> Plan:
+    plan = turned(plan_of(seed, with_one_heir(WITH_WITNESS, "h1"), lasts_s=30.0), EngineName.REDIS)
+    return replace(plan, saves_every_s=None, appends=False)
+
+
+@directed("retaken-empty", family="loss", plan=_redis_with_one_candidate)
+def retake_without_a_memory(stage: Stage) -> Moves:
+    """An empty Redis reacquires its lease.
+
+    The leader's host boots with an empty Redis and no state directory. The other member has the data, and may not lead.
+    """
     yield from stage.led()
-    holder, heir, _ = stage.cast()
-
-    def fill(host: Host) -> None:
-        heir.database.is_full = heir.database.is_full or host is heir
-
-    stage.at_step("PromoteService", "place_history", fill)
+    holder, _, _ = stage.cast()
     holder.power_off()
-    yield from stage.until(lambda: heir.database.is_full)
-    yield stage.rng.uniform(0.0, 2.0)
+    stage.strike("lose_state", holder, 1.0)
+    yield 2.0
     holder.power_on()
-    yield from stage.another_leads(heir, "the new leader cannot promote, and no other member is eligible", within_s=25.0)
+    yield 20.0
+    stage.world.needs_person = True
 
 
-def die_before_the_first_write(stage: Stage) -> Moves:
-    """A holder that was fenced takes its own lease back, and its host dies before it leads: the standby it had promised has every write."""
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    stage.at_step("PromoteService", "place_history", lambda host: host.power_off() if host is holder else None)
-    for host in (holder, heir, third):
-        stage.isolate(host)
-    yield from stage.until(lambda: not holder.database.is_running)
-    stage.join(holder.name, stage.world.consul.servers)
-    yield from stage.until(lambda: not holder.is_up, 25.0)
-    for host in (heir, third):
-        stage.join(host.name, stage.world.hosts)
-    yield from stage.another_leads(holder, "the leader died before its promotion, and no other member is eligible", within_s=25.0)
-
-
-def lead_without_a_record(stage: Stage) -> Moves:
-    """Who took over leads and acknowledges, but no renewal says so. Its disk fills up, and the old leader is back, without those writes."""
-    yield from stage.led()
-    holder, heir, _ = stage.cast()
-    renews = Fate(is_dropped=True)
-    stage.gate(lambda r: writes_lease(r, heir, lambda record: record.state is LeaseState.HELD and record.sequence > 1), renews, times=50)
-    holder.power_off()
-    yield from stage.until(lambda: heir.database.state is ServiceState.PRIMARY)
-    stage.part(holder.name, [heir.name])
-    holder.power_on()
-    yield from stage.until(lambda: holder.database.is_running, 3.0)
-    yield stage.rng.uniform(0.3, 1.0)
-    heir.database.is_full = True
-    yield 6.0
-    heir.database.is_full = False
-
-
-def fail_everywhere(stage: Stage) -> Moves:
-    """Nobody can promote, for the same reason. Once it is mended somebody leads soon, and the lease did not go round and round."""
-    yield from stage.led()
-    holder, heir, _ = stage.cast()
-    mended: list[bool] = []
-
-    def refuse(_: Host) -> None:
-        if not mended:
-            raise ActionError("the schedule makes every promotion fail")
-
-    stage.at_step("PromoteService", "promote", refuse)
-    holder.power_off()
-    yield from stage.until(lambda: stage.record is not None and stage.record.holder == heir.name)
-    holder.power_on()
-    before = 0 if stage.record is None else stage.record.epoch
-    yield 60.0
-    epochs = 0 if stage.record is None else stage.record.epoch - before
-    mended.append(True)
-    if epochs > MOST_EPOCHS:
-        stage.world.invariants.broken("progress-after-heal", f"the lease went through {epochs} epochs in a minute")
-    yield from stage.somebody_leads("no member was promoted although promotions work again")
-
-
-def fail_on_two(stage: Stage) -> Moves:
-    """Two members cannot promote, the third could: they must not pass the lease to each other alone."""
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-
-    def refuse(host: Host) -> None:
-        if host is not third:
-            raise ActionError("the schedule has it that this one cannot promote")
-
-    stage.at_step("PromoteService", "promote", refuse)
-    holder.kill_service("it crashed")
-    yield from stage.until(lambda: third.database.serves, 40.0)
-    if not third.database.serves:
-        stage.world.invariants.broken("progress-after-heal", f"{third.name} can lead, and {holder.name} and {heir.name} do not let it")
-
-
+@directed("back-with-older-data", family="loss", plan=_redis_that_saves)
 def return_with_older_data(stage: Stage) -> Moves:
-    """The only Redis with all data has held the lease in vain several times, when the last primary returns from an old file."""
+    """The last Redis primary returns with less data.
+
+    The only Redis with all data has held the lease in vain several times, when the last primary returns from an old file.
+    """
     yield from stage.led()
     holder, heir, _ = stage.cast()
     assert isinstance(holder.database, Server)
@@ -139,20 +82,40 @@ def return_with_older_data(stage: Stage) -> Moves:
     stage.expect(not is_kept, "progress-after-heal", "a member with less data keeps the lease, although it may not be promoted")
 
 
-def retake_without_a_memory(stage: Stage) -> Moves:
-    """The leader's host boots with an empty Redis and no state directory. The other member has the data, and may not lead."""
+@directed("stuck-starting", family="late", plan=usual(12.0))
+def stay_starting(stage: Stage) -> Moves:
+    """A standby stays in recovery without accepting connections.
+
+    A standby accepts no connections until it is started with an upstream.
+    """
+    yield from stage.led()
+    _, _, third = stage.cast()
+    third.database.state = ServiceState.STARTING
+    third.database.receiving = False
+
+
+@directed("busy-primary", family="lab", plan=usual(patience_s=10.0))
+def work_without_answering(stage: Stage) -> Moves:
+    """The primary is too busy to answer for 8 s.
+
+    The primary is busy for longer than ttl, but not as long as quorum.patience.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
-    holder.power_off()
-    stage.strike("lose_state", holder, 1.0)
-    yield 2.0
-    holder.power_on()
-    yield 20.0
-    stage.world.needs_person = True
+    life = holder.database.life
+    stage.strike("freeze_service", holder, 8.0)
+    holder.database.is_busy = True
+    yield 10.0
+    if holder.database.life != life:
+        stage.world.invariants.broken("progress-after-heal", "a busy primary was killed before quorum.patience was over")
 
 
+@directed("outdated-standbys", family="late", plan=usual(50.0))
 def outdated_standbys(stage: Stage) -> Moves:
-    """Both standbys were started with settings that are too low by now. They are started anew while all is well, and can take over."""
+    """Both standbys were started so that a promotion would end them.
+
+    Both standbys were started with settings that are too low by now. They are started anew while all is well, and can take over.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     for host in (heir, third):
@@ -166,8 +129,71 @@ def outdated_standbys(stage: Stage) -> Moves:
     yield from stage.another_leads(holder, "no standby took over although they are eligible", within_s=25.0)
 
 
+@directed("heir-without-room", family="late", plan=usual(50.0))
+def take_over_without_room(stage: Stage) -> Moves:
+    """Who took over cannot promote, and the old leader is back.
+
+    The leader is away for a moment. The only standby that has every write takes over, and its disk is too full to promote.
+    """
+    yield from stage.led()
+    holder, heir, _ = stage.cast()
+
+    def fill(host: Host) -> None:
+        heir.database.is_full = heir.database.is_full or host is heir
+
+    stage.at_step("PromoteService", "place_history", fill)
+    holder.power_off()
+    yield from stage.until(lambda: heir.database.is_full)
+    yield stage.rng.uniform(0.0, 2.0)
+    holder.power_on()
+    yield from stage.another_leads(heir, "the new leader cannot promote, and no other member is eligible", within_s=25.0)
+
+
+@directed("dead-before-the-first-write", family="late", plan=usual(60.0, sync_timeout_s=20.0))
+def die_before_the_first_write(stage: Stage) -> Moves:
+    """A holder takes its own lease back and dies before it leads.
+
+    A holder that was fenced takes its own lease back, and its host dies before it leads: the standby it had promised has every write.
+    """
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    stage.at_step("PromoteService", "place_history", lambda host: host.power_off() if host is holder else None)
+    for host in (holder, heir, third):
+        stage.isolate(host)
+    yield from stage.until(lambda: not holder.database.is_running)
+    stage.join(holder.name, stage.world.consul.servers)
+    yield from stage.until(lambda: not holder.is_up, 25.0)
+    for host in (heir, third):
+        stage.join(host.name, stage.world.hosts)
+    yield from stage.another_leads(holder, "the leader died before its promotion, and no other member is eligible", within_s=25.0)
+
+
+@directed("two-cannot-promote", family="late", plan=usual(70.0, durability=Durability.ASYNC))
+def fail_on_two(stage: Stage) -> Moves:
+    """Only one of three can lead.
+
+    Two members cannot promote, the third could: they must not pass the lease to each other alone.
+    """
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+
+    def refuse(host: Host) -> None:
+        if host is not third:
+            raise ActionError("the schedule has it that this one cannot promote")
+
+    stage.at_step("PromoteService", "promote", refuse)
+    holder.kill_service("it crashed")
+    yield from stage.until(lambda: third.database.serves, 40.0)
+    if not third.database.serves:
+        stage.world.invariants.broken("progress-after-heal", f"{third.name} can lead, and {holder.name} and {heir.name} do not let it")
+
+
+@directed("alone-and-lapsed-twice", family="late", plan=usual(100.0))
 def lapse_twice_alone(stage: Stage) -> Moves:
-    """The others are off. The leader's lease lapses, it takes it back, and that lapses before it leads: it still was alone."""
+    """A leader that is alone takes its lease back twice.
+
+    The others are off. The leader's lease lapses, it takes it back, and that lapses before it leads: it still was alone.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     for host in (heir, third):
@@ -190,58 +216,49 @@ def lapse_twice_alone(stage: Stage) -> Moves:
     yield from stage.somebody_leads("it was alone all the time, and does not lead")
 
 
-def work_without_answering(stage: Stage) -> Moves:
-    """The primary is busy for longer than ttl, but not as long as quorum.patience."""
+@directed("nobody-can-promote", family="late", plan=usual(100.0))
+def fail_everywhere(stage: Stage) -> Moves:
+    """Every promotion fails for a minute.
+
+    Nobody can promote, for the same reason. Once it is mended somebody leads soon, and the lease did not go round and round.
+    """
     yield from stage.led()
-    holder, _, _ = stage.cast()
-    life = holder.database.life
-    stage.strike("freeze_service", holder, 8.0)
-    holder.database.is_busy = True
-    yield 10.0
-    if holder.database.life != life:
-        stage.world.invariants.broken("progress-after-heal", "a busy primary was killed before quorum.patience was over")
+    holder, heir, _ = stage.cast()
+    mended: list[bool] = []
+
+    def refuse(_: Host) -> None:
+        if not mended:
+            raise ActionError("the schedule makes every promotion fail")
+
+    stage.at_step("PromoteService", "promote", refuse)
+    holder.power_off()
+    yield from stage.until(lambda: stage.record is not None and stage.record.holder == heir.name)
+    holder.power_on()
+    before = 0 if stage.record is None else stage.record.epoch
+    yield 60.0
+    epochs = 0 if stage.record is None else stage.record.epoch - before
+    mended.append(True)
+    if epochs > MOST_EPOCHS:
+        stage.world.invariants.broken("progress-after-heal", f"the lease went through {epochs} epochs in a minute")
+    yield from stage.somebody_leads("no member was promoted although promotions work again")
 
 
-def stay_starting(stage: Stage) -> Moves:
-    """A standby accepts no connections until it is started with an upstream."""
+@directed("led-unrecorded", family="late", plan=usual(40.0, terms=Terms(8.0, 0.5), failsafe=False))
+def lead_without_a_record(stage: Stage) -> Moves:
+    """Who took over leads without a renewal, and gives up.
+
+    Who took over leads and acknowledges, but no renewal says so. Its disk fills up, and the old leader is back, without those writes.
+    """
     yield from stage.led()
-    _, _, third = stage.cast()
-    third.database.state = ServiceState.STARTING
-    third.database.receiving = False
-
-
-def _redis_that_saves(seed: int) -> Plan:
-    plan = turned(plan_of(seed, replace(WITH_WITNESS, failsafe=False), lasts_s=85.0), EngineName.REDIS)
-    return replace(plan, saves_every_s=2.0, appends=False)
-
-
-def _redis_with_one_candidate(seed: int) -> Plan:
-    plan = turned(plan_of(seed, with_one_heir(WITH_WITNESS, "h1"), lasts_s=30.0), EngineName.REDIS)
-    return replace(plan, saves_every_s=None, appends=False)
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed("retaken-empty", "An empty Redis reacquires its lease.", "loss", retake_without_a_memory, _redis_with_one_candidate),
-    Directed("back-with-older-data", "The last Redis primary returns with less data.", "loss", return_with_older_data, _redis_that_saves),
-    Directed("stuck-starting", "A standby stays in recovery without accepting connections.", "late", stay_starting, usual(12.0)),
-    Directed("busy-primary", "The primary is too busy to answer for 8 s.", "lab", work_without_answering, usual(patience_s=10.0)),
-    Directed("outdated-standbys", "Both standbys were started so that a promotion would end them.", "late", outdated_standbys, usual(50.0)),
-    Directed("heir-without-room", "Who took over cannot promote, and the old leader is back.", "late", take_over_without_room, usual(50.0)),
-    Directed(
-        "dead-before-the-first-write",
-        "A holder takes its own lease back and dies before it leads.",
-        "late",
-        die_before_the_first_write,
-        usual(60.0, sync_timeout_s=20.0),
-    ),
-    Directed("two-cannot-promote", "Only one of three can lead.", "late", fail_on_two, usual(70.0, durability=Durability.ASYNC)),
-    Directed("alone-and-lapsed-twice", "A leader that is alone takes its lease back twice.", "late", lapse_twice_alone, usual(100.0)),
-    Directed("nobody-can-promote", "Every promotion fails for a minute.", "late", fail_everywhere, usual(100.0)),
-    Directed(
-        "led-unrecorded",
-        "Who took over leads without a renewal, and gives up.",
-        "late",
-        lead_without_a_record,
-        usual(40.0, terms=Terms(8.0, 0.5), failsafe=False),
-    ),
-)
+    holder, heir, _ = stage.cast()
+    renews = Fate(is_dropped=True)
+    stage.gate(lambda r: writes_lease(r, heir, lambda record: record.state is LeaseState.HELD and record.sequence > 1), renews, times=50)
+    holder.power_off()
+    yield from stage.until(lambda: heir.database.state is ServiceState.PRIMARY)
+    stage.part(holder.name, [heir.name])
+    holder.power_on()
+    yield from stage.until(lambda: holder.database.is_running, 3.0)
+    yield stage.rng.uniform(0.3, 1.0)
+    heir.database.is_full = True
+    yield 6.0
+    heir.database.is_full = False

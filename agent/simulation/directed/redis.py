@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
 from agent.decision.group import Durability
 from agent.decision.view import IntentKind
-from agent.simulation.directed.schedule import Directed, usual
+from agent.simulation.directed.schedule import directed, usual
 from agent.simulation.directed.stage import Moves, Stage
 from agent.simulation.host import Host
 from agent.simulation.losses import NAME as SILENT_LOSS
@@ -48,8 +47,32 @@ def crash_ahead_of_all(stage: Stage) -> Moves:
     yield from _expect_saved_writes(stage, set(holder.database.log))
 
 
+def _plan(seed: int, *, appends: bool, saves_every_s: float | None = None, max_lag_bytes: int = MAX_LAG_WRITES) -> Plan:
+    plan = usual(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=max_lag_bytes)(seed)
+    return replace(plan, appends=appends, saves_every_s=saves_every_s)
+
+
+APPEND_ONLY = partial(_plan, appends=True)
+
+
+@directed("redis-file-ahead", family="late", plan=APPEND_ONLY)
+def redis_file_ahead(stage: Stage) -> Moves:
+    """A Redis with appendonly is killed while its replicas lag."""
+    return crash_ahead_of_all(stage)
+
+
+@directed("redis-dump-ahead", family="late", plan=partial(_plan, appends=False, saves_every_s=2.0))
+def redis_dump_ahead(stage: Stage) -> Moves:
+    """The same with a recent dump file."""
+    return crash_ahead_of_all(stage)
+
+
+@directed("redis-reboots-ahead", family="late", plan=APPEND_ONLY)
 def reboot_ahead_of_all(stage: Stage) -> Moves:
-    """The same, but its host is down for longer than the lease."""
+    """The host of a Redis with appendonly reboots while its replicas lag.
+
+    The same, but its host is down for longer than the lease.
+    """
     yield from _cut_replication(stage, 8.0)
     holder, heir, third = stage.cast()
     holder.power_off()
@@ -60,34 +83,12 @@ def reboot_ahead_of_all(stage: Stage) -> Moves:
     yield from _expect_saved_writes(stage, saved)
 
 
-def crash_within_max_lag(stage: Stage) -> Moves:
-    """A replica is promoted, and the former primary's file is the only copy of its last writes."""
-    yield from _cut_replication(stage, 0.5)
-    holder, heir, third = stage.cast()
-    holder.kill_service("it was out of memory")
-    stage.join(holder.name, [heir.name, third.name])
-    saved = set(holder.database.log)
-    yield from stage.another_leads(holder, "an eligible replica was not promoted")
-    yield from stage.until(lambda: holder.database.receiving)
-    missing = saved.difference(holder.database.log, _server(holder).kept)
-    stage.expect(not missing, SILENT_LOSS, f"a full synchronisation destroyed the only copy of {len(missing)} saved writes")
-
-
-def crash_between_heartbeats(stage: Stage) -> Moves:
-    """The replicas are current, but their heartbeats are older than the lease, so they seem to exceed max_lag."""
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    for replica in (heir, third):
-        stage.strike("freeze_agent", replica, 1.8)
-    yield 1.1
-    holder.kill_service("it was out of memory")
-    yield from stage.until(lambda: holder.database.is_running or stage.record is None or stage.record.holder != holder.name)
-    is_released = stage.record is not None and (stage.record.is_vacant or stage.record.holder != holder.name)
-    stage.expect(is_released, PROGRESS, "clients wait for the primary to load its data, although the replicas are current")
-
-
+@directed("redis-replicas-loading", family="late", plan=partial(_plan, appends=False))
 def crash_while_the_replicas_load(stage: Stage) -> Moves:
-    """The primary restarts from an old dump. Its replicas have later writes, but cannot say so yet."""
+    """A Redis restarts from an old dump while its replicas cannot report their positions.
+
+    The primary restarts from an old dump. Its replicas have later writes, but cannot say so yet.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     _server(holder).save()
@@ -99,8 +100,12 @@ def crash_while_the_replicas_load(stage: Stage) -> Moves:
     yield from _expect_saved_writes(stage, set(heir.database.log))
 
 
+@directed("redis-file-stale", family="late", plan=APPEND_ONLY)
 def lose_power_before_the_rewrite(stage: Stage) -> Moves:
-    """A replica is promoted before it has rewritten its append-only file after a full synchronisation. Then all hosts lose power."""
+    """A new primary's append-only file predates its promotion.
+
+    A replica is promoted before it has rewritten its append-only file after a full synchronisation. Then all hosts lose power.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     yield 2.0
@@ -121,36 +126,35 @@ def lose_power_before_the_rewrite(stage: Stage) -> Moves:
     yield from _expect_saved_writes(stage, saved)
 
 
-def _plan(seed: int, *, appends: bool, saves_every_s: float | None = None, max_lag_bytes: int = MAX_LAG_WRITES) -> Plan:
-    plan = usual(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=max_lag_bytes)(seed)
-    return replace(plan, appends=appends, saves_every_s=saves_every_s)
+@directed("redis-file-replaced", family="late", plan=APPEND_ONLY)
+def crash_within_max_lag(stage: Stage) -> Moves:
+    """A former primary is resynchronised after a failover.
+
+    A replica is promoted, and the former primary's file is the only copy of its last writes.
+    """
+    yield from _cut_replication(stage, 0.5)
+    holder, heir, third = stage.cast()
+    holder.kill_service("it was out of memory")
+    stage.join(holder.name, [heir.name, third.name])
+    saved = set(holder.database.log)
+    yield from stage.another_leads(holder, "an eligible replica was not promoted")
+    yield from stage.until(lambda: holder.database.receiving)
+    missing = saved.difference(holder.database.log, _server(holder).kept)
+    stage.expect(not missing, SILENT_LOSS, f"a full synchronisation destroyed the only copy of {len(missing)} saved writes")
 
 
-def _schedule(name: str, sentence: str, moves: Callable[[Stage], Moves], plan: Callable[[int], Plan]) -> Directed:
-    return Directed(name, sentence, "late", moves, plan)
+@directed("redis-late-heartbeats", family="late", plan=partial(_plan, appends=True, max_lag_bytes=3))
+def crash_between_heartbeats(stage: Stage) -> Moves:
+    """A busy Redis is killed before its replicas have reported their positions.
 
-
-APPEND_ONLY = partial(_plan, appends=True)
-SCHEDULES: tuple[Directed, ...] = (
-    _schedule("redis-file-ahead", "A Redis with appendonly is killed while its replicas lag.", crash_ahead_of_all, APPEND_ONLY),
-    _schedule(
-        "redis-dump-ahead", "The same with a recent dump file.", crash_ahead_of_all, partial(_plan, appends=False, saves_every_s=2.0)
-    ),
-    _schedule(
-        "redis-reboots-ahead", "The host of a Redis with appendonly reboots while its replicas lag.", reboot_ahead_of_all, APPEND_ONLY
-    ),
-    _schedule(
-        "redis-replicas-loading",
-        "A Redis restarts from an old dump while its replicas cannot report their positions.",
-        crash_while_the_replicas_load,
-        partial(_plan, appends=False),
-    ),
-    _schedule("redis-file-stale", "A new primary's append-only file predates its promotion.", lose_power_before_the_rewrite, APPEND_ONLY),
-    _schedule("redis-file-replaced", "A former primary is resynchronised after a failover.", crash_within_max_lag, APPEND_ONLY),
-    _schedule(
-        "redis-late-heartbeats",
-        "A busy Redis is killed before its replicas have reported their positions.",
-        crash_between_heartbeats,
-        partial(_plan, appends=True, max_lag_bytes=3),
-    ),
-)
+    The replicas are current, but their heartbeats are older than the lease, so they seem to exceed max_lag.
+    """
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    for replica in (heir, third):
+        stage.strike("freeze_agent", replica, 1.8)
+    yield 1.1
+    holder.kill_service("it was out of memory")
+    yield from stage.until(lambda: holder.database.is_running or stage.record is None or stage.record.holder != holder.name)
+    is_released = stage.record is not None and (stage.record.is_vacant or stage.record.holder != holder.name)
+    stage.expect(is_released, PROGRESS, "clients wait for the primary to load its data, although the replicas are current")

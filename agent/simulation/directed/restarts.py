@@ -6,13 +6,22 @@ from dataclasses import replace
 
 from agent.decision.lease import Terms
 from agent.decision.view import IntentKind, ServiceState
-from agent.simulation.directed.schedule import Directed, configure, usual
+from agent.simulation.directed.schedule import configure, directed, usual
 from agent.simulation.directed.stage import Moves, Stage
 from agent.simulation.host import Host
 
 
+def _has_renewed(host: Host) -> bool:
+    tenure = None if host.life is None else host.life.knowledge.tenure
+    return tenure is not None and tenure.dated is not None
+
+
+@directed("shorter-ttl-then-restarted", family="late", plan=usual(28.0, terms=Terms(8.0, 0.5), failsafe=False))
 def shorten_the_ttl_and_restart(stage: Stage) -> Moves:
-    """The watchdog holds the long deadline still, and the next life has it for its own. Then the leader is cut off, without an agent."""
+    """An agent takes the watchdog's long deadline over after the ttl became short.
+
+    The watchdog holds the long deadline still, and the next life has it for its own. Then the leader is cut off, without an agent.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     shorter = replace(stage.world.plan.spec, terms=Terms(2.0, 0.5))
@@ -27,13 +36,12 @@ def shorten_the_ttl_and_restart(stage: Stage) -> Moves:
     holder.kill_agent(restart_s=20.0)
 
 
-def _has_renewed(host: Host) -> bool:
-    tenure = None if host.life is None else host.life.knowledge.tenure
-    return tenure is not None and tenure.dated is not None
-
-
+@directed("vote-written-late", family="late", plan=usual(45.0, patience_s=5.0))
 def write_a_vote_late(stage: Stage) -> Moves:
-    """A voter promises. Its next vote is given up by a disk that hangs, and lands. It promises once more, and begins anew."""
+    """A vote that was given up takes a promise off the disk.
+
+    A voter promises. Its next vote is given up by a disk that hangs, and lands. It promises once more, and begins anew.
+    """
     yield from stage.led()
     holder, heir, third = stage.cast()
     stage.part_from_consul(holder)
@@ -53,28 +61,12 @@ def write_a_vote_late(stage: Stage) -> Moves:
     third.kill_agent()
 
 
-def restart_in_a_pause(stage: Stage) -> Moves:
-    """Consul is away meanwhile. The watchdog keeps the pause, and its old deadline means nothing: the primary has to stay."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stage.ask(IntentKind.PAUSE)
-    yield from stage.until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 6.0)
-    yield 8.0
-    consul = stage.world.consul
-    consul.down.update(consul.servers)
-    stage.world.changed()
-    yield 1.0
-    holder.kill_agent()
-    yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 6.0)
-    if holder.database.state is not ServiceState.PRIMARY:
-        stage.world.invariants.broken("progress-after-heal", "a paused primary was fenced because its agent restarted")
-    consul.down.clear()
-    stage.world.changed()
-    stage.ask(IntentKind.RESUME)
-
-
+@directed("service-restarted-in-a-pause", family="late", plan=usual(60.0))
 def restart_the_service_in_a_pause(stage: Stage) -> Moves:
-    """An operator restarts the paused leader's service: it takes writes again. Once the group goes on, the next restart is read-only."""
+    """An operator restarts the paused leader's service.
+
+    An operator restarts the paused leader's service: it takes writes again. Once the group goes on, the next restart is read-only.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     stage.ask(IntentKind.PAUSE)
@@ -93,27 +85,25 @@ def restart_the_service_in_a_pause(stage: Stage) -> Moves:
         stage.world.invariants.broken("single-writer", "a manually started server is writable after the pause")
 
 
-SCHEDULES: tuple[Directed, ...] = (
-    Directed(
-        "shorter-ttl-then-restarted",
-        "An agent takes the watchdog's long deadline over after the ttl became short.",
-        "late",
-        shorten_the_ttl_and_restart,
-        usual(28.0, terms=Terms(8.0, 0.5), failsafe=False),
-    ),
-    Directed(
-        "vote-written-late",
-        "A vote that was given up takes a promise off the disk.",
-        "late",
-        write_a_vote_late,
-        usual(45.0, patience_s=5.0),
-    ),
-    Directed(
-        "service-restarted-in-a-pause",
-        "An operator restarts the paused leader's service.",
-        "late",
-        restart_the_service_in_a_pause,
-        usual(60.0),
-    ),
-    Directed("restarted-in-a-pause", "The agent of a paused leader restarts without Consul.", "late", restart_in_a_pause, usual(60.0)),
-)
+@directed("restarted-in-a-pause", family="late", plan=usual(60.0))
+def restart_in_a_pause(stage: Stage) -> Moves:
+    """The agent of a paused leader restarts without Consul.
+
+    Consul is away meanwhile. The watchdog keeps the pause, and its old deadline means nothing: the primary has to stay.
+    """
+    yield from stage.led()
+    holder, _, _ = stage.cast()
+    stage.ask(IntentKind.PAUSE)
+    yield from stage.until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 6.0)
+    yield 8.0
+    consul = stage.world.consul
+    consul.down.update(consul.servers)
+    stage.world.changed()
+    yield 1.0
+    holder.kill_agent()
+    yield from stage.until(lambda: holder.database.state is not ServiceState.PRIMARY, 6.0)
+    if holder.database.state is not ServiceState.PRIMARY:
+        stage.world.invariants.broken("progress-after-heal", "a paused primary was fenced because its agent restarted")
+    consul.down.clear()
+    stage.world.changed()
+    stage.ask(IntentKind.RESUME)

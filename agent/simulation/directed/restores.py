@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from agent.decision.group import Durability, OnCrash
 from agent.decision.view import IntentKind
-from agent.simulation.directed.schedule import WITH_WITNESS, Directed, usual
+from agent.simulation.directed.schedule import WITH_WITNESS, directed, usual
 from agent.simulation.directed.stage import Moves, Stage
 from agent.simulation.host import Host
 from agent.simulation.postgres import DiskSnapshot
@@ -37,8 +35,24 @@ def restore_the_leader(stage: Stage, *, with_state: bool) -> Moves:
     yield from stage.another_leads(holder, "the synchronous standby has every write and does not take over", 10.0)
 
 
+@directed("leader-restored", family="restore", plan=usual(55.0))
+def leader_restored(stage: Stage) -> Moves:
+    """The leader's data is restored."""
+    return restore_the_leader(stage, with_state=False)
+
+
+@directed("leader-restored-with-state", family="restore", plan=usual(55.0))
+def leader_restored_with_state(stage: Stage) -> Moves:
+    """The leader's data and state directory are restored."""
+    return restore_the_leader(stage, with_state=True)
+
+
+@directed("standby-restored", family="restore", plan=usual(50.0))
 def restore_the_standby(stage: Stage) -> Moves:
-    """The leader's host dies, and the synchronous standby comes back with old data."""
+    """The synchronous standby's data is restored.
+
+    The leader's host dies, and the synchronous standby comes back with old data.
+    """
     yield from stage.led()
     holder, standby, _ = stage.cast()
     snapshot = _snapshot(standby)
@@ -54,8 +68,12 @@ def restore_the_standby(stage: Stage) -> Moves:
     yield from stage.another_leads(standby, "the last leader has every write and does not lead again")
 
 
+@directed("last-moment-restored", family="restore", plan=usual(on_crash=OnCrash.RESTART))
 def restore_the_last_moment(stage: Stage) -> Moves:
-    """The leader loses only what it wrote since its last renewal, so only its standbys show that it is behind."""
+    """The leader loses what it wrote since its last renewal.
+
+    The leader loses only what it wrote since its last renewal, so only its standbys show that it is behind.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     snapshot = _snapshot(holder)
@@ -64,8 +82,12 @@ def restore_the_last_moment(stage: Stage) -> Moves:
     holder.database.log = list(snapshot.log)
 
 
+@directed("promotion-restored-away", family="restore", plan=usual(45.0, members=WITH_WITNESS.members, witnesses=WITH_WITNESS.witnesses))
 def restore_after_an_unrecorded_promotion(stage: Stage) -> Moves:
-    """A new leader acknowledges writes alone, before any renewal records its promotion. Its restored data shows no promotion either."""
+    """A leader's data is restored before its promotion is recorded.
+
+    A new leader acknowledges writes alone, before any renewal records its promotion. Its restored data shows no promotion either.
+    """
     yield from stage.led()
     holder, standby, _ = stage.cast()
     snapshot = _snapshot(standby)
@@ -82,8 +104,12 @@ def restore_after_an_unrecorded_promotion(stage: Stage) -> Moves:
     yield 20.0
 
 
+@directed("restored-in-async", family="restore", plan=usual(on_crash=OnCrash.RESTART, durability=Durability.ASYNC))
 def restore_in_async(stage: Stage) -> Moves:
-    """The leader comes back with old data a moment before its standbys, which are within max_lag."""
+    """An asynchronous leader's data is restored.
+
+    The leader comes back with old data a moment before its standbys, which are within max_lag.
+    """
     yield from stage.led()
     holder, standby, third = stage.cast()
     snapshot = _snapshot(holder)
@@ -100,8 +126,12 @@ def restore_in_async(stage: Stage) -> Moves:
         stage.world.invariants.broken("no-acknowledged-loss", f"{primary.name} was promoted although a standby had more")
 
 
+@directed("resumed-before-the-restore", family="restore", plan=usual(32.0))
 def prepare_a_restore(stage: Stage) -> Moves:
-    """The operator prepares a point-in-time restore on the paused leader, and resumes too early."""
+    """A group is resumed with a restore pending.
+
+    The operator prepares a point-in-time restore on the paused leader, and resumes too early.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     stage.ask(IntentKind.PAUSE)
@@ -117,38 +147,3 @@ def prepare_a_restore(stage: Stage) -> Moves:
     if stage.record is None or not stage.record.paused or not holder.watchdog.state or not holder.watchdog.state.suspended:
         stage.world.invariants.broken("pause-disarms", "the pause ended although a restore was pending")
     holder.database.has_pending_restore = False
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed("leader-restored", "The leader's data is restored.", "restore", partial(restore_the_leader, with_state=False), usual(55.0)),
-    Directed(
-        "leader-restored-with-state",
-        "The leader's data and state directory are restored.",
-        "restore",
-        partial(restore_the_leader, with_state=True),
-        usual(55.0),
-    ),
-    Directed("standby-restored", "The synchronous standby's data is restored.", "restore", restore_the_standby, usual(50.0)),
-    Directed(
-        "last-moment-restored",
-        "The leader loses what it wrote since its last renewal.",
-        "restore",
-        restore_the_last_moment,
-        usual(on_crash=OnCrash.RESTART),
-    ),
-    Directed(
-        "promotion-restored-away",
-        "A leader's data is restored before its promotion is recorded.",
-        "restore",
-        restore_after_an_unrecorded_promotion,
-        usual(45.0, members=WITH_WITNESS.members, witnesses=WITH_WITNESS.witnesses),
-    ),
-    Directed(
-        "restored-in-async",
-        "An asynchronous leader's data is restored.",
-        "restore",
-        restore_in_async,
-        usual(on_crash=OnCrash.RESTART, durability=Durability.ASYNC),
-    ),
-    Directed("resumed-before-the-restore", "A group is resumed with a restore pending.", "restore", prepare_a_restore, usual(32.0)),
-)

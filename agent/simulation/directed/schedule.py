@@ -18,13 +18,23 @@ CALM = NetworkConditions(loss=0.0, copies=0.0, slow=0.0)
 
 @dataclass(frozen=True, slots=True)
 class Directed:
-    """A directed schedule. `plan` builds a seed's world, `moves` acts on it, and `hole` is its family (tests/simulation/README.md)."""
+    """A directed schedule. `plan` builds a seed's world, `moves` acts on it, and `family` is its family (tests/simulation/README.md)."""
 
     name: str
     sentence: str
-    hole: str
+    family: str
     moves: Callable[[Stage], Moves]
     plan: Callable[[int], Plan]
+
+
+def directed(name: str, *, family: str, plan: Callable[[int], Plan]) -> Callable[[Callable[[Stage], Moves]], Directed]:
+    """Declare a schedule. The decorated function yields the moves, and the first line of its docstring describes them."""
+    return lambda moves: Directed(name, summary_of(moves), family, moves, plan)
+
+
+def summary_of(function: object) -> str:
+    """Return the first line of the function's docstring."""
+    return (function.__doc__ or "").partition("\n")[0]
 
 
 def plan_of(

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from agent.decision.group import Durability
 from agent.decision.view import ServiceState
-from agent.simulation.directed.schedule import WITH_WITNESS, Directed, usual
+from agent.simulation.directed.schedule import WITH_WITNESS, directed, usual
 from agent.simulation.directed.stage import Moves, Stage
 
 TWO_ASYNC_MEMBERS = usual(60.0, members=WITH_WITNESS.members, witnesses=WITH_WITNESS.witnesses, durability=Durability.ASYNC)
 
 
+@directed("leader-reboots", family="shutdown", plan=usual())
 def reboot_the_leader(stage: Stage) -> Moves:
-    """The standby takes over well before the lease would expire."""
+    """The leader's host shuts down.
+
+    The standby takes over well before the lease would expire.
+    """
     yield from stage.led()
     holder, _, _ = stage.cast()
     holder.shut_down()
@@ -21,8 +25,12 @@ def reboot_the_leader(stage: Stage) -> Moves:
         stage.world.invariants.broken("progress-after-heal", "the agent delays the shutdown after the switchover")
 
 
+@directed("hosts-reboot-in-turn", family="shutdown", plan=TWO_ASYNC_MEMBERS)
 def reboot_in_turn(stage: Stage) -> Moves:
-    """The leader shuts down while its only standby is still starting. That standby must get every write before it is promoted."""
+    """The leader shuts down right after its standby.
+
+    The leader shuts down while its only standby is still starting. That standby must get every write before it is promoted.
+    """
     yield from stage.led()
     holder, standby, _ = stage.cast()
     standby.shut_down()
@@ -40,8 +48,12 @@ def reboot_in_turn(stage: Stage) -> Moves:
         stage.world.invariants.broken("no-acknowledged-loss", "a planned reboot lost writes")
 
 
+@directed("sync-standby-reboots", family="shutdown", plan=usual())
 def reboot_the_synchronous_standby(stage: Stage) -> Moves:
-    """Commits do not wait for sync_timeout."""
+    """The synchronous standby's host shuts down.
+
+    Commits do not wait for sync_timeout.
+    """
     yield from stage.led()
     holder, standby, _ = stage.cast()
     standby.shut_down()
@@ -51,8 +63,12 @@ def reboot_the_synchronous_standby(stage: Stage) -> Moves:
         stage.world.invariants.broken("progress-after-heal", "commits wait for a standby that has shut down")
 
 
+@directed("all-hosts-reboot", family="shutdown", plan=usual(45.0))
 def reboot_all(stage: Stage) -> Moves:
-    """Every host shuts down at about the same time. None may take the lease on its way down, or delay its shutdown for long."""
+    """All hosts shut down together.
+
+    Every host shuts down at about the same time. None may take the lease on its way down, or delay its shutdown for long.
+    """
     yield from stage.led()
     hosts = list(stage.cast())
     stage.rng.shuffle(hosts)
@@ -62,11 +78,3 @@ def reboot_all(stage: Stage) -> Moves:
     yield from stage.until(lambda: not any(host.is_up for host in hosts), 25.0)
     if any(host.is_up for host in hosts):
         stage.world.invariants.broken("progress-after-heal", "an agent delays the shutdown of its host")
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed("leader-reboots", "The leader's host shuts down.", "shutdown", reboot_the_leader, usual()),
-    Directed("hosts-reboot-in-turn", "The leader shuts down right after its standby.", "shutdown", reboot_in_turn, TWO_ASYNC_MEMBERS),
-    Directed("sync-standby-reboots", "The synchronous standby's host shuts down.", "shutdown", reboot_the_synchronous_standby, usual()),
-    Directed("all-hosts-reboot", "All hosts shut down together.", "shutdown", reboot_all, usual(45.0)),
-)

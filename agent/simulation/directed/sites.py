@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 
 from agent.decision.durability import SETTLED_S
 from agent.decision.group import Durability, GroupSpec, SyncStandby
 from agent.decision.order import SILENCE_S, OrderKind, OrderRequest
 from agent.decision.view import IntentKind
 from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import WITH_WITNESS, Directed, plan_of
+from agent.simulation.directed.schedule import WITH_WITNESS, directed, plan_of
 from agent.simulation.directed.stage import Moves, Stage, writes_lease
 from agent.simulation.engines import EngineName, turned
 from agent.simulation.host import Host
@@ -90,48 +89,6 @@ def _leads_alone_in_its_site(stage: Stage) -> Moves:
     yield 6.0
 
 
-def redis_reloads_in_its_site(stage: Stage) -> Moves:
-    """The leader's site is cut off briefly, and its append-only file has writes that the other site lacks."""
-    yield from _leads_alone_in_its_site(stage)
-    _cut_off(stage, EAST)
-    yield 12.0
-    _reconnect(stage)
-    yield from _leads_in(stage, EAST, 12.0)
-
-
-def redis_reloads_only_once(stage: Stage) -> Moves:
-    """The leader crashes under write load, so its file is not known to have all that the other site has."""
-    yield from _leads_alone_in_its_site(stage)
-    _leader(stage).kill_service("it crashed")
-    yield from stage.until(lambda: stage.world.primary() is not None, 6.0)
-    stage.expect(stage.world.primary(), PROGRESS, "the leader restarts its service again and again")
-
-
-def switchover_stays_in_the_site(stage: Stage) -> Moves:
-    """The standby in the leader's site seems to be behind, because its heartbeat is late."""
-    yield from stage.led()
-    leader = _leader(stage)
-    yield 2.0
-    stage.strike("freeze_agent", next(host for host in stage.world.members if host.site == EAST and host is not leader), 1.5)
-    yield 0.9
-    stage.ask(IntentKind.SWITCHOVER)
-    yield from stage.until(lambda: not leader.database.serves)
-    yield from _leads_in(stage, EAST)
-
-
-def sync_standby_returns(stage: Stage) -> Moves:
-    yield from stage.led()
-    _, standby, _ = stage.cast()
-    stage.expect(standby.site == EAST, PROGRESS, "the synchronous standby is not in the leader's site")
-    standby.power_off()
-    yield from stage.until(lambda: _sync_site(stage) == WEST)
-    standby.power_on()
-    yield SETTLED_S / 2
-    stage.expect(_sync_site(stage) == WEST, PROGRESS, "a standby that has only just come back is synchronous")
-    yield from stage.until(lambda: _sync_site(stage) == EAST, SETTLED_S)
-    stage.expect(_sync_site(stage) == EAST, PROGRESS, "the synchronous standby did not return to its site")
-
-
 # ------------------------------------------------------------------ two sites
 
 
@@ -161,27 +118,6 @@ def _lose_east_and_recover(stage: Stage) -> Moves:
     yield from _recover_west(stage)
 
 
-def link_fails_first(stage: Stage) -> Moves:
-    """East serves its clients for a while after the link has failed, and is then lost."""
-    yield from _started(stage)
-    _cut_off(stage, EAST)
-    yield stage.rng.uniform(10.0, 20.0)
-    _power(stage, EAST, on=False)
-    yield SILENCE_S - 2
-    yield from _recover_west(stage)
-
-
-def replica_lags_when_east_is_lost(stage: Stage) -> Moves:
-    """West's Redis is connected until the end, but what it receives is old."""
-    yield from _started(stage)
-    stage.world.plan = replace(stage.world.plan, stream_share=0.0)
-    yield stage.rng.uniform(10.0, 20.0)
-    _power(stage, EAST, on=False)
-    stage.world.plan = replace(stage.world.plan, stream_share=0.9)
-    yield SILENCE_S - 2
-    yield from _recover_west(stage)
-
-
 def _moved_there_and_back(stage: Stage) -> Moves:
     yield from _started(stage)
     for site in (WEST, EAST):
@@ -189,53 +125,6 @@ def _moved_there_and_back(stage: Stage) -> Moves:
         yield from _leads_in(stage, site)
         yield from stage.led()
         yield 3.0
-
-
-def there_and_back(stage: Stage) -> Moves:
-    """Two planned moves, and a failover that must stay in the active site."""
-    yield from _moved_there_and_back(stage)
-    _leader(stage).power_off()
-    yield from _leads_in(stage, EAST)
-
-
-def first_move_is_interrupted(stage: Stage) -> Moves:
-    """A move is ordered before the bootstrap. The named member changes to its own coordinator, and loses power before it has a lease."""
-    world = stage.world
-    west = stage.world.hosts["h4"]
-    world.consuls[WEST].gates.append(lambda request: Fate(is_dropped=True) if writes_lease(request, west) else None)
-    yield 2.0
-    world.operator.move(west)
-    yield from stage.until(lambda: west.life is not None and west.life.knowledge.group.active_site == WEST)
-    west.power_off()
-    yield 2.0
-    west.power_on()
-    yield from _leads_in(stage, EAST)
-
-
-def recovery_after_a_failback(stage: Stage) -> Moves:
-    """The nodes still have their sessions in the coordinator to which they return."""
-    yield from _moved_there_and_back(stage)
-    stage.strike("overwrite_key", _leader(stage))
-    yield from stage.until(lambda: stage.world.primary() is None)
-    stage.world.operator.attend(20.0)
-    yield from _leads_in(stage, EAST)
-
-
-def active_site_restarts_empty(stage: Stage) -> Moves:
-    """Every Redis there loses its data at once, so `status` must name the member in the other site."""
-    yield from _started(stage)
-    yield 2.0
-    for host in hosts_in(stage.world, EAST):
-        host.kill_service("its storage stalled")
-    yield from _recover_west(stage)
-
-
-def old_site_boots(stage: Stage) -> Moves:
-    """East comes back while the link is still down."""
-    yield from _lose_east_and_recover(stage)
-    _power(stage, EAST, on=True)
-    yield 20.0
-    stage.expect(stage.world.situation_of("h1") == "awaiting_site", PROGRESS, "the old site does not say that it waits")
 
 
 def old_site_finds_no_lease(stage: Stage, *, is_restored: bool) -> Moves:
@@ -272,38 +161,6 @@ def old_site_stalls(stage: Stage, *, in_its_promotion: bool) -> Moves:
     yield 15.0
 
 
-def standby_site_is_off(stage: Stage) -> Moves:
-    """East fails over by itself long afterwards. After a power cut it needs the operator."""
-    yield from _started(stage)
-    _power(stage, WEST, on=False)
-    yield SILENCE_S
-    leader = _leader(stage)
-    leader.power_off()
-    yield from stage.another_leads(leader, "the active site does not fail over without the standby site")
-    _power(stage, EAST, on=False)
-    _power(stage, EAST, on=True)
-    stage.world.operator.attend(SILENCE_S + 20)
-    yield from _leads_in(stage, EAST, SILENCE_S + 25)
-
-
-def replica_outlives_a_recovery(stage: Stage) -> Moves:
-    """East restarts from an old file and is recovered. West's Redis has the later writes, and reaches its upstream before Consul."""
-    yield from _started(stage)
-    yield 15.0 - stage.world.now_s
-    _cut_off(stage, EAST)
-    _power(stage, EAST, on=False)
-    _power(stage, EAST, on=True)
-    yield SILENCE_S + 10
-    stage.world.operator.type(stage.world.hosts["h1"], OrderRequest(OrderKind.RECOVER, "h1", (WEST,)))
-    yield from _leads_in(stage, EAST)
-    yield 2.0
-    stage.join("h4", ("h1", "h2"))
-    yield 3.0
-    _reconnect(stage)
-    yield 3.0
-    stage.expect(stage.world.situation_of("h4") == "diverged", SILENT_LOSS, "the replica with the later writes is not held")
-
-
 def _recover_west_by_mistake(stage: Stage) -> Moves:
     """Only the link is down."""
     yield from _started(stage)
@@ -314,75 +171,6 @@ def _recover_west_by_mistake(stage: Stage) -> Moves:
     invariants.tolerates_split_brain = True
     yield from _recover_west(stage)
     yield 2.0
-
-
-def mistaken_about_the_site(stage: Stage) -> Moves:
-    yield from _recover_west_by_mistake(stage)
-    old = stage.world.invariants.wrongly_assumed_down
-    assert old is not None
-    _reconnect(stage)
-    yield 5.0
-    stage.expect(not old.database.serves, "single-writer", "the old primary still accepts writes after contact")
-    stage.world.invariants.wrongly_assumed_down = None
-    stage.world.invariants.tolerates_split_brain = False
-    yield 10.0
-    stage.expect(stage.world.situation_of(old.name) == "diverged", SILENT_LOSS, "the old primary is not held")
-
-
-def stale_site_returns(stage: Stage) -> Moves:
-    """West was recovered by mistake and has been down since. Its lease is the newer one, and its data is not."""
-    yield from _recover_west_by_mistake(stage)
-    leader = stage.world.invariants.wrongly_assumed_down
-    assert leader is not None
-    life = leader.database.life
-    _power(stage, WEST, on=False)
-    stage.world.invariants.tolerates_split_brain = False
-    stage.world.needs_person = True
-    yield 3.0  # no notice of the recovery is under way any more
-    _reconnect(stage)
-    yield 5.0
-    _power(stage, WEST, on=True)
-    yield 20.0
-    stage.expect(leader.database.serves and leader.database.life == life, PROGRESS, "a primary was stopped for a site that had none")
-
-
-def both_recovered_at_once(stage: Stage) -> Moves:
-    """After a power cut in east, each site's operator assumes the other down in the same second."""
-    yield from _started(stage)
-    world = stage.world
-    leader = _leader(stage)
-    _cut_off(stage, EAST)
-    _power(stage, EAST, on=False)
-    _power(stage, EAST, on=True)
-    yield SILENCE_S + 10 - world.now_s % 1
-    world.invariants.tolerates_split_brain = world.invariants.tolerates_any_loss = True
-    world.operator.type(leader, OrderRequest(OrderKind.RECOVER, leader.name, (WEST,)), think_s=0.3)
-    world.operator.type(world.hosts["h4"], OrderRequest(OrderKind.RECOVER, "h4", (EAST,)), think_s=0.3)
-    yield 12.0
-    _reconnect(stage)
-    yield 5.0
-    stage.expect(sum(host.database.serves for host in world.members) == 1, "single-writer", "neither site gives way")
-
-
-def consent_is_forgotten(stage: Stage) -> Moves:
-    """Two nodes consent to a move, lose the link and restart, and see the old primary once more before it stops."""
-    yield from _started(stage)
-    world = stage.world
-    leader = _leader(stage)
-    west = stage.world.hosts["h4"]
-    others = [host for host in world.voters if host.site == EAST and host is not leader]
-    stage.strike("freeze_agent", leader, 2.0)
-    world.operator.move(west)
-    yield from stage.until(lambda: all(host.life is not None and bool(host.life.knowledge.consent) for host in others))
-    yield 0.2
-    stage.part(west.name, [*CONSUL_NAMES, *(host.name for host in others)])
-    for host in others:
-        stage.part(host.name, [WESTERN_CONSUL])
-        host.kill_agent()
-    yield from stage.until(lambda: leader.life is not None and leader.life.knowledge.tenure is None)
-    stage.part(leader.name, CONSUL_NAMES)
-    yield from _leads_in(stage, WEST)
-    yield 15.0
 
 
 def _three(lasts_s: float, durability: Durability, sync_standby: SyncStandby = SyncStandby.SAME_SITE) -> Callable[[int], Plan]:
@@ -406,63 +194,330 @@ def _with_appendonly(seed: int) -> Plan:
     return replace(turned(_three(45.0, ASYNC)(seed), EngineName.REDIS), appends=True, runs_everywhere=False)
 
 
-def _schedule(name: str, sentence: str, moves: Callable[[Stage], Moves], plan: Callable[[int], Plan]) -> Directed:
-    return Directed(name, sentence, "sites", moves, plan)
-
-
 ASYNC = Durability.ASYNC
 SYNC = Durability.SYNC
 OTHER_SITE = SyncStandby.OTHER_SITE
 ONE_MEMBER = replace(base_spec(), members={"h1": base_spec().members["h1"]}, witnesses=("h2",), durability=ASYNC)
-SCHEDULES: tuple[Directed, ...] = (
-    _schedule("site-isolated", "The leader's site is cut off, and later lost.", isolated_and_lost, _three(85.0, ASYNC)),
-    _schedule("site-isolated-sync", "The same with a synchronous standby elsewhere.", isolated_and_lost, _three(85.0, SYNC, OTHER_SITE)),
-    _schedule("site-crash", "The primary crashes, and its site's standby is slow.", crash_stays_in_the_site, _three(28.0, ASYNC)),
-    _schedule(
-        "site-crash-sync", "It crashes, and the only candidate is elsewhere.", crash_stays_in_the_site, _three(28.0, SYNC, OTHER_SITE)
-    ),
-    _schedule(
-        "site-switchover", "A switchover names nobody, and the other site seems ahead.", switchover_stays_in_the_site, _three(32.0, ASYNC)
-    ),
-    _schedule("site-redis-reloads", "Redis is fenced, and every candidate is elsewhere.", redis_reloads_in_its_site, _with_appendonly),
-    _schedule("site-redis-crash", "Redis crashes, and comes back with less data.", redis_reloads_only_once, _with_appendonly),
-    _schedule("sync-standby-returns", "The preferred synchronous standby restarts.", sync_standby_returns, _three(62.0, SYNC)),
-    _schedule("there-and-back", "The group moves to the other site and back.", there_and_back, _two(55.0)),
-    _schedule("first-move-interrupted", "A move fails before the group was bootstrapped.", first_move_is_interrupted, _two(45.0)),
-    _schedule("recovery-after-failback", "A recovery follows a move there and back.", recovery_after_a_failback, _two(70.0)),
-    _schedule("active-site-empty", "Only the standby site still has the data.", active_site_restarts_empty, _without_persistence),
-    _schedule("link-fails-first", "The active site is cut off, serves its clients, and is lost.", link_fails_first, _two(105.0)),
-    _schedule(
-        "site-lost-with-lag",
-        "The active site is lost while the other one lags.",
-        replica_lags_when_east_is_lost,
-        _two(105.0, engine=EngineName.REDIS),
-    ),
-    _schedule("old-site-boots", "The lost site boots while the link is down.", old_site_boots, _two(105.0)),
-    _schedule(
-        "standby-consul-wiped",
-        "It then finds an empty Consul in the other site.",
-        partial(old_site_finds_no_lease, is_restored=False),
-        _two(115.0),
-    ),
-    _schedule(
-        "standby-consul-restored", "It finds one from before the move.", partial(old_site_finds_no_lease, is_restored=True), _two(115.0)
-    ),
-    _schedule(
-        "old-site-stalls", "The lost site's storage comes back.", partial(old_site_stalls, in_its_promotion=False), _two(100.0, ONE_MEMBER)
-    ),
-    _schedule(
-        "old-site-promotes",
-        "A promotion there ends after the recovery.",
-        partial(old_site_stalls, in_its_promotion=True),
-        _two(100.0, ONE_MEMBER),
-    ),
-    _schedule("standby-site-off", "The standby site is off during a failover and a power cut.", standby_site_is_off, _two(165.0)),
-    _schedule("replica-outlives-recovery", "A cut-off Redis has writes that were given up.", replica_outlives_a_recovery, _with_rare_saves),
-    _schedule("mistaken-about-the-site", "A site is assumed down that is only cut off.", mistaken_about_the_site, _two(100.0)),
-    _schedule("stale-site-returns", "A site that was recovered by mistake returns much later.", stale_site_returns, _two(113.0)),
-    _schedule("both-sites-recovered", "Both sites are recovered in the same second.", both_recovered_at_once, _two(102.0)),
-    _schedule(
-        "consent-forgotten", "Nodes restart after they consent to a move.", consent_is_forgotten, _two(40.0, engine=EngineName.SERVICE)
-    ),
-)
+
+
+@directed("site-isolated", family="sites", plan=_three(85.0, ASYNC))
+def site_isolated(stage: Stage) -> Moves:
+    """The leader's site is cut off, and later lost."""
+    return isolated_and_lost(stage)
+
+
+@directed("site-isolated-sync", family="sites", plan=_three(85.0, SYNC, OTHER_SITE))
+def site_isolated_sync(stage: Stage) -> Moves:
+    """The same with a synchronous standby elsewhere."""
+    return isolated_and_lost(stage)
+
+
+@directed("site-crash", family="sites", plan=_three(28.0, ASYNC))
+def site_crash(stage: Stage) -> Moves:
+    """The primary crashes, and its site's standby is slow."""
+    return crash_stays_in_the_site(stage)
+
+
+@directed("site-crash-sync", family="sites", plan=_three(28.0, SYNC, OTHER_SITE))
+def site_crash_sync(stage: Stage) -> Moves:
+    """It crashes, and the only candidate is elsewhere."""
+    return crash_stays_in_the_site(stage)
+
+
+@directed("site-switchover", family="sites", plan=_three(32.0, ASYNC))
+def switchover_stays_in_the_site(stage: Stage) -> Moves:
+    """A switchover names nobody, and the other site seems ahead.
+
+    The standby in the leader's site seems to be behind, because its heartbeat is late.
+    """
+    yield from stage.led()
+    leader = _leader(stage)
+    yield 2.0
+    stage.strike("freeze_agent", next(host for host in stage.world.members if host.site == EAST and host is not leader), 1.5)
+    yield 0.9
+    stage.ask(IntentKind.SWITCHOVER)
+    yield from stage.until(lambda: not leader.database.serves)
+    yield from _leads_in(stage, EAST)
+
+
+@directed("site-redis-reloads", family="sites", plan=_with_appendonly)
+def redis_reloads_in_its_site(stage: Stage) -> Moves:
+    """Redis is fenced, and every candidate is elsewhere.
+
+    The leader's site is cut off briefly, and its append-only file has writes that the other site lacks.
+    """
+    yield from _leads_alone_in_its_site(stage)
+    _cut_off(stage, EAST)
+    yield 12.0
+    _reconnect(stage)
+    yield from _leads_in(stage, EAST, 12.0)
+
+
+@directed("site-redis-crash", family="sites", plan=_with_appendonly)
+def redis_reloads_only_once(stage: Stage) -> Moves:
+    """Redis crashes, and comes back with less data.
+
+    The leader crashes under write load, so its file is not known to have all that the other site has.
+    """
+    yield from _leads_alone_in_its_site(stage)
+    _leader(stage).kill_service("it crashed")
+    yield from stage.until(lambda: stage.world.primary() is not None, 6.0)
+    stage.expect(stage.world.primary(), PROGRESS, "the leader restarts its service again and again")
+
+
+@directed("sync-standby-returns", family="sites", plan=_three(62.0, SYNC))
+def sync_standby_returns(stage: Stage) -> Moves:
+    """The preferred synchronous standby restarts."""
+    yield from stage.led()
+    _, standby, _ = stage.cast()
+    stage.expect(standby.site == EAST, PROGRESS, "the synchronous standby is not in the leader's site")
+    standby.power_off()
+    yield from stage.until(lambda: _sync_site(stage) == WEST)
+    standby.power_on()
+    yield SETTLED_S / 2
+    stage.expect(_sync_site(stage) == WEST, PROGRESS, "a standby that has only just come back is synchronous")
+    yield from stage.until(lambda: _sync_site(stage) == EAST, SETTLED_S)
+    stage.expect(_sync_site(stage) == EAST, PROGRESS, "the synchronous standby did not return to its site")
+
+
+@directed("there-and-back", family="sites", plan=_two(55.0))
+def there_and_back(stage: Stage) -> Moves:
+    """The group moves to the other site and back.
+
+    Two planned moves, and a failover that must stay in the active site.
+    """
+    yield from _moved_there_and_back(stage)
+    _leader(stage).power_off()
+    yield from _leads_in(stage, EAST)
+
+
+@directed("first-move-interrupted", family="sites", plan=_two(45.0))
+def first_move_is_interrupted(stage: Stage) -> Moves:
+    """A move fails before the group was bootstrapped.
+
+    A move is ordered before the bootstrap. The named member changes to its own coordinator, and loses power before it has a lease.
+    """
+    world = stage.world
+    west = stage.world.hosts["h4"]
+    world.consuls[WEST].gates.append(lambda request: Fate(is_dropped=True) if writes_lease(request, west) else None)
+    yield 2.0
+    world.operator.move(west)
+    yield from stage.until(lambda: west.life is not None and west.life.knowledge.group.active_site == WEST)
+    west.power_off()
+    yield 2.0
+    west.power_on()
+    yield from _leads_in(stage, EAST)
+
+
+@directed("recovery-after-failback", family="sites", plan=_two(70.0))
+def recovery_after_a_failback(stage: Stage) -> Moves:
+    """A recovery follows a move there and back.
+
+    The nodes still have their sessions in the coordinator to which they return.
+    """
+    yield from _moved_there_and_back(stage)
+    stage.strike("overwrite_key", _leader(stage))
+    yield from stage.until(lambda: stage.world.primary() is None)
+    stage.world.operator.attend(20.0)
+    yield from _leads_in(stage, EAST)
+
+
+@directed("active-site-empty", family="sites", plan=_without_persistence)
+def active_site_restarts_empty(stage: Stage) -> Moves:
+    """Only the standby site still has the data.
+
+    Every Redis there loses its data at once, so `status` must name the member in the other site.
+    """
+    yield from _started(stage)
+    yield 2.0
+    for host in hosts_in(stage.world, EAST):
+        host.kill_service("its storage stalled")
+    yield from _recover_west(stage)
+
+
+@directed("link-fails-first", family="sites", plan=_two(105.0))
+def link_fails_first(stage: Stage) -> Moves:
+    """The active site is cut off, serves its clients, and is lost.
+
+    East serves its clients for a while after the link has failed, and is then lost.
+    """
+    yield from _started(stage)
+    _cut_off(stage, EAST)
+    yield stage.rng.uniform(10.0, 20.0)
+    _power(stage, EAST, on=False)
+    yield SILENCE_S - 2
+    yield from _recover_west(stage)
+
+
+@directed("site-lost-with-lag", family="sites", plan=_two(105.0, engine=EngineName.REDIS))
+def replica_lags_when_east_is_lost(stage: Stage) -> Moves:
+    """The active site is lost while the other one lags.
+
+    West's Redis is connected until the end, but what it receives is old.
+    """
+    yield from _started(stage)
+    stage.world.plan = replace(stage.world.plan, stream_share=0.0)
+    yield stage.rng.uniform(10.0, 20.0)
+    _power(stage, EAST, on=False)
+    stage.world.plan = replace(stage.world.plan, stream_share=0.9)
+    yield SILENCE_S - 2
+    yield from _recover_west(stage)
+
+
+@directed("old-site-boots", family="sites", plan=_two(105.0))
+def old_site_boots(stage: Stage) -> Moves:
+    """The lost site boots while the link is down.
+
+    East comes back while the link is still down.
+    """
+    yield from _lose_east_and_recover(stage)
+    _power(stage, EAST, on=True)
+    yield 20.0
+    stage.expect(stage.world.situation_of("h1") == "awaiting_site", PROGRESS, "the old site does not say that it waits")
+
+
+@directed("standby-consul-wiped", family="sites", plan=_two(115.0))
+def standby_consul_wiped(stage: Stage) -> Moves:
+    """It then finds an empty Consul in the other site."""
+    return old_site_finds_no_lease(stage, is_restored=False)
+
+
+@directed("standby-consul-restored", family="sites", plan=_two(115.0))
+def standby_consul_restored(stage: Stage) -> Moves:
+    """It finds one from before the move."""
+    return old_site_finds_no_lease(stage, is_restored=True)
+
+
+@directed("old-site-stalls", family="sites", plan=_two(100.0, ONE_MEMBER))
+def old_site_stalls_schedule(stage: Stage) -> Moves:
+    """The lost site's storage comes back."""
+    return old_site_stalls(stage, in_its_promotion=False)
+
+
+@directed("old-site-promotes", family="sites", plan=_two(100.0, ONE_MEMBER))
+def old_site_promotes(stage: Stage) -> Moves:
+    """A promotion there ends after the recovery."""
+    return old_site_stalls(stage, in_its_promotion=True)
+
+
+@directed("standby-site-off", family="sites", plan=_two(165.0))
+def standby_site_is_off(stage: Stage) -> Moves:
+    """The standby site is off during a failover and a power cut.
+
+    East fails over by itself long afterwards. After a power cut it needs the operator.
+    """
+    yield from _started(stage)
+    _power(stage, WEST, on=False)
+    yield SILENCE_S
+    leader = _leader(stage)
+    leader.power_off()
+    yield from stage.another_leads(leader, "the active site does not fail over without the standby site")
+    _power(stage, EAST, on=False)
+    _power(stage, EAST, on=True)
+    stage.world.operator.attend(SILENCE_S + 20)
+    yield from _leads_in(stage, EAST, SILENCE_S + 25)
+
+
+@directed("replica-outlives-recovery", family="sites", plan=_with_rare_saves)
+def replica_outlives_a_recovery(stage: Stage) -> Moves:
+    """A cut-off Redis has writes that were given up.
+
+    East restarts from an old file and is recovered. West's Redis has the later writes, and reaches its upstream before Consul.
+    """
+    yield from _started(stage)
+    yield 15.0 - stage.world.now_s
+    _cut_off(stage, EAST)
+    _power(stage, EAST, on=False)
+    _power(stage, EAST, on=True)
+    yield SILENCE_S + 10
+    stage.world.operator.type(stage.world.hosts["h1"], OrderRequest(OrderKind.RECOVER, "h1", (WEST,)))
+    yield from _leads_in(stage, EAST)
+    yield 2.0
+    stage.join("h4", ("h1", "h2"))
+    yield 3.0
+    _reconnect(stage)
+    yield 3.0
+    stage.expect(stage.world.situation_of("h4") == "diverged", SILENT_LOSS, "the replica with the later writes is not held")
+
+
+@directed("mistaken-about-the-site", family="sites", plan=_two(100.0))
+def mistaken_about_the_site(stage: Stage) -> Moves:
+    """A site is assumed down that is only cut off."""
+    yield from _recover_west_by_mistake(stage)
+    old = stage.world.invariants.wrongly_assumed_down
+    assert old is not None
+    _reconnect(stage)
+    yield 5.0
+    stage.expect(not old.database.serves, "single-writer", "the old primary still accepts writes after contact")
+    stage.world.invariants.wrongly_assumed_down = None
+    stage.world.invariants.tolerates_split_brain = False
+    yield 10.0
+    stage.expect(stage.world.situation_of(old.name) == "diverged", SILENT_LOSS, "the old primary is not held")
+
+
+@directed("stale-site-returns", family="sites", plan=_two(113.0))
+def stale_site_returns(stage: Stage) -> Moves:
+    """A site that was recovered by mistake returns much later.
+
+    West was recovered by mistake and has been down since. Its lease is the newer one, and its data is not.
+    """
+    yield from _recover_west_by_mistake(stage)
+    leader = stage.world.invariants.wrongly_assumed_down
+    assert leader is not None
+    life = leader.database.life
+    _power(stage, WEST, on=False)
+    stage.world.invariants.tolerates_split_brain = False
+    stage.world.needs_person = True
+    yield 3.0  # no notice of the recovery is under way any more
+    _reconnect(stage)
+    yield 5.0
+    _power(stage, WEST, on=True)
+    yield 20.0
+    stage.expect(leader.database.serves and leader.database.life == life, PROGRESS, "a primary was stopped for a site that had none")
+
+
+@directed("both-sites-recovered", family="sites", plan=_two(102.0))
+def both_recovered_at_once(stage: Stage) -> Moves:
+    """Both sites are recovered in the same second.
+
+    After a power cut in east, each site's operator assumes the other down in the same second.
+    """
+    yield from _started(stage)
+    world = stage.world
+    leader = _leader(stage)
+    _cut_off(stage, EAST)
+    _power(stage, EAST, on=False)
+    _power(stage, EAST, on=True)
+    yield SILENCE_S + 10 - world.now_s % 1
+    world.invariants.tolerates_split_brain = world.invariants.tolerates_any_loss = True
+    world.operator.type(leader, OrderRequest(OrderKind.RECOVER, leader.name, (WEST,)), think_s=0.3)
+    world.operator.type(world.hosts["h4"], OrderRequest(OrderKind.RECOVER, "h4", (EAST,)), think_s=0.3)
+    yield 12.0
+    _reconnect(stage)
+    yield 5.0
+    stage.expect(sum(host.database.serves for host in world.members) == 1, "single-writer", "neither site gives way")
+
+
+@directed("consent-forgotten", family="sites", plan=_two(40.0, engine=EngineName.SERVICE))
+def consent_is_forgotten(stage: Stage) -> Moves:
+    """Nodes restart after they consent to a move.
+
+    Two nodes consent to a move, lose the link and restart, and see the old primary once more before it stops.
+    """
+    yield from _started(stage)
+    world = stage.world
+    leader = _leader(stage)
+    west = stage.world.hosts["h4"]
+    others = [host for host in world.voters if host.site == EAST and host is not leader]
+    stage.strike("freeze_agent", leader, 2.0)
+    world.operator.move(west)
+    yield from stage.until(lambda: all(host.life is not None and bool(host.life.knowledge.consent) for host in others))
+    yield 0.2
+    stage.part(west.name, [*CONSUL_NAMES, *(host.name for host in others)])
+    for host in others:
+        stage.part(host.name, [WESTERN_CONSUL])
+        host.kill_agent()
+    yield from stage.until(lambda: leader.life is not None and leader.life.knowledge.tenure is None)
+    stage.part(leader.name, CONSUL_NAMES)
+    yield from _leads_in(stage, WEST)
+    yield 15.0

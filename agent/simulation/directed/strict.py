@@ -7,7 +7,7 @@ from dataclasses import replace
 from agent.decision.group import Durability
 from agent.decision.view import IntentKind, ServiceState
 from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import WITH_WITNESS, Directed, configure, usual
+from agent.simulation.directed.schedule import WITH_WITNESS, configure, directed, usual
 from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat
 from agent.simulation.host import Host
 
@@ -31,70 +31,6 @@ def _is_never_awaited(stage: Stage, primary: Host, standby: Host, for_s: float) 
         stage.world.invariants.broken("progress-after-heal", f"{standby.name} is the synchronous standby, which it must never be")
 
 
-def lose_the_standbys_in_turn(stage: Stage) -> Moves:
-    """The second standby replaces the first. When it shuts down too, commits wait until the setting is changed."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    standby.power_off()
-    yield 0.5
-    yield from _commits_resume(stage, holder, "a streaming standby did not replace the dead one", 6.0)
-    yield stage.rng.uniform(0.0, 2.0)
-    third.shut_down()
-    yield 10.0
-    configure(stage.world, holder.name, replace(holder.spec, is_strict=False))
-    yield from _commits_resume(stage, holder, "commits still wait after strict mode was turned off", 3.0)
-
-
-def lose_the_standby_and_then_the_primary(stage: Stage) -> Moves:
-    """Nothing was acknowledged while the standby was away, so it can take over when it returns."""
-    yield from stage.led()
-    holder, standby, _ = stage.cast()
-    standby.power_off()
-    yield stage.rng.uniform(6.0, 9.0)
-    holder.power_off()
-    standby.power_on()
-    yield from stage.another_leads(holder, "the standby has every acknowledged write, but was not promoted", 25.0)
-
-
-def promote_the_last_member(stage: Stage) -> Moves:
-    """The new primary has no standby, also after a restart in place, until the old primary returns."""
-    yield from stage.led()
-    holder, standby, _ = stage.cast()
-    holder.power_off()
-    yield from stage.another_leads(holder, "the synchronous standby did not take over")
-    yield stage.rng.uniform(4.0, 6.0)
-    standby.kill_service("it crashed")
-    yield from stage.somebody_leads("the only member was not restarted")
-    yield 4.0
-    holder.power_on()
-    yield from _commits_resume(stage, standby, "commits still wait although a standby has returned", 15.0)
-
-
-def promote_beside_a_dying_standby(stage: Stage) -> Moves:
-    """The new primary waits for a standby that never connects."""
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    stage.part(heir.name, [third.name])
-    holder.power_off()
-    yield from stage.another_leads(holder, "the synchronous standby did not take over")
-    yield 8.0
-
-
-def fail_over_beside_a_delayed_standby(stage: Stage) -> Moves:
-    """The standby with the higher priority is delayed. Neither a switchover nor a failover promotes it."""
-    yield from stage.led()
-    holder, delayed, third = stage.cast()
-    delayed.database.is_delayed = True
-    yield 2.0
-    stage.ask(IntentKind.SWITCHOVER, delayed.name)
-    yield 3.0
-    third.power_off()
-    holder.kill_service("it crashed")
-    yield from stage.until(lambda: delayed.database.state is ServiceState.PRIMARY, 15.0)
-    if delayed.database.state is ServiceState.PRIMARY:
-        stage.world.invariants.broken("progress-after-heal", "a delayed standby was promoted")
-
-
 def _keep_out_of_the_sync_set(stage: Stage, holder: Host, barred: Host, third: Host) -> Moves:
     """It leaves the set although no other standby is there, stays out after a restart, and is not the first choice of a new primary."""
     yield from stage.until(lambda: barred.name not in holder.database.sync_names, 3.0)
@@ -109,7 +45,93 @@ def _keep_out_of_the_sync_set(stage: Stage, holder: Host, barred: Host, third: H
     yield from _is_never_awaited(stage, third, barred, 12.0)
 
 
+@directed("strict-standbys-lost", family="strict", plan=STRICT)
+def lose_the_standbys_in_turn(stage: Stage) -> Moves:
+    """Both standbys are lost, one after the other.
+
+    The second standby replaces the first. When it shuts down too, commits wait until the setting is changed.
+    """
+    yield from stage.led()
+    holder, standby, third = stage.cast()
+    standby.power_off()
+    yield 0.5
+    yield from _commits_resume(stage, holder, "a streaming standby did not replace the dead one", 6.0)
+    yield stage.rng.uniform(0.0, 2.0)
+    third.shut_down()
+    yield 10.0
+    configure(stage.world, holder.name, replace(holder.spec, is_strict=False))
+    yield from _commits_resume(stage, holder, "commits still wait after strict mode was turned off", 3.0)
+
+
+@directed("strict-standby-returns", family="strict", plan=STRICT_PAIR)
+def lose_the_standby_and_then_the_primary(stage: Stage) -> Moves:
+    """The standby returns after the primary died.
+
+    Nothing was acknowledged while the standby was away, so it can take over when it returns.
+    """
+    yield from stage.led()
+    holder, standby, _ = stage.cast()
+    standby.power_off()
+    yield stage.rng.uniform(6.0, 9.0)
+    holder.power_off()
+    standby.power_on()
+    yield from stage.another_leads(holder, "the standby has every acknowledged write, but was not promoted", 25.0)
+
+
+@directed("strict-last-member", family="strict", plan=STRICT_PAIR)
+def promote_the_last_member(stage: Stage) -> Moves:
+    """The last member is promoted and restarted.
+
+    The new primary has no standby, also after a restart in place, until the old primary returns.
+    """
+    yield from stage.led()
+    holder, standby, _ = stage.cast()
+    holder.power_off()
+    yield from stage.another_leads(holder, "the synchronous standby did not take over")
+    yield stage.rng.uniform(4.0, 6.0)
+    standby.kill_service("it crashed")
+    yield from stage.somebody_leads("the only member was not restarted")
+    yield 4.0
+    holder.power_on()
+    yield from _commits_resume(stage, standby, "commits still wait although a standby has returned", 15.0)
+
+
+@directed("strict-standby-never-comes", family="strict", plan=STRICT)
+def promote_beside_a_dying_standby(stage: Stage) -> Moves:
+    """A new primary's standby cannot reach it.
+
+    The new primary waits for a standby that never connects.
+    """
+    yield from stage.led()
+    holder, heir, third = stage.cast()
+    stage.part(heir.name, [third.name])
+    holder.power_off()
+    yield from stage.another_leads(holder, "the synchronous standby did not take over")
+    yield 8.0
+
+
+@directed("delayed-standby-is-left", family="strict", plan=usual(45.0, durability=Durability.ASYNC))
+def fail_over_beside_a_delayed_standby(stage: Stage) -> Moves:
+    """The primary crashes, and the only standby is delayed.
+
+    The standby with the higher priority is delayed. Neither a switchover nor a failover promotes it.
+    """
+    yield from stage.led()
+    holder, delayed, third = stage.cast()
+    delayed.database.is_delayed = True
+    yield 2.0
+    stage.ask(IntentKind.SWITCHOVER, delayed.name)
+    yield 3.0
+    third.power_off()
+    holder.kill_service("it crashed")
+    yield from stage.until(lambda: delayed.database.state is ServiceState.PRIMARY, 15.0)
+    if delayed.database.state is ServiceState.PRIMARY:
+        stage.world.invariants.broken("progress-after-heal", "a delayed standby was promoted")
+
+
+@directed("sync-standby-delayed", family="strict", plan=usual(55.0))
 def delay_the_synchronous_standby(stage: Stage) -> Moves:
+    """The synchronous standby gets a replay delay."""
     yield from stage.led()
     holder, standby, third = stage.cast()
     third.power_off()
@@ -117,7 +139,9 @@ def delay_the_synchronous_standby(stage: Stage) -> Moves:
     yield from _keep_out_of_the_sync_set(stage, holder, standby, third)
 
 
+@directed("sync-standby-nosync", family="strict", plan=usual(55.0))
 def set_nosync_on_the_synchronous_standby(stage: Stage) -> Moves:
+    """The synchronous standby gets nosync."""
     yield from stage.led()
     holder, standby, third = stage.cast()
     third.power_off()
@@ -125,26 +149,3 @@ def set_nosync_on_the_synchronous_standby(stage: Stage) -> Moves:
     for host in stage.world.voters:
         configure(stage.world, host.name, replace(host.spec, members=members))
     yield from _keep_out_of_the_sync_set(stage, holder, standby, third)
-
-
-SCHEDULES: tuple[Directed, ...] = (
-    Directed("strict-standbys-lost", "Both standbys are lost, one after the other.", "strict", lose_the_standbys_in_turn, STRICT),
-    Directed(
-        "strict-standby-returns",
-        "The standby returns after the primary died.",
-        "strict",
-        lose_the_standby_and_then_the_primary,
-        STRICT_PAIR,
-    ),
-    Directed("strict-last-member", "The last member is promoted and restarted.", "strict", promote_the_last_member, STRICT_PAIR),
-    Directed("strict-standby-never-comes", "A new primary's standby cannot reach it.", "strict", promote_beside_a_dying_standby, STRICT),
-    Directed(
-        "delayed-standby-is-left",
-        "The primary crashes, and the only standby is delayed.",
-        "strict",
-        fail_over_beside_a_delayed_standby,
-        usual(45.0, durability=Durability.ASYNC),
-    ),
-    Directed("sync-standby-delayed", "The synchronous standby gets a replay delay.", "strict", delay_the_synchronous_standby, usual(55.0)),
-    Directed("sync-standby-nosync", "The synchronous standby gets nosync.", "strict", set_nosync_on_the_synchronous_standby, usual(55.0)),
-)

@@ -35,23 +35,24 @@ from agent.simulation.world import Ending
 MOST_RUNS = 2000
 """In so many runs each mutant has to be caught."""
 
-MUTANTS: tuple[Mutant, ...] = (
-    *lease.MUTANTS,
-    *promises.MUTANTS,
-    *forced.MUTANTS,
-    *fences.MUTANTS,
-    *service.MUTANTS,
-    *engines.MUTANTS,
-    *late.MUTANTS,
-    *restarts.MUTANTS,
-    *promotions.MUTANTS,
-    *pauses.MUTANTS,
-    *orders.MUTANTS,
-    *restores.MUTANTS,
-    *shutdowns.MUTANTS,
-    *sites.MUTANTS,
-    *strict.MUTANTS,
+_MODULES = (
+    lease,
+    promises,
+    forced,
+    fences,
+    service,
+    engines,
+    late,
+    restarts,
+    promotions,
+    pauses,
+    orders,
+    restores,
+    shutdowns,
+    sites,
+    strict,
 )
+MUTANTS = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Mutant))
 BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 
 

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
-
 from agent.decision import records
 from agent.decision.context import Context
 from agent.decision.lease import LeaseRecord, LeaseState
 from agent.group.commands import receipts as receipt_writer
-from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.mutants.patching import everywhere, member, together
+from agent.simulation.mutants.mutant import mutant
+from agent.simulation.mutants.patching import Patch, everywhere, member, together
 
 
-def elected_is_allowed() -> AbstractContextManager[None]:
+@mutant("elected-is-allowed", family="A2", violates="single-writer", schedule="forced-out-behind-a-cut")
+def elected_is_allowed() -> Patch:
+    """Who took a lease over its holder's head promotes at once."""
     return everywhere(records._inherited_debts, lambda ctx: ctx.debts)
 
 
-def debts_end_with_their_epoch() -> AbstractContextManager[None]:
+@mutant("debt-not-inherited", family="A3", violates="single-writer", schedule="forced-out-then-replaced")
+def debts_end_with_their_epoch() -> Patch:
+    """Who takes over from one that still had to wait does not wait."""
     real = records._inherited_debts
     return together(
         everywhere(real, lambda ctx: tuple(debt for debt in real(ctx) if ctx.record is not None and debt.epoch == ctx.record.epoch)),
@@ -24,48 +26,16 @@ def debts_end_with_their_epoch() -> AbstractContextManager[None]:
     )
 
 
-def veto_ignored() -> AbstractContextManager[None]:
+@mutant("veto-ignored", family="veto", violates="single-writer", schedule="forced-out-unfenced")
+def veto_ignored() -> Patch:
+    """The new leader promotes although an old primary is seen to accept writes."""
     return member(Context, "vetoes", property(lambda _: ()))
 
 
-def receipt_without_proof() -> AbstractContextManager[None]:
+@mutant("receipt-without-proof", family="A2", violates="single-writer", schedule="forced-out-and-killed")
+def receipt_without_proof() -> Patch:
+    """An agent says that its service is over before it has looked."""
     return together(
         everywhere(receipt_writer._refuse_unless_over, lambda _tools, _epoch: None),
         member(Context, "is_proven_over", property(lambda _: True)),
     )
-
-
-MUTANTS = (
-    Mutant(
-        "elected-is-allowed",
-        "Who took a lease over its holder's head promotes at once.",
-        "A2",
-        "single-writer",
-        elected_is_allowed,
-        "forced-out-behind-a-cut",
-    ),
-    Mutant(
-        "debt-not-inherited",
-        "Who takes over from one that still had to wait does not wait.",
-        "A3",
-        "single-writer",
-        debts_end_with_their_epoch,
-        "forced-out-then-replaced",
-    ),
-    Mutant(
-        "veto-ignored",
-        "The new leader promotes although an old primary is seen to accept writes.",
-        "veto",
-        "single-writer",
-        veto_ignored,
-        "forced-out-unfenced",
-    ),
-    Mutant(
-        "receipt-without-proof",
-        "An agent says that its service is over before it has looked.",
-        "A2",
-        "single-writer",
-        receipt_without_proof,
-        "forced-out-and-killed",
-    ),
-)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from dataclasses import replace
 
 from agent.coordination.reading import Heard
@@ -18,14 +17,14 @@ from agent.group.commands import lease as lease_writer
 from agent.group.commands import votes as vote_writer
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
-from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.mutants.patching import everywhere, member
+from agent.simulation.mutants.mutant import mutant
+from agent.simulation.mutants.patching import Patch, everywhere, member
 from agent.simulation.mutants.restores import without_acknowledged_position
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant
 
 
-def words_are_kept() -> AbstractContextManager[None]:
+def words_are_kept() -> Patch:
     real = lease.formation
 
     def formation(record: LeaseRecord, session: str, words: tuple[CountedVote, ...]) -> Transaction:
@@ -34,91 +33,94 @@ def words_are_kept() -> AbstractContextManager[None]:
     return everywhere(real, formation)
 
 
-def heartbeats_know_all() -> AbstractContextManager[None]:
+def heartbeats_know_all() -> Patch:
     real = candidate.last_known
     return everywhere(real, lambda group, record, *facts: real(group, replace(record, wrote_to=None), *facts))
 
 
-def sets_end_with_their_holder() -> AbstractContextManager[None]:
-    real = records._inherited_set
-    return everywhere(real, lambda ctx: None if ctx.group.durability is Durability.ASYNC else real(ctx))
+def copies_are_signs_of_life() -> Patch:
+    return member(Heard, "is_beyond", lambda _heard, _value: False)
 
 
-def takers_record_their_own_terms() -> AbstractContextManager[None]:
-    return everywhere(records._shared, lambda ctx, _record: ctx.group.shared)
+@mutant("any-other-life-is-new", family="late", violates="single-writer", schedule="copy-of-an-earlier-life")
+def any_other_life_is_new() -> Patch:
+    """A heartbeat of another life is a new one, also when that life has ended."""
+    return member(Heard, "is_beyond", lambda heard, value: heard.beats[-1][0] == value.incarnation and value.beat <= heard.beats[-1][1])
 
 
-def awaits_what_memory_had() -> AbstractContextManager[None]:
-    return member(RedisEngine, "survives_a_crash", new=True)
+@mutant("copies-tell-what-they-saw", family="late", violates="single-writer", schedule="veto-lifted")
+def copies_tell_what_they_saw() -> Patch:
+    """A copy of an old heartbeat takes the place of what its sender sees by now."""
+    return copies_are_signs_of_life()
 
 
-def promises_whatever_it_awaits() -> AbstractContextManager[None]:
-    real = failsafe.why_not_promise
-    return everywhere(real, lambda question, *facts: real(replace(question, awaits=()), *facts))
-
-
-def questions_say_nothing() -> AbstractContextManager[None]:
-    return member(GroupRuntimeState, "hear_leader", lambda *_: None)
-
-
-def a_new_ttl_counts_from_the_old_renewal() -> AbstractContextManager[None]:
-    def end_of(tenure: Tenure, since: Instant) -> Instant:
-        return since.after(min(each.terms.ttl_s for each in (tenure.record, *(a.record for a in tenure.attempts))))
-
-    return member(Tenure, "_end_of", end_of)
-
-
-def any_pause_comes_first() -> AbstractContextManager[None]:
+@mutant("pause-before-it-leads", family="late", violates="progress-after-heal", schedule="pause-then-lost")
+def any_pause_comes_first() -> Patch:
+    """A pause that was asked of the last leader comes before the next one has promoted."""
     return everywhere(safeguards.wants_pause, lambda ctx: ctx.pause_intent is not None and ctx.pause_intent.kind is IntentKind.PAUSE)
 
 
-def a_full_disk_stops_renewals() -> AbstractContextManager[None]:
+@mutant("no-renewal-on-a-full-disk", family="late", violates="progress-after-heal", schedule="pause-on-a-full-disk")
+def a_full_disk_stops_renewals() -> Patch:
+    """A change that cannot be noted on disk keeps the renewal back."""
+
     def with_charter_of(record: LeaseRecord, known: LeaseRecord) -> LeaseRecord:
         raise StorageError(f"no space for {record.sequence}, after {known.sequence}")
 
     return everywhere(failsafe.with_charter_of, with_charter_of)
 
 
-def asks_the_listed_only() -> AbstractContextManager[None]:
-    def never_formed(ctx: Context) -> bool:
-        listed = (ctx.view.members.get(name) for name in ctx.group.members)
-        known = ctx.view.highest_epoch or any(node.highest_epoch for node in listed if node is not None)
-        return not ctx.is_blind and not ctx.view.lease.exists and not known
-
-    return member(Context, "never_formed", property(never_formed))
+@mutant("promise-to-who-waits", family="late", violates="progress-after-heal", schedule="standby-out-of-reach")
+def promises_whatever_it_awaits() -> Patch:
+    """A voter lets a leader live on whose commits wait for a standby that is well."""
+    real = failsafe.why_not_promise
+    return everywhere(real, lambda question, *facts: real(replace(question, awaits=()), *facts))
 
 
-def votes_against_any_lease() -> AbstractContextManager[None]:
-    real = vote_writer.commit
-
-    async def commit(tools: ExecutorContext, transaction: Transaction) -> None:
-        vote = lease.vote_key(tools.knowledge.group.name, tools.knowledge.node)
-        await real(tools, transaction[-1:] if transaction[-1].key == vote else transaction)
-
-    return everywhere(real, commit)
+@mutant("silent-questions", family="late", violates="no-acknowledged-loss", schedule="written-by-promises")
+def questions_say_nothing() -> Patch:
+    """The leader's WAL position is not shared in failsafe mode."""
+    return member(GroupRuntimeState, "hear_leader", lambda *_: None)
 
 
-def copies_are_signs_of_life() -> AbstractContextManager[None]:
-    return member(Heard, "is_beyond", lambda _heard, _value: False)
+@mutant("new-ttl-from-the-old-renewal", family="late", violates="progress-after-heal", schedule="shorter-ttl")
+def a_new_ttl_counts_from_the_old_renewal() -> Patch:
+    """A shorter ttl counts from the last renewal, before any observer can have seen it."""
+
+    def end_of(tenure: Tenure, since: Instant) -> Instant:
+        return since.after(min(each.terms.ttl_s for each in (tenure.record, *(a.record for a in tenure.attempts))))
+
+    return member(Tenure, "_end_of", end_of)
 
 
-def silence_is_death() -> AbstractContextManager[None]:
-    return member(Context, "was_alone", property(lambda _: True))
+@mutant("async-ends-a-set", family="late", violates="no-acknowledged-loss", schedule="async-on-the-way")
+def sets_end_with_their_holder() -> Patch:
+    """Who takes over with a file that says async forgets whom its predecessor had promised every write."""
+    real = records._inherited_set
+    return everywhere(real, lambda ctx: None if ctx.group.durability is Durability.ASYNC else real(ctx))
 
 
-def promises_after_a_loss() -> AbstractContextManager[None]:
-    return everywhere(promise_asker._refuse_when_forgotten, lambda _tools, _tenure: None)
+@mutant("taker-records-its-own-terms", family="C5", violates="progress-after-heal", schedule="witness-on-the-way")
+def takers_record_their_own_terms() -> Patch:
+    """Who takes over makes everybody ineligible whose file is not its own."""
+    return everywhere(records._shared, lambda ctx, _record: ctx.group.shared)
 
 
-def only_the_set_is_durable() -> AbstractContextManager[None]:
-    return everywhere(failsafe.promises_of, lambda record: (record.sync_set,))
+@mutant("redis-awaits-its-memory", family="late", violates="progress-after-heal", schedule="master-ahead-of-all")
+def awaits_what_memory_had() -> Patch:
+    """A replica is measured by what a master had in the memory that is gone."""
+    return member(RedisEngine, "survives_a_crash", new=True)
 
 
-def any_other_life_is_new() -> AbstractContextManager[None]:
-    return member(Heard, "is_beyond", lambda heard, value: heard.beats[-1][0] == value.incarnation and value.beat <= heard.beats[-1][1])
+@mutant("lag-by-heartbeats-alone", family="late", violates="no-acknowledged-loss", schedule="rebooted-without-a-standby")
+def lag_by_heartbeats_alone() -> Patch:
+    """Only its host says how far the last leader wrote, also after a reboot."""
+    return without_acknowledged_position(heartbeats_know_all())
 
 
-def disarms_under_a_resume() -> AbstractContextManager[None]:
+@mutant("disarms-under-a-resume", family="late", violates="single-writer", schedule="resume-comes-late")
+def disarms_under_a_resume() -> Patch:
+    """A pause disarms while a renewal that lifts it is on its way."""
     real = lease_writer.may_disarm
 
     def may_disarm(tools: ExecutorContext) -> bool:
@@ -133,162 +135,61 @@ def disarms_under_a_resume() -> AbstractContextManager[None]:
     return everywhere(real, may_disarm)
 
 
-def names_after_a_restart() -> AbstractContextManager[None]:
+@mutant("names-after-a-restart", family="late", violates="no-acknowledged-loss", schedule="forgotten-growth")
+def names_after_a_restart() -> Patch:
+    """A restarted agent has commits wait for others than its last life promised."""
     return everywhere(records._forgot_promises, lambda _: False)
 
 
-MUTANTS = (
-    Mutant(
-        "any-other-life-is-new",
-        "A heartbeat of another life is a new one, also when that life has ended.",
-        "late",
-        "single-writer",
-        any_other_life_is_new,
-        "copy-of-an-earlier-life",
-    ),
-    Mutant(
-        "copies-tell-what-they-saw",
-        "A copy of an old heartbeat takes the place of what its sender sees by now.",
-        "late",
-        "single-writer",
-        copies_are_signs_of_life,
-        "veto-lifted",
-    ),
-    Mutant(
-        "pause-before-it-leads",
-        "A pause that was asked of the last leader comes before the next one has promoted.",
-        "late",
-        "progress-after-heal",
-        any_pause_comes_first,
-        "pause-then-lost",
-    ),
-    Mutant(
-        "no-renewal-on-a-full-disk",
-        "A change that cannot be noted on disk keeps the renewal back.",
-        "late",
-        "progress-after-heal",
-        a_full_disk_stops_renewals,
-        "pause-on-a-full-disk",
-    ),
-    Mutant(
-        "promise-to-who-waits",
-        "A voter lets a leader live on whose commits wait for a standby that is well.",
-        "late",
-        "progress-after-heal",
-        promises_whatever_it_awaits,
-        "standby-out-of-reach",
-    ),
-    Mutant(
-        "silent-questions",
-        "The leader's WAL position is not shared in failsafe mode.",
-        "late",
-        "no-acknowledged-loss",
-        questions_say_nothing,
-        "written-by-promises",
-    ),
-    Mutant(
-        "new-ttl-from-the-old-renewal",
-        "A shorter ttl counts from the last renewal, before any observer can have seen it.",
-        "late",
-        "progress-after-heal",
-        a_new_ttl_counts_from_the_old_renewal,
-        "shorter-ttl",
-    ),
-    Mutant(
-        "async-ends-a-set",
-        "Who takes over with a file that says async forgets whom its predecessor had promised every write.",
-        "late",
-        "no-acknowledged-loss",
-        sets_end_with_their_holder,
-        "async-on-the-way",
-    ),
-    Mutant(
-        "taker-records-its-own-terms",
-        "Who takes over makes everybody ineligible whose file is not its own.",
-        "C5",
-        "progress-after-heal",
-        takers_record_their_own_terms,
-        "witness-on-the-way",
-    ),
-    Mutant(
-        "redis-awaits-its-memory",
-        "A replica is measured by what a master had in the memory that is gone.",
-        "late",
-        "progress-after-heal",
-        awaits_what_memory_had,
-        "master-ahead-of-all",
-    ),
-    Mutant(
-        "lag-by-heartbeats-alone",
-        "Only its host says how far the last leader wrote, also after a reboot.",
-        "late",
-        "no-acknowledged-loss",
-        without_acknowledged_position(heartbeats_know_all),
-        "rebooted-without-a-standby",
-    ),
-    Mutant(
-        "disarms-under-a-resume",
-        "A pause disarms while a renewal that lifts it is on its way.",
-        "late",
-        "single-writer",
-        disarms_under_a_resume,
-        "resume-comes-late",
-    ),
-    Mutant(
-        "names-after-a-restart",
-        "A restarted agent has commits wait for others than its last life promised.",
-        "late",
-        "no-acknowledged-loss",
-        names_after_a_restart,
-        "forgotten-growth",
-    ),
-    Mutant("words-not-used-up", "A formation leaves the words where they are.", "late", "epoch-monotonic", words_are_kept, "formed-late"),
-    Mutant(
-        "asks-the-listed-only",
-        "Who has forgotten the lease asks only the members that its file lists.",
-        "late",
-        "single-writer",
-        asks_the_listed_only,
-        "holder-off-the-list",
-    ),
-    Mutant(
-        "votes-against-any-lease",
-        "A vote is written whatever the lease is by then.",
-        "late",
-        "single-writer",
-        votes_against_any_lease,
-        "copy-of-a-vote",
-    ),
-    Mutant(
-        "copies-are-signs-of-life",
-        "A copy of an old heartbeat counts as a new one.",
-        "late",
-        "single-writer",
-        copies_are_signs_of_life,
-        "copy-of-a-heartbeat",
-    ),
-    Mutant(
-        "promises-after-a-loss",
-        "A holder that has forgotten what it sent lives by promises.",
-        "late",
-        "single-writer",
-        promises_after_a_loss,
-        "forgotten-voters",
-    ),
-    Mutant(
-        "silence-is-death",
-        "A node that has been silent for long is assumed not to be the leader.",
-        "late",
-        "single-writer",
-        silence_is_death,
-        "hidden-leader",
-    ),
-    Mutant(
-        "only-the-set-is-durable",
-        "A pause or other terms that were seen are not on the disk.",
-        "late",
-        "single-writer",
-        only_the_set_is_durable,
-        "pause-restored-away",
-    ),
-)
+@mutant("words-not-used-up", family="late", violates="epoch-monotonic", schedule="formed-late")
+def words_not_used_up() -> Patch:
+    """A formation leaves the words where they are."""
+    return words_are_kept()
+
+
+@mutant("asks-the-listed-only", family="late", violates="single-writer", schedule="holder-off-the-list")
+def asks_the_listed_only() -> Patch:
+    """Who has forgotten the lease asks only the members that its file lists."""
+
+    def never_formed(ctx: Context) -> bool:
+        listed = (ctx.view.members.get(name) for name in ctx.group.members)
+        known = ctx.view.highest_epoch or any(node.highest_epoch for node in listed if node is not None)
+        return not ctx.is_blind and not ctx.view.lease.exists and not known
+
+    return member(Context, "never_formed", property(never_formed))
+
+
+@mutant("votes-against-any-lease", family="late", violates="single-writer", schedule="copy-of-a-vote")
+def votes_against_any_lease() -> Patch:
+    """A vote is written whatever the lease is by then."""
+    real = vote_writer.commit
+
+    async def commit(tools: ExecutorContext, transaction: Transaction) -> None:
+        vote = lease.vote_key(tools.knowledge.group.name, tools.knowledge.node)
+        await real(tools, transaction[-1:] if transaction[-1].key == vote else transaction)
+
+    return everywhere(real, commit)
+
+
+@mutant("copies-are-signs-of-life", family="late", violates="single-writer", schedule="copy-of-a-heartbeat")
+def copies_are_signs_of_life_mutant() -> Patch:
+    """A copy of an old heartbeat counts as a new one."""
+    return copies_are_signs_of_life()
+
+
+@mutant("promises-after-a-loss", family="late", violates="single-writer", schedule="forgotten-voters")
+def promises_after_a_loss() -> Patch:
+    """A holder that has forgotten what it sent lives by promises."""
+    return everywhere(promise_asker._refuse_when_forgotten, lambda _tools, _tenure: None)
+
+
+@mutant("silence-is-death", family="late", violates="single-writer", schedule="hidden-leader")
+def silence_is_death() -> Patch:
+    """A node that has been silent for long is assumed not to be the leader."""
+    return member(Context, "was_alone", property(lambda _: True))
+
+
+@mutant("only-the-set-is-durable", family="late", violates="single-writer", schedule="pause-restored-away")
+def only_the_set_is_durable() -> Patch:
+    """A pause or other terms that were seen are not on the disk."""
+    return everywhere(failsafe.promises_of, lambda record: (record.sync_set,))

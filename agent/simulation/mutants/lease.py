@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from dataclasses import replace
 
 from agent.coordination.coordinator import Snapshot
@@ -14,12 +13,48 @@ from agent.decision.view import View
 from agent.group.commands import lease as lease_writer
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
-from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.mutants.patching import everywhere, member, together
+from agent.simulation.mutants.mutant import mutant
+from agent.simulation.mutants.patching import Patch, everywhere, member, together
 from agent.toolkit.instant import Instant
 
 
-def dated_by_the_reply() -> AbstractContextManager[None]:
+def takeover_wait(seconds: object) -> Patch:
+    return member(Terms, "takeover_wait_s", property(seconds))  # type: ignore[arg-type]
+
+
+def _vacant_since(ctx: Context) -> Instant | None:
+    sight = ctx.view.lease.sight
+    return None if sight is None or ctx.record is None else sight.since
+
+
+def dated_by_the_newest() -> Patch:
+    real = lease.settle
+
+    def settle(tenure: Tenure, record: LeaseRecord, index: int) -> Tenure | None:
+        after = real(tenure, record, index)
+        if after is None or after.dated is None or not tenure.attempts or after.dated == tenure.dated:
+            return after
+        return replace(after, dated=tenure.attempts[-1].sent)
+
+    return everywhere(real, settle)
+
+
+def no_prior_wait() -> Patch:
+    return together(everywhere(records._prior_wait_s, lambda _ctx, _record: 0.0), everywhere(lease.look, _look_at_this_record_alone))
+
+
+_real_look = lease.look
+
+
+def _look_at_this_record_alone(sight: lease.ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> lease.ObservedLease:
+    found = _real_look(sight, record, index, seen)
+    wait_s = max(record.terms.takeover_wait_s, record.prior_wait_s)
+    return replace(found, wait_s=wait_s, record_wait_s=wait_s)
+
+
+@mutant("dated-by-the-reply", family="D", violates="single-writer", schedule="late-news")
+def dated_by_the_reply() -> Patch:
+    """The lease is dated by when its commit was heard of, not by when it was sent."""
     real = lease_writer._hold
 
     async def hold(tools: ExecutorContext, record: LeaseRecord, index: int, sent: Instant) -> None:
@@ -40,26 +75,31 @@ def dated_by_the_reply() -> AbstractContextManager[None]:
     return together(everywhere(real, hold), member(GroupRuntimeState, "take_snapshot", take_snapshot))
 
 
-def takeover_wait(seconds: object) -> AbstractContextManager[None]:
-    return member(Terms, "takeover_wait_s", property(seconds))  # type: ignore[arg-type]
-
-
-def no_drift_margin() -> AbstractContextManager[None]:
+@mutant("no-drift-margin", family="A15", violates="single-writer", schedule="edge-of-the-clocks")
+def no_drift_margin() -> Patch:
+    """takeover_wait has no margin for clocks of different rates."""
     return takeover_wait(lambda terms: terms.ttl_s + terms.fence_budget_s)
 
 
-def no_fence_budget() -> AbstractContextManager[None]:
+@mutant("no-fence-budget", family="A15", violates="single-writer", schedule="slow-fence")
+def no_fence_budget() -> Patch:
+    """takeover_wait leaves no time for the fence."""
     return takeover_wait(lambda terms: terms.ttl_s * (1 + lease.RATE_ERROR) / (1 - lease.RATE_ERROR))
 
 
-def no_lease_index() -> AbstractContextManager[None]:
+@mutant("takeover-without-lease-index", family="A1", violates="epoch-monotonic", schedule="holder-returns-as-it-is-taken")
+def no_lease_index() -> Patch:
+    """A takeover does not check that the lease is as it was seen."""
+
     def release(group: str, entry: Entry) -> Transaction:
         return () if entry.session is None else (Operation(Verb.UNLOCK, lease.lease_key(group), session=entry.session),)
 
     return everywhere(lease._release, release)
 
 
-def no_vote_index() -> AbstractContextManager[None]:
+@mutant("takeover-without-vote-index", family="votes", violates="quorate-action", schedule="voter-restarts-as-it-is-counted")
+def no_vote_index() -> Patch:
+    """A takeover does not check the votes it counts."""
     real = lease.takeover
 
     def takeover(record: LeaseRecord, session: str, entry: Entry, votes: tuple[CountedVote, ...]) -> Transaction:
@@ -68,14 +108,20 @@ def no_vote_index() -> AbstractContextManager[None]:
     return everywhere(real, takeover)
 
 
-def renewal_by_set() -> AbstractContextManager[None]:
+@mutant("renewal-by-set", family="A9", violates="epoch-monotonic")
+def renewal_by_set() -> Patch:
+    """A renewal checks neither its session nor what was written last."""
+
     def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
         return (Operation(Verb.SET, lease.lease_key(record.group), value=lease.encode_record(record)),)
 
     return everywhere(lease.renewal, renewal)
 
 
-def renewal_without_index() -> AbstractContextManager[None]:
+@mutant("renewal-without-index", family="A14", violates="epoch-monotonic")
+def renewal_without_index() -> Patch:
+    """A renewal does not check what was written last."""
+
     def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
         key = lease.lease_key(record.group)
         return (
@@ -86,7 +132,9 @@ def renewal_without_index() -> AbstractContextManager[None]:
     return everywhere(lease.renewal, renewal)
 
 
-def unlocked_is_vacant() -> AbstractContextManager[None]:
+@mutant("unlocked-is-vacant", family="A4", violates="quorate-action", schedule="session-ended-behind-a-cut")
+def unlocked_is_vacant() -> Patch:
+    """A key that no session locks is taken for vacant."""
     real = Context.__dict__["is_vacancy"].func
 
     def is_vacancy(ctx: Context) -> bool:
@@ -96,25 +144,18 @@ def unlocked_is_vacant() -> AbstractContextManager[None]:
     return together(member(Context, "is_vacancy", property(is_vacancy)), member(Context, "vacancy_began", property(_vacant_since)))
 
 
-def _vacant_since(ctx: Context) -> Instant | None:
-    sight = ctx.view.lease.sight
-    return None if sight is None or ctx.record is None else sight.since
+@mutant("retries-share-a-name", family="A14", violates="single-writer", schedule="late-news")
+def retries_share_a_name() -> Patch:
+    """What was found is dated by the newest attempt, as if all had one nonce."""
+    return dated_by_the_newest()
 
 
-def dated_by_the_newest() -> AbstractContextManager[None]:
-    real = lease.settle
+@mutant("restarted-after-a-give-up", family="A7", violates="single-writer", schedule="wish-taken-back")
+def vacating_forgotten() -> Patch:
+    """A service is started again and promoted although `vacated` was sent and may commit.
 
-    def settle(tenure: Tenure, record: LeaseRecord, index: int) -> Tenure | None:
-        after = real(tenure, record, index)
-        if after is None or after.dated is None or not tenure.attempts or after.dated == tenure.dated:
-            return after
-        return replace(after, dated=tenure.attempts[-1].sent)
-
-    return everywhere(real, settle)
-
-
-def vacating_forgotten() -> AbstractContextManager[None]:
-    """And promoted: of itself a restart waits for a renewal, which would end the give-up, because its number has to be reserved."""
+    And promoted: of itself a restart waits for a renewal, which would end the give-up, because its number has to be reserved.
+    """
     real = safeguards.reserved_timeline
 
     def reserved_timeline(ctx: Context) -> int | None:
@@ -126,7 +167,10 @@ def vacating_forgotten() -> AbstractContextManager[None]:
     )
 
 
-def shorter_cuts_nothing() -> AbstractContextManager[None]:
+@mutant("shorter-ttl-cuts-nothing", family="A11", violates="single-writer", schedule="shorter-terms")
+def shorter_cuts_nothing() -> Patch:
+    """A shorter ttl leaves the holder's own deadline as it was, and others wait for the shorter one alone."""
+
     def deadline(tenure: Tenure) -> Instant | None:
         committed = tenure.adopted_deadline if tenure.dated is None else tenure.dated.after(tenure.record.terms.ttl_s)
         if tenure.promised is None:
@@ -137,20 +181,16 @@ def shorter_cuts_nothing() -> AbstractContextManager[None]:
     return together(member(Tenure, "deadline", property(deadline)), no_prior_wait())
 
 
-def no_prior_wait() -> AbstractContextManager[None]:
-    return together(everywhere(records._prior_wait_s, lambda _ctx, _record: 0.0), everywhere(lease.look, _look_at_this_record_alone))
+@mutant("prior-wait-dropped", family="A11", violates="single-writer", schedule="shorter-terms-then-death")
+def prior_wait_dropped() -> Patch:
+    """After the timeouts are shortened, observers do not wait for the earlier, longer ones."""
+    return no_prior_wait()
 
 
-_real_look = lease.look
+@mutant("votes-of-any-epoch", family="C3", violates="quorate-action", schedule="vote-of-an-older-epoch")
+def votes_of_any_epoch() -> Patch:
+    """A vote counts against a later epoch, too."""
 
-
-def _look_at_this_record_alone(sight: lease.ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> lease.ObservedLease:
-    found = _real_look(sight, record, index, seen)
-    wait_s = max(record.terms.takeover_wait_s, record.prior_wait_s)
-    return replace(found, wait_s=wait_s, record_wait_s=wait_s)
-
-
-def votes_of_any_epoch() -> AbstractContextManager[None]:
     def counted(record: LeaseRecord, view: View, now: Instant) -> tuple[CountedVote, ...]:
         return tuple(
             CountedVote(voter, view.votes[voter].index)
@@ -161,7 +201,10 @@ def votes_of_any_epoch() -> AbstractContextManager[None]:
     return everywhere(quorum.counted_votes, counted)
 
 
-def votes_of_the_silent() -> AbstractContextManager[None]:
+@mutant("votes-of-the-silent", family="C3", violates="quorate-action", schedule="vote-of-the-dead")
+def votes_of_the_silent() -> Patch:
+    """A vote counts although its voter has not been heard for long."""
+
     def counted(record: LeaseRecord, view: View, _now: Instant) -> tuple[CountedVote, ...]:
         against = {voter: vote for voter, vote in view.votes.items() if vote.down and vote.epoch == record.epoch}
         return tuple(CountedVote(voter, against[voter].index) for voter in sorted(record.voters) if voter in against)
@@ -169,146 +212,38 @@ def votes_of_the_silent() -> AbstractContextManager[None]:
     return everywhere(quorum.counted_votes, counted)
 
 
-def votes_from_a_gap() -> AbstractContextManager[None]:
+@mutant("votes-from-a-gap", family="C3", violates="quorate-action", schedule="vote-of-who-died-in-a-gap")
+def votes_from_a_gap() -> Patch:
+    """A vote counts although its voter was last heard before this node could read again."""
     return everywhere(quorum.has_spoken, lambda _member, _since: True)
 
 
-def one_vote_too_few() -> AbstractContextManager[None]:
+@mutant("one-vote-too-few", family="votes", violates="quorate-action")
+def one_vote_too_few() -> Patch:
+    """One vote less than a majority takes the lease over."""
+
     def has_quorum(ctx: Context) -> bool:
         return ctx.record is not None and len(ctx.votes) >= ctx.record.votes_needed - 1
 
     return member(Context, "has_quorum", property(has_quorum))
 
 
-def expired_at_once() -> AbstractContextManager[None]:
+@mutant("takeover-after-half-a-ttl", family="D", violates="single-writer", schedule="holder-cut-off")
+def expired_at_once() -> Patch:
+    """The lease counts as run out after ttl/2."""
+
     def stood(ctx: Context) -> bool:
         return ctx.lease_silence_s >= ctx.group.terms.ttl_s / 2
 
     return member(Context, "has_stood_still", property(stood))
 
 
-def time_runs_on_over_changes() -> AbstractContextManager[None]:
+@mutant("time-runs-on-over-changes", family="D", violates="single-writer")
+def time_runs_on_over_changes() -> Patch:
+    """An observed renewal does not restart the observer's wait."""
+
     def look(sight: lease.ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> lease.ObservedLease:
         found = _real_look(sight, record, index, seen)
         return replace(found, since=sight.since) if sight is not None and sight.epoch == record.epoch else found
 
     return everywhere(_real_look, look)
-
-
-MUTANTS = (
-    Mutant(
-        "dated-by-the-reply",
-        "The lease is dated by when its commit was heard of, not by when it was sent.",
-        "D",
-        "single-writer",
-        dated_by_the_reply,
-        "late-news",
-    ),
-    Mutant(
-        "no-drift-margin",
-        "takeover_wait has no margin for clocks of different rates.",
-        "A15",
-        "single-writer",
-        no_drift_margin,
-        "edge-of-the-clocks",
-    ),
-    Mutant("no-fence-budget", "takeover_wait leaves no time for the fence.", "A15", "single-writer", no_fence_budget, "slow-fence"),
-    Mutant(
-        "takeover-without-lease-index",
-        "A takeover does not check that the lease is as it was seen.",
-        "A1",
-        "epoch-monotonic",
-        no_lease_index,
-        "holder-returns-as-it-is-taken",
-    ),
-    Mutant(
-        "takeover-without-vote-index",
-        "A takeover does not check the votes it counts.",
-        "votes",
-        "quorate-action",
-        no_vote_index,
-        "voter-restarts-as-it-is-counted",
-    ),
-    Mutant("renewal-by-set", "A renewal checks neither its session nor what was written last.", "A9", "epoch-monotonic", renewal_by_set),
-    Mutant("renewal-without-index", "A renewal does not check what was written last.", "A14", "epoch-monotonic", renewal_without_index),
-    Mutant(
-        "unlocked-is-vacant",
-        "A key that no session locks is taken for vacant.",
-        "A4",
-        "quorate-action",
-        unlocked_is_vacant,
-        "session-ended-behind-a-cut",
-    ),
-    Mutant(
-        "retries-share-a-name",
-        "What was found is dated by the newest attempt, as if all had one nonce.",
-        "A14",
-        "single-writer",
-        dated_by_the_newest,
-        "late-news",
-    ),
-    Mutant(
-        "restarted-after-a-give-up",
-        "A service is started again and promoted although `vacated` was sent and may commit.",
-        "A7",
-        "single-writer",
-        vacating_forgotten,
-        "wish-taken-back",
-    ),
-    Mutant(
-        "shorter-ttl-cuts-nothing",
-        "A shorter ttl leaves the holder's own deadline as it was, and others wait for the shorter one alone.",
-        "A11",
-        "single-writer",
-        shorter_cuts_nothing,
-        "shorter-terms",
-    ),
-    Mutant(
-        "prior-wait-dropped",
-        "After the timeouts are shortened, observers do not wait for the earlier, longer ones.",
-        "A11",
-        "single-writer",
-        no_prior_wait,
-        "shorter-terms-then-death",
-    ),
-    Mutant(
-        "votes-of-any-epoch",
-        "A vote counts against a later epoch, too.",
-        "C3",
-        "quorate-action",
-        votes_of_any_epoch,
-        "vote-of-an-older-epoch",
-    ),
-    Mutant(
-        "votes-of-the-silent",
-        "A vote counts although its voter has not been heard for long.",
-        "C3",
-        "quorate-action",
-        votes_of_the_silent,
-        "vote-of-the-dead",
-    ),
-    Mutant(
-        "votes-from-a-gap",
-        "A vote counts although its voter was last heard before this node could read again.",
-        "C3",
-        "quorate-action",
-        votes_from_a_gap,
-        "vote-of-who-died-in-a-gap",
-    ),
-    Mutant("one-vote-too-few", "One vote less than a majority takes the lease over.", "votes", "quorate-action", one_vote_too_few),
-    Mutant(
-        "takeover-after-half-a-ttl",
-        "The lease counts as run out after ttl/2.",
-        "D",
-        "single-writer",
-        expired_at_once,
-        "holder-cut-off",
-    ),
-    Mutant(
-        "time-runs-on-over-changes",
-        "An observed renewal does not restart the observer's wait.",
-        "D",
-        "single-writer",
-        time_runs_on_over_changes,
-    ),
-)

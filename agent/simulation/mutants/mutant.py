@@ -2,24 +2,33 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
+from agent.simulation.directed.schedule import summary_of
 from agent.simulation.engines import EngineName
-from agent.simulation.mutants.patching import Bend
+from agent.simulation.mutants.patching import Patch
 
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One removed rule. `hole` is its family (tests/simulation/README.md), and `invariant` is what must be violated without the rule.
-
-    `schedule`: the directed schedule in which it shows; None: random seeds find it.
-    """
+    """The agent without one of its safety rules."""
 
     name: str
     sentence: str
-    hole: str
+    family: str
+    """The class of bug, as listed in tests/simulation/README.md."""
     invariant: str
-    apply: Bend
-    schedule: str | None = None
-    engine: EngineName = EngineName.POSTGRES
-    """In whose worlds it shows."""
+    """The invariant that must be violated without the rule."""
+    apply: Callable[[], Patch]
+    schedule: str | None
+    """The directed schedule that exposes the mutant, or None if random seeds do."""
+    engine: EngineName
+    """The engine for the random seeds."""
+
+
+def mutant(
+    name: str, *, family: str, violates: str, schedule: str | None = None, engine: EngineName = EngineName.POSTGRES
+) -> Callable[[Callable[[], Patch]], Mutant]:
+    """Declare a mutant. The decorated function returns the patch, and the first line of its docstring describes the bug."""
+    return lambda apply: Mutant(name, summary_of(apply), family, violates, apply, schedule, engine)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 
-Bend = Callable[[], AbstractContextManager[None]]
-"""Takes one rule away, and gives it back at the end of the `with`."""
+Patch = AbstractContextManager[None]
+"""Removes a rule for the duration of a `with` block."""
 
 
 @contextmanager
@@ -43,9 +43,9 @@ def everywhere(old: object, new: object) -> Iterator[None]:
 
 
 @contextmanager
-def together(*bends: AbstractContextManager[None]) -> Iterator[None]:
+def together(*patches: Patch) -> Iterator[None]:
     """Several at once: for a rule that another one covers."""
     with ExitStack() as stack:
-        for bend in bends:
-            stack.enter_context(bend)
+        for patch in patches:
+            stack.enter_context(patch)
         yield

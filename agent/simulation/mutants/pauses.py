@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from dataclasses import replace
 
 from agent.decision import command_builders, conditions
@@ -10,12 +9,14 @@ from agent.decision.command import Command
 from agent.decision.context import Context
 from agent.group.commands import lease as lease_writer
 from agent.group.tools import ExecutorContext
-from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.mutants.patching import everywhere
+from agent.simulation.mutants.mutant import mutant
+from agent.simulation.mutants.patching import Patch, everywhere
 from agent.simulation.mutants.service import row
 
 
-def disarming_is_not_final() -> AbstractContextManager[None]:
+@mutant("rearmed-in-a-pause", family="pause", violates="pause-disarms", schedule="paused-and-stalled-twice")
+def disarming_is_not_final() -> Patch:
+    """A renewal arms the watchdog of a paused group whenever no voter's heartbeat is fresh."""
     real = lease_writer.may_disarm
 
     def may_disarm(tools: ExecutorContext) -> bool:
@@ -29,28 +30,11 @@ def disarming_is_not_final() -> AbstractContextManager[None]:
     return everywhere(real, may_disarm)
 
 
-def no_failsafe_in_a_pause() -> AbstractContextManager[None]:
+@mutant("no-failsafe-in-a-pause", family="pause", violates="pause-disarms", schedule="stalled-before-disarming")
+def no_failsafe_in_a_pause() -> Patch:
+    """The leader stops extending its lease by failsafe before its watchdog is disarmed."""
+
     def ask(ctx: Context) -> tuple[Command, ...]:
         return () if conditions.paused(ctx) else command_builders.ask_promises(ctx)
 
     return row("ask-promises", ask)
-
-
-MUTANTS: tuple[Mutant, ...] = (
-    Mutant(
-        "rearmed-in-a-pause",
-        "A renewal arms the watchdog of a paused group whenever no voter's heartbeat is fresh.",
-        "pause",
-        "pause-disarms",
-        disarming_is_not_final,
-        "paused-and-stalled-twice",
-    ),
-    Mutant(
-        "no-failsafe-in-a-pause",
-        "The leader stops extending its lease by failsafe before its watchdog is disarmed.",
-        "pause",
-        "pause-disarms",
-        no_failsafe_in_a_pause,
-        "stalled-before-disarming",
-    ),
-)

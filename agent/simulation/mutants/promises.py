@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from dataclasses import replace
 
 from agent.decision import failsafe
@@ -13,32 +12,19 @@ from agent.group import failsafe_voter
 from agent.group.disk.state_folder import GroupState
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
-from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.mutants.patching import everywhere, member, together
+from agent.simulation.mutants.mutant import mutant
+from agent.simulation.mutants.patching import Patch, everywhere, member, together
 from agent.toolkit.instant import Instant
 
 
-def shorter_promise() -> AbstractContextManager[None]:
-    real = failsafe.wait_s
-
-    def wait_s(promise: Promise, own: Terms, record: LeaseRecord | None) -> float:
-        return real(promise, own, record) / 2
-
-    return everywhere(real, wait_s)
-
-
-def one_too_few() -> AbstractContextManager[None]:
-    return everywhere(failsafe.promises_needed, lambda voters, votes_needed: max(1, voters - votes_needed))
-
-
-def dated_by_the_newest() -> AbstractContextManager[None]:
+def dated_by_the_newest() -> Patch:
     def newest(moments: list[Instant]) -> Instant | None:
         return max(moments, key=lambda moment: moment.boot_ns, default=None)
 
     return everywhere(failsafe._oldest, newest)
 
 
-def standing_without(**known: object) -> AbstractContextManager[None]:
+def standing_without(**known: object) -> Patch:
     """The desk does not see some of what forbids a promise."""
     real = failsafe_voter.standing_of
 
@@ -48,19 +34,7 @@ def standing_without(**known: object) -> AbstractContextManager[None]:
     return everywhere(real, standing_of)
 
 
-def promises_beside_a_vote() -> AbstractContextManager[None]:
-    return standing_without(vote_is_out=False)
-
-
-def ignored() -> AbstractContextManager[None]:
-    return together(
-        member(ExecutorContext, "refuse_when_bound", lambda _tools, _epoch: None),
-        member(Context, "is_promised_to_holder", property(lambda _: False)),
-        member(Context, "is_promised_to_predecessor", property(lambda _: False)),
-    )
-
-
-def _recalling(change: object) -> AbstractContextManager[None]:
+def _recalling(change: object) -> Patch:
     real = failsafe_voter.recall
 
     def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
@@ -69,27 +43,79 @@ def _recalling(change: object) -> AbstractContextManager[None]:
     return everywhere(real, recall)
 
 
-def forgotten_on_restart() -> AbstractContextManager[None]:
+@mutant("promise-too-short", family="A15", violates="single-writer", schedule="promised-then-cut")
+def shorter_promise() -> Patch:
+    """A promise binds for half of takeover_wait."""
+    real = failsafe.wait_s
+
+    def wait_s(promise: Promise, own: Terms, record: LeaseRecord | None) -> float:
+        return real(promise, own, record) / 2
+
+    return everywhere(real, wait_s)
+
+
+@mutant("one-promise-too-few", family="A5", violates="single-writer", schedule="holder-cut-off")
+def one_too_few() -> Patch:
+    """The lease goes on with n - k promises."""
+    return everywhere(failsafe.promises_needed, lambda voters, votes_needed: max(1, voters - votes_needed))
+
+
+@mutant("promises-dated-by-the-newest", family="A6", violates="single-writer", schedule="promised-then-cut")
+def promises_dated_by_the_newest() -> Patch:
+    """Promises date the lease by the newest question among those counted."""
+    return dated_by_the_newest()
+
+
+@mutant("vote-and-promise-at-once", family="votes", violates="fence-before-promote", schedule="frozen-service-behind-a-cut")
+def promises_beside_a_vote() -> Patch:
+    """A voter promises although its vote against the epoch stands."""
+    return standing_without(vote_is_out=False)
+
+
+@mutant("promise-ignored", family="A10", violates="single-writer", schedule="promised-then-cut")
+def ignored() -> Patch:
+    """A failsafe acknowledgement does not prevent a vote or a takeover."""
+    return together(
+        member(ExecutorContext, "refuse_when_bound", lambda _tools, _epoch: None),
+        member(Context, "is_promised_to_holder", property(lambda _: False)),
+        member(Context, "is_promised_to_predecessor", property(lambda _: False)),
+    )
+
+
+@mutant("promise-forgotten-on-restart", family="A16", violates="single-writer", schedule="voter-dies-after-its-promise")
+def forgotten_on_restart() -> Patch:
+    """A restarted agent does not know what it promised."""
     return _recalling(lambda state: replace(state, promise=None))
 
 
-def vote_forgotten_on_restart() -> AbstractContextManager[None]:
+@mutant("vote-forgotten-on-restart", family="A9", violates="fence-before-promote", schedule="voter-dies-after-its-vote")
+def vote_forgotten_on_restart() -> Patch:
+    """A restarted agent does not know that its vote may yet commit."""
     return _recalling(lambda state: replace(state, vote=None, takeover=None))
 
 
-def loss_forgotten() -> AbstractContextManager[None]:
+@mutant("lost-folder-forgotten", family="A16", violates="single-writer", schedule="voter-loses-its-folder")
+def loss_forgotten() -> Patch:
+    """An agent whose state folder is gone behaves as if it had never said anything."""
     return _recalling(lambda state: replace(state, lost=False))
 
 
-def confirmed_voters_alone() -> AbstractContextManager[None]:
+@mutant("voters-of-the-confirmed-record", family="A5", violates="single-writer", schedule="voters-change-in-the-dark")
+def confirmed_voters_alone() -> Patch:
+    """Promises suffice for the record last confirmed, whatever was sent since."""
+
     def voter_sets(tenure: Tenure) -> tuple[VoterSet, ...]:
         return ((frozenset(tenure.record.voters), tenure.record.votes_needed),)
 
     return everywhere(failsafe.voter_sets, voter_sets)
 
 
-def kept_records_not_united() -> AbstractContextManager[None]:
-    """The newest record alone is on disk, whether it committed or not."""
+@mutant("kept-records-not-united", family="A5", violates="single-writer", schedule="voters-change-and-the-agent-dies")
+def kept_records_not_united() -> Patch:
+    """A restarted holder knows only the newest of the records that it sent.
+
+    The newest record alone is on disk, whether it committed or not.
+    """
 
     def kept_with(kept: tuple[LeaseRecord, ...], record: LeaseRecord) -> tuple[LeaseRecord, ...]:
         return (record,)
@@ -99,87 +125,3 @@ def kept_records_not_united() -> AbstractContextManager[None]:
         everywhere(failsafe.kept_after, lambda kept, _tenure: kept),
         everywhere(failsafe.undecided_of, lambda _kept, _record, _deadline: ()),
     )
-
-
-MUTANTS = (
-    Mutant(
-        "promise-too-short",
-        "A promise binds for half of takeover_wait.",
-        "A15",
-        "single-writer",
-        shorter_promise,
-        "promised-then-cut",
-    ),
-    Mutant(
-        "one-promise-too-few",
-        "The lease goes on with n - k promises.",
-        "A5",
-        "single-writer",
-        one_too_few,
-        "holder-cut-off",
-    ),
-    Mutant(
-        "promises-dated-by-the-newest",
-        "Promises date the lease by the newest question among those counted.",
-        "A6",
-        "single-writer",
-        dated_by_the_newest,
-        "promised-then-cut",
-    ),
-    Mutant(
-        "vote-and-promise-at-once",
-        "A voter promises although its vote against the epoch stands.",
-        "votes",
-        "fence-before-promote",
-        promises_beside_a_vote,
-        "frozen-service-behind-a-cut",
-    ),
-    Mutant(
-        "promise-ignored",
-        "A failsafe acknowledgement does not prevent a vote or a takeover.",
-        "A10",
-        "single-writer",
-        ignored,
-        "promised-then-cut",
-    ),
-    Mutant(
-        "promise-forgotten-on-restart",
-        "A restarted agent does not know what it promised.",
-        "A16",
-        "single-writer",
-        forgotten_on_restart,
-        "voter-dies-after-its-promise",
-    ),
-    Mutant(
-        "vote-forgotten-on-restart",
-        "A restarted agent does not know that its vote may yet commit.",
-        "A9",
-        "fence-before-promote",
-        vote_forgotten_on_restart,
-        "voter-dies-after-its-vote",
-    ),
-    Mutant(
-        "lost-folder-forgotten",
-        "An agent whose state folder is gone behaves as if it had never said anything.",
-        "A16",
-        "single-writer",
-        loss_forgotten,
-        "voter-loses-its-folder",
-    ),
-    Mutant(
-        "voters-of-the-confirmed-record",
-        "Promises suffice for the record last confirmed, whatever was sent since.",
-        "A5",
-        "single-writer",
-        confirmed_voters_alone,
-        "voters-change-in-the-dark",
-    ),
-    Mutant(
-        "kept-records-not-united",
-        "A restarted holder knows only the newest of the records that it sent.",
-        "A5",
-        "single-writer",
-        kept_records_not_united,
-        "voters-change-and-the-agent-dies",
-    ),
-)

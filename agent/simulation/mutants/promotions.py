@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from dataclasses import replace
 
 from agent.decision import candidate, command_builders, conditions, safeguards
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import ServiceState, ServiceView
-from agent.simulation.mutants.mutant import Mutant
+from agent.simulation.mutants.mutant import mutant
 from agent.simulation.mutants.orders import returns
-from agent.simulation.mutants.patching import everywhere
+from agent.simulation.mutants.patching import Patch, everywhere
 from agent.simulation.mutants.restores import without_acknowledged_position
 from agent.simulation.mutants.service import row
 
 
-def nobody_had_all() -> AbstractContextManager[None]:
-    return everywhere(candidate.as_given_up, lambda record, _node, _service: record)
-
-
-def whoever_had_all_still_has() -> AbstractContextManager[None]:
+def whoever_had_all_still_has() -> Patch:
     def as_given_up(record: LeaseRecord, node: str, _service: ServiceView) -> LeaseRecord:
         if record.holder != node or not record.had_all:
             return record
@@ -28,82 +23,49 @@ def whoever_had_all_still_has() -> AbstractContextManager[None]:
     return everywhere(candidate.as_given_up, as_given_up)
 
 
-def as_often_as_they_like() -> AbstractContextManager[None]:
-    return everywhere(safeguards.tries_for_s, lambda _: 0.0)
-
-
-def tries_are_forgotten() -> AbstractContextManager[None]:
-    return everywhere(candidate._tried_in_vain, lambda _member, _record: 0)
-
-
-def standbys_stay_as_they_are() -> AbstractContextManager[None]:
-    return row("restart-standby", command_builders.nothing)
-
-
-def busy_is_dead() -> AbstractContextManager[None]:
-    return everywhere(conditions.hung_limit_s, lambda ctx: ctx.group.terms.ttl_s)
-
-
-def starts_are_waited_for() -> AbstractContextManager[None]:
+@mutant("starting-for-good", family="late", violates="progress-after-heal", schedule="stuck-starting")
+def starts_are_waited_for() -> Patch:
+    """A server that needs another start before it accepts connections is waited for."""
     return row("restart-standby", lambda ctx: command_builders.stop("restart")(ctx) if ctx.state is ServiceState.STANDBY else ())
 
 
-MUTANTS: tuple[Mutant, ...] = (
-    Mutant(
-        "starting-for-good",
-        "A server that needs another start before it accepts connections is waited for.",
-        "late",
-        "progress-after-heal",
-        starts_are_waited_for,
-        "stuck-starting",
-    ),
-    Mutant(
-        "waits-with-less-data",
-        "A Redis that has less data than another member keeps the lease for as long as one whose promotion fails.",
-        "loss",
-        "progress-after-heal",
-        returns(safeguards._came_back_with_less, value=False),
-        "back-with-older-data",
-    ),
-    Mutant("busy-is-dead", "A busy primary is killed as soon as a frozen one.", "lab", "progress-after-heal", busy_is_dead, "busy-primary"),
-    Mutant(
-        "standbys-stay-as-they-are",
-        "A standby that cannot do its part as it was started is left as it is.",
-        "late",
-        "progress-after-heal",
-        standbys_stay_as_they_are,
-        "outdated-standbys",
-    ),
-    Mutant(
-        "nobody-had-all",
-        "Who took over and cannot promote is the only one that may lead, for ever.",
-        "late",
-        "progress-after-heal",
-        nobody_had_all,
-        "heir-without-room",
-    ),
-    Mutant(
-        "passed-around",
-        "Members that all cannot promote pass the lease on as fast as they can.",
-        "late",
-        "progress-after-heal",
-        as_often_as_they_like,
-        "nobody-can-promote",
-    ),
-    Mutant(
-        "tries-forgotten",
-        "Two members that cannot promote pass the lease to each other, and never to the third.",
-        "late",
-        "progress-after-heal",
-        tries_are_forgotten,
-        "two-cannot-promote",
-    ),
-    Mutant(
-        "led-and-handed-back",
-        "Who led for a moment hands the lease back to those that had everything before.",
-        "late",
-        "no-acknowledged-loss",
-        without_acknowledged_position(whoever_had_all_still_has),
-        "led-unrecorded",
-    ),
-)
+@mutant("waits-with-less-data", family="loss", violates="progress-after-heal", schedule="back-with-older-data")
+def waits_with_less_data() -> Patch:
+    """A Redis that has less data than another member keeps the lease for as long as one whose promotion fails."""
+    return returns(safeguards._came_back_with_less, value=False)
+
+
+@mutant("busy-is-dead", family="lab", violates="progress-after-heal", schedule="busy-primary")
+def busy_is_dead() -> Patch:
+    """A busy primary is killed as soon as a frozen one."""
+    return everywhere(conditions.hung_limit_s, lambda ctx: ctx.group.terms.ttl_s)
+
+
+@mutant("standbys-stay-as-they-are", family="late", violates="progress-after-heal", schedule="outdated-standbys")
+def standbys_stay_as_they_are() -> Patch:
+    """A standby that cannot do its part as it was started is left as it is."""
+    return row("restart-standby", command_builders.nothing)
+
+
+@mutant("nobody-had-all", family="late", violates="progress-after-heal", schedule="heir-without-room")
+def nobody_had_all() -> Patch:
+    """Who took over and cannot promote is the only one that may lead, for ever."""
+    return everywhere(candidate.as_given_up, lambda record, _node, _service: record)
+
+
+@mutant("passed-around", family="late", violates="progress-after-heal", schedule="nobody-can-promote")
+def as_often_as_they_like() -> Patch:
+    """Members that all cannot promote pass the lease on as fast as they can."""
+    return everywhere(safeguards.tries_for_s, lambda _: 0.0)
+
+
+@mutant("tries-forgotten", family="late", violates="progress-after-heal", schedule="two-cannot-promote")
+def tries_are_forgotten() -> Patch:
+    """Two members that cannot promote pass the lease to each other, and never to the third."""
+    return everywhere(candidate._tried_in_vain, lambda _member, _record: 0)
+
+
+@mutant("led-and-handed-back", family="late", violates="no-acknowledged-loss", schedule="led-unrecorded")
+def led_and_handed_back() -> Patch:
+    """Who led for a moment hands the lease back to those that had everything before."""
+    return without_acknowledged_position(whoever_had_all_still_has())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from dataclasses import replace
 
 from agent.decision import candidate, command_builders, durability, records, rules, succession
@@ -20,17 +19,57 @@ from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import GroupState
 from agent.group.runtime_state import GroupRuntimeState
 from agent.simulation.mutants.late import words_are_kept
-from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.mutants.patching import everywhere, member, together
+from agent.simulation.mutants.mutant import mutant
+from agent.simulation.mutants.patching import Patch, everywhere, member, together
 from agent.simulation.mutants.restores import without_acknowledged_position
 from agent.toolkit.instant import Instant
 
 
-def outside_the_sync_set() -> AbstractContextManager[None]:
+def outside_the_sync_set() -> Patch:
     return everywhere(candidate._durable_enough, lambda _name, _record: True)
 
 
-def starts_with_a_set() -> AbstractContextManager[None]:
+def recorded_before_it_flushed() -> Patch:
+    def plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing: Instant | None) -> SyncPlan:
+        best = durability.best_replica(group, holder, service)
+        if best is None:
+            return durability._plan_alone(group, service, missing)
+        return SyncPlan(record_set=(best.name,), record_changes=True, names=(best.name,))
+
+    return everywhere(durability._plan_grow, plan_grow)
+
+
+def row(name: str, commands: object) -> Patch:
+    """Other commands for one row of the table."""
+    row = next(rule for rule in rules.TABLE if rule.name == name)
+    other = replace(row, commands=commands)  # type: ignore[arg-type]
+    rows = {concern: tuple(other if rule is row else rule for rule in of) for concern, of in engine._ROWS.items()}
+    return everywhere(engine._ROWS, rows)
+
+
+def others_are_not_believed() -> Patch:
+    return member(GroupRuntimeState, "_hear_epochs", lambda _knowledge, _reading, _arrived: None)
+
+
+def height_forgotten() -> Patch:
+    real = failsafe.recall
+
+    def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
+        real(knowledge, state, now)
+        knowledge.high = HighWaterMark()
+
+    return everywhere(real, recall)
+
+
+@mutant("candidate-outside-the-sync-set", family="B3", violates="no-acknowledged-loss", schedule="promised-one-lost")
+def candidate_outside_the_sync_set() -> Patch:
+    """A member is chosen that may lack acknowledged writes."""
+    return without_acknowledged_position(outside_the_sync_set())
+
+
+@mutant("taker-starts-with-a-set", family="B3", violates="no-acknowledged-loss", schedule="led-for-a-moment")
+def starts_with_a_set() -> Patch:
+    """Who takes over records at once whom its first commits wait for."""
     real = records.taken_record
 
     def taken_record(ctx: Context, cause: str) -> LeaseRecord:
@@ -41,21 +80,22 @@ def starts_with_a_set() -> AbstractContextManager[None]:
     return everywhere(real, taken_record)
 
 
-def forgets_its_own_set() -> AbstractContextManager[None]:
+@mutant("own-set-forgotten", family="lab", violates="progress-after-heal", schedule="dead-before-the-first-write")
+def forgets_its_own_set() -> Patch:
+    """A leader that reacquires its own lease empties the sync set."""
     return everywhere(records._inherited_set, lambda ctx: () if ctx.group.durability is Durability.SYNC else None)
 
 
-def recorded_before_it_flushed() -> AbstractContextManager[None]:
-    def plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing: Instant | None) -> SyncPlan:
-        best = durability.best_replica(group, holder, service)
-        if best is None:
-            return durability._plan_alone(group, service, missing)
-        return SyncPlan(record_set=(best.name,), record_changes=True, names=(best.name,))
-
-    return everywhere(durability._plan_grow, plan_grow)
+@mutant("newcomer-not-flushed", family="B3", violates="no-acknowledged-loss", schedule="back-but-behind")
+def newcomer_not_flushed() -> Patch:
+    """A standby is recorded as safe before it has everything that was acknowledged without it."""
+    return without_acknowledged_position(recorded_before_it_flushed())
 
 
-def names_shrink_first() -> AbstractContextManager[None]:
+@mutant("names-shrink-first", family="B3", violates="no-acknowledged-loss", schedule="hung-until-it-shrinks")
+def names_shrink_first() -> Patch:
+    """The service stops waiting for a standby before the record stops promising it."""
+
     def plan_kept(group: GroupSpec, _holder: str, wanted: tuple[str, ...], service: ServiceView, missing: Instant | None) -> SyncPlan:
         if durability.silence_s(missing, service) >= group.sync_timeout_s:
             return SyncPlan(names=(), record_set=() if not service.sync_names else wanted, record_changes=not service.sync_names)
@@ -67,7 +107,9 @@ def names_shrink_first() -> AbstractContextManager[None]:
     return together(everywhere(durability._plan_kept, plan_kept), everywhere(records.wanted_names, wanted_names))
 
 
-def no_number_reserved() -> AbstractContextManager[None]:
+@mutant("timeline-taken-twice", family="B4", violates="epoch-monotonic")
+def no_number_reserved() -> Patch:
+    """A promotion uses the next timeline number even if it was used before."""
     real = command_builders.promote
 
     def promote(ctx: Context) -> tuple[Command, ...]:
@@ -76,16 +118,12 @@ def no_number_reserved() -> AbstractContextManager[None]:
     return row("promote", promote)
 
 
-def row(name: str, commands: object) -> AbstractContextManager[None]:
-    """Other commands for one row of the table."""
-    row = next(rule for rule in rules.TABLE if rule.name == name)
-    other = replace(row, commands=commands)  # type: ignore[arg-type]
-    rows = {concern: tuple(other if rule is row else rule for rule in of) for concern, of in engine._ROWS.items()}
-    return everywhere(engine._ROWS, rows)
+@mutant("formed-beside-who-remembers", family="A4", violates="single-writer", schedule="key-deleted-and-folder-lost")
+def asks_only_itself() -> Patch:
+    """Who has forgotten the lease forms the group once more, beside members that have not.
 
-
-def asks_only_itself() -> AbstractContextManager[None]:
-    """And counts the word of one that takes writes: that alone would stop it."""
+    And counts the word of one that takes writes: that alone would stop it.
+    """
 
     def speaks(ctx: Context, word: FormationConsent) -> bool:
         said = ctx.view.members.get(word.node)
@@ -95,16 +133,24 @@ def asks_only_itself() -> AbstractContextManager[None]:
     return together(member(Context, "never_formed", own), everywhere(succession._speaks, speaks), words_are_kept())
 
 
-def words_of_any_life() -> AbstractContextManager[None]:
+@mutant("words-of-an-earlier-life", family="A4", violates="no-acknowledged-loss", schedule="forgotten-by-all")
+def words_of_any_life() -> Patch:
+    """What a member said before the first lease counts after it has forgotten that, too."""
     return together(everywhere(succession._speaks, lambda _ctx, _word: True), words_are_kept())
 
 
-def made_anew_from_the_disk() -> AbstractContextManager[None]:
+@mutant("made-anew-from-the-disk", family="A4", violates="epoch-monotonic", schedule="key-deleted-under-a-restart")
+def made_anew_from_the_disk() -> Patch:
+    """A lost key is recreated with a lower sequence number than was read before."""
     return everywhere(lease_writer._above_all_seen, lambda _tools, record: record)
 
 
-def past_is_believed() -> AbstractContextManager[None]:
-    """A record below what was seen before is believed, as if nothing had happened, and the next epoch is counted from it."""
+@mutant("the-past-is-believed", family="A20", violates="single-writer", schedule="snapshot-restored-behind-a-cut")
+def past_is_believed() -> Patch:
+    """A record older than what was seen is believed: an old snapshot brings an old holder back.
+
+    A record below what was seen before is believed, as if nothing had happened, and the next epoch is counted from it.
+    """
     real = GroupRuntimeState.__dict__["take_snapshot"]
 
     def take_snapshot(knowledge: GroupRuntimeState, snapshot: object, floor: int, arrived: Instant) -> bool:
@@ -119,18 +165,36 @@ def past_is_believed() -> AbstractContextManager[None]:
     return member(GroupRuntimeState, "take_snapshot", take_snapshot)
 
 
-def others_are_not_believed() -> AbstractContextManager[None]:
-    return member(GroupRuntimeState, "_hear_epochs", lambda _knowledge, _reading, _arrived: None)
+@mutant("height-forgotten-on-restart", family="A1", violates="no-acknowledged-loss", schedule="snapshot-restored-under-a-restart")
+def height_forgotten_on_restart() -> Patch:
+    """A restarted agent does not know how far the lease had come."""
+    return without_acknowledged_position(height_forgotten())
 
 
-def promotes_after_a_gap() -> AbstractContextManager[None]:
+@mutant("others-are-not-believed", family="A20", violates="epoch-monotonic", schedule="snapshot-restored-to-what-a-holder-saw-last")
+def others_are_not_believed_mutant() -> Patch:
+    """A node that was away believes a restored store, although others say that a later epoch has begun."""
+    return without_acknowledged_position(others_are_not_believed())
+
+
+@mutant("others-are-not-heard", family="A20", violates="single-writer", schedule="snapshot-restored-as-the-holder-comes-back")
+def others_are_not_heard() -> Patch:
+    """A returning leader reacquires its lease before other nodes can report a later epoch."""
+    return member(Context, "has_heard_the_others", property(lambda _: True))
+
+
+@mutant("promotes-after-a-gap", family="A20", violates="single-writer", schedule="snapshot-restored-under-a-renewal")
+def promotes_after_a_gap() -> Patch:
+    """A holder whose lease was over promotes because a late renewal committed, whatever others have seen meanwhile."""
     return together(
         member(Context, "may_be_overtaken", property(lambda _: False)),
         member(Context, "is_restored", property(lambda ctx: ctx.view.coordination.went_back)),
     )
 
 
-def others_say_only_the_epoch() -> AbstractContextManager[None]:
+@mutant("others-say-only-the-epoch", family="A20", violates="no-acknowledged-loss", schedule="snapshot-restored-to-an-earlier-set")
+def others_say_only_the_epoch() -> Patch:
+    """A node that was away believes an earlier record of the same epoch, with another sync set."""
     real = GroupRuntimeState.__dict__["_hear_epochs"]
 
     def hear(knowledge: GroupRuntimeState, reading: object, arrived: Instant) -> None:
@@ -140,155 +204,17 @@ def others_say_only_the_epoch() -> AbstractContextManager[None]:
     return member(GroupRuntimeState, "_hear_epochs", hear)
 
 
-def another_set_is_not_durable() -> AbstractContextManager[None]:
+@mutant(
+    "another-set-is-not-durable",
+    family="A20",
+    violates="no-acknowledged-loss",
+    schedule="snapshot-restored-to-an-earlier-set-under-a-power-cut",
+)
+def another_set_is_not_durable() -> Patch:
+    """A member that lost its power forgets that the sync set changed."""
     real = PersistentGroupState.__dict__["note_seen"]
 
     async def note_seen(remembered: PersistentGroupState, epoch: int, sequence: int, _: object = None) -> None:
         await real(remembered, epoch, sequence)
 
     return member(PersistentGroupState, "note_seen", note_seen)
-
-
-def others_are_not_heard() -> AbstractContextManager[None]:
-    return member(Context, "has_heard_the_others", property(lambda _: True))
-
-
-def height_forgotten() -> AbstractContextManager[None]:
-    real = failsafe.recall
-
-    def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
-        real(knowledge, state, now)
-        knowledge.high = HighWaterMark()
-
-    return everywhere(real, recall)
-
-
-MUTANTS = (
-    Mutant(
-        "candidate-outside-the-sync-set",
-        "A member is chosen that may lack acknowledged writes.",
-        "B3",
-        "no-acknowledged-loss",
-        without_acknowledged_position(outside_the_sync_set),
-        "promised-one-lost",
-    ),
-    Mutant(
-        "taker-starts-with-a-set",
-        "Who takes over records at once whom its first commits wait for.",
-        "B3",
-        "no-acknowledged-loss",
-        starts_with_a_set,
-        "led-for-a-moment",
-    ),
-    Mutant(
-        "own-set-forgotten",
-        "A leader that reacquires its own lease empties the sync set.",
-        "lab",
-        "progress-after-heal",
-        forgets_its_own_set,
-        "dead-before-the-first-write",
-    ),
-    Mutant(
-        "newcomer-not-flushed",
-        "A standby is recorded as safe before it has everything that was acknowledged without it.",
-        "B3",
-        "no-acknowledged-loss",
-        without_acknowledged_position(recorded_before_it_flushed),
-        "back-but-behind",
-    ),
-    Mutant(
-        "names-shrink-first",
-        "The service stops waiting for a standby before the record stops promising it.",
-        "B3",
-        "no-acknowledged-loss",
-        names_shrink_first,
-        "hung-until-it-shrinks",
-    ),
-    Mutant(
-        "timeline-taken-twice",
-        "A promotion uses the next timeline number even if it was used before.",
-        "B4",
-        "epoch-monotonic",
-        no_number_reserved,
-    ),
-    Mutant(
-        "formed-beside-who-remembers",
-        "Who has forgotten the lease forms the group once more, beside members that have not.",
-        "A4",
-        "single-writer",
-        asks_only_itself,
-        "key-deleted-and-folder-lost",
-    ),
-    Mutant(
-        "words-of-an-earlier-life",
-        "What a member said before the first lease counts after it has forgotten that, too.",
-        "A4",
-        "no-acknowledged-loss",
-        words_of_any_life,
-        "forgotten-by-all",
-    ),
-    Mutant(
-        "made-anew-from-the-disk",
-        "A lost key is recreated with a lower sequence number than was read before.",
-        "A4",
-        "epoch-monotonic",
-        made_anew_from_the_disk,
-        "key-deleted-under-a-restart",
-    ),
-    Mutant(
-        "the-past-is-believed",
-        "A record older than what was seen is believed: an old snapshot brings an old holder back.",
-        "A20",
-        "single-writer",
-        past_is_believed,
-        "snapshot-restored-behind-a-cut",
-    ),
-    Mutant(
-        "height-forgotten-on-restart",
-        "A restarted agent does not know how far the lease had come.",
-        "A1",
-        "no-acknowledged-loss",
-        without_acknowledged_position(height_forgotten),
-        "snapshot-restored-under-a-restart",
-    ),
-    Mutant(
-        "others-are-not-believed",
-        "A node that was away believes a restored store, although others say that a later epoch has begun.",
-        "A20",
-        "epoch-monotonic",
-        without_acknowledged_position(others_are_not_believed),
-        "snapshot-restored-to-what-a-holder-saw-last",
-    ),
-    Mutant(
-        "others-are-not-heard",
-        "A returning leader reacquires its lease before other nodes can report a later epoch.",
-        "A20",
-        "single-writer",
-        others_are_not_heard,
-        "snapshot-restored-as-the-holder-comes-back",
-    ),
-    Mutant(
-        "promotes-after-a-gap",
-        "A holder whose lease was over promotes because a late renewal committed, whatever others have seen meanwhile.",
-        "A20",
-        "single-writer",
-        promotes_after_a_gap,
-        "snapshot-restored-under-a-renewal",
-    ),
-    Mutant(
-        "others-say-only-the-epoch",
-        "A node that was away believes an earlier record of the same epoch, with another sync set.",
-        "A20",
-        "no-acknowledged-loss",
-        others_say_only_the_epoch,
-        "snapshot-restored-to-an-earlier-set",
-    ),
-    Mutant(
-        "another-set-is-not-durable",
-        "A member that lost its power forgets that the sync set changed.",
-        "A20",
-        "no-acknowledged-loss",
-        another_set_is_not_durable,
-        "snapshot-restored-to-an-earlier-set-under-a-power-cut",
-    ),
-)

@@ -1,6 +1,6 @@
 """Detects a member whose data went back in time, for example because its volume was restored from a snapshot. Pure.
 
-Holding the lease, or being in the sync set, says what a member once had, not what it has now. So each renewal records the position up to
+Holding the lease, or being in the sync set, shows what a member once had, not what it has now. So each renewal records the position up to
 which commits may have been acknowledged: what the synchronous standby has flushed or, without one, what the primary has flushed. Every
 eligible member had reached that position, and a crash cannot take it away. A member that is behind it has lost data.
 
@@ -20,7 +20,7 @@ from agent.toolkit.words import size_text
 
 
 def advanced(record: LeaseRecord, service: ServiceView, engine: Engine) -> Acknowledged | None:
-    """The position that the holder's next renewal records."""
+    """Return the acknowledged position that the leader's next renewal records."""
     position = service.position
     if service.state is not ServiceState.PRIMARY or position is None or not (engine.has_data and engine.survives_a_crash):
         return record.acknowledged
@@ -32,12 +32,15 @@ def advanced(record: LeaseRecord, service: ServiceView, engine: Engine) -> Ackno
 
 
 def lost_bytes(acknowledged: Acknowledged, primary: ServiceView) -> int:
-    """How much of the recorded WAL is missing from a running primary's history."""
+    """Return how many bytes of the acknowledged WAL are missing from a running primary's history."""
     return acknowledged.lsn - _retained_lsn(acknowledged, primary)
 
 
 def _retained_lsn(acknowledged: Acknowledged, primary: ServiceView) -> int:
-    """Less than `acknowledged` after an asynchronous failover, or after the operator started older data as the primary."""
+    """Return the highest LSN, up to the acknowledged position, that is part of this primary's history.
+
+    It is below the acknowledged position after an asynchronous failover, or after an operator started older data as the primary.
+    """
     assert primary.position is not None
     if primary.position.timeline == acknowledged.timeline:
         return min(acknowledged.lsn, primary.position.lsn)
@@ -46,7 +49,7 @@ def _retained_lsn(acknowledged: Acknowledged, primary: ServiceView) -> int:
 
 
 def missing_bytes(member: MemberView, record: LeaseRecord) -> int:
-    """How far a member is behind the recorded position; 0 if it is not."""
+    """Return how many bytes a member is behind the acknowledged position, or 0 if it is not behind."""
     if record.acknowledged is None or member.position is None:
         return 0
     return max(0, record.acknowledged.lsn - member.position.lsn)
@@ -57,9 +60,10 @@ def shortfall(missing: int) -> str:
 
 
 def loss(view: View, record: LeaseRecord, candidates: Container[str], engine: Engine, now: Instant) -> Loss | None:
-    """Why the holder's standby must not be promoted. `candidates`: the members that could be promoted instead.
+    """Return the data loss that forbids promoting the leader's standby, or None if there is none.
 
-    The verdict is final only once the standby has replayed all the WAL that it has.
+    Promoting outdated data would rewind the members that still have the acknowledged writes. `candidates` are the members that could be
+    promoted instead. The result is final only once the standby has replayed all the WAL that it has.
     """
     service = view.service
     own = view.members[view.node]
@@ -70,7 +74,8 @@ def loss(view: View, record: LeaseRecord, candidates: Container[str], engine: En
     others = last_words(view, now)
     missing = missing_bytes(own, record)
     standbys = [member for member in others.values() if member is not None and member.state is ServiceState.STANDBY]
-    ahead = [m.name for m in standbys if was_primary and _is_ahead(m, own, record, engine) and (is_sync or m.name in candidates)]
+    rivals = [member for member in standbys if is_sync or member.name in candidates] if was_primary else []
+    ahead = [member.name for member in rivals if _is_ahead(member, own, record, engine)]
     cause = engine.divergence(own, record)
     if not cause and missing > (0 if is_sync else view.group.max_lag_bytes):
         cause = shortfall(missing)
@@ -85,6 +90,7 @@ def loss(view: View, record: LeaseRecord, candidates: Container[str], engine: En
 
 
 def _is_ahead(member: MemberView, own: MemberView, record: LeaseRecord, engine: Engine) -> bool:
+    """Return whether `member` has recoverable WAL of the group's history that the local member lacks."""
     if member.position is None or own.position is None or member.position.timeline < own.position.timeline:
         return False
     return member.position.lsn > own.position.lsn and engine.is_recoverable(member.position.lsn) and not engine.divergence(member, record)

@@ -24,9 +24,9 @@ from agent.toolkit.words import size_text
 ENDED = (ServiceState.DOWN, ServiceState.STARTING, ServiceState.CRASHED)
 UNLED = (ServiceState.DOWN, ServiceState.STANDBY)
 GATHERING_S = 0.3
-"""How long a choice in `async` waits for the positions of all live members."""
+"""How long an election in `async` waits for the final positions of all reachable members."""
 RANK_STEP_S = 0.5
-"""How much later each lower rank tries."""
+"""The delay between the attempts of consecutive candidates to take the lease."""
 REPLAY_BACKLOG_BYTES = 16 << 20
 """A standby with more than this left to replay is not ready for a switchover, because its promotion would wait for the replay."""
 
@@ -63,20 +63,21 @@ class Ranking:
 
     @property
     def eligible_soon(self) -> tuple[str, ...]:
-        """The candidates, and the members that only have to report their final position."""
+        """Return the candidates, followed by the members that only have to report their final position."""
         return (*self.order, *(name for name, each in sorted(self.objections.items()) if each.kind is Kind.NOT_FINAL))
 
     @property
     def rejected(self) -> Mapping[str, str]:
-        """The sentences alone."""
+        """Return the reason why each other member is not eligible, as a message by member name."""
         return {name: objection.sentence for name, objection in self.objections.items()}
 
 
 def rank(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant) -> Ranking:
-    """Order those whose final position for this epoch is known. `rejected` names every other configured member.
+    """Rank the members whose final position for this epoch is known, and give an objection for every other member.
 
-    Who gave up comes last: its service has just crashed, and it gave up because another member can lead. Then, too, whoever took the lease
-    in vain lets the others try first. Who is unwell is chosen only when nobody else can be, nor will be in a moment: better so than nobody.
+    A leader that released the lease comes last, because its service has just crashed and it released the lease so that another member could
+    lead. After a release, members that held the lease and failed to promote also let the others try first. An unhealthy member is chosen
+    only if no other is eligible or about to be, because an unhealthy primary is better than none.
     """
     strict = _ranked(group, record, members, engine, now)
     kinds = {objection.kind for objection in strict.objections.values()}
@@ -88,7 +89,8 @@ def rank(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView
 def _ranked(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant) -> Ranking:
     reasons = {name: _objection(name, group, record, members, engine, now) for name in group.members}
     final = {name: reasons[name] or (_not_final(members[name], record) if engine.has_data else None) for name in group.members}
-    best = max([last_known(group, record, members, engine, now), *(_position(members[n]) for n in group.members if not final[n])])
+    final_positions = (_position(members[name]) for name in group.members if not final[name])
+    best = max([last_known(group, record, members, engine, now), *final_positions])
     for name in group.members:
         if not final[name]:
             final[name] = _lost_data(members[name], record) or _too_far_behind(_position(members[name]).lsn, best.lsn, group, record)
@@ -101,7 +103,10 @@ def _ranked(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberV
 
 
 def waits_for_a_reload(member: MemberView, eligible: list[MemberView], best_lsn: int, record: LeaseRecord) -> Objection | None:
-    """In `async`: whether this member, or one with more WAL, holds back only because its own configuration still has a lower max_lag."""
+    """Return an objection if this member, or one with more WAL, is excluded only by a lower max_lag in its own configuration.
+
+    This applies only in `async`. Without it, when max_lag is raised during an outage, the first host to reload would win.
+    """
     for other in eligible if record.sync_set is None else ():
         holds_back = other.max_lag_bytes is not None and best_lsn - _position(other).lsn > other.max_lag_bytes
         if holds_back and (other is member or _position(other) > _position(member)):
@@ -110,7 +115,10 @@ def waits_for_a_reload(member: MemberView, eligible: list[MemberView], best_lsn:
 
 
 def _tried_in_vain(member: MemberView, record: LeaseRecord) -> int:
-    """In how many epochs since anybody led it held the lease and did not promote: it never came to the number reserved for it."""
+    """Return in how many epochs since the last successful promotion this member held the lease and failed to promote.
+
+    A promotion has failed if the member never reached the timeline that was reserved for it.
+    """
     led = max((at for at, p in enumerate(record.promotions) if not p.is_reserved), default=-1)
     return sum(p.node == member.name and p.timeline > _position(member).timeline for p in record.promotions[led + 1 :])
 
@@ -118,9 +126,10 @@ def _tried_in_vain(member: MemberView, record: LeaseRecord) -> int:
 def prospects(
     group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], replicas: tuple[Replica, ...], engine: Engine, now: Instant
 ) -> Ranking:
-    """Who could take over if the holder went away this moment: like `rank`, before anybody stopped receiving. Never the holder.
+    """Rank the members that could take over if the leader failed now. The leader itself is never a candidate.
 
-    `replicas`: what the leader itself sees of its standbys; empty elsewhere. Their heartbeats may be a second behind its own position.
+    Unlike `rank`, this does not require the standbys to have stopped replicating. `replicas` are the standbys as the leader sees them, and
+    are empty on other nodes. They are needed because the standbys' heartbeats may be a second behind the leader's position.
     """
     flushed = {replica.name: replica.flushed_lsn for replica in replicas}
     end = last_known(group, record, members, engine, now).lsn
@@ -136,26 +145,26 @@ def prospects(
 
 
 def _what_the_holder_does(holder: MemberView | None, engine: str) -> str:
-    """It leads, or its lease lasts and something else is the case."""
+    """Describe the lease holder as the current leader, or give the state of its service if that is not the primary."""
     if holder is None or holder.state is ServiceState.PRIMARY:
         return "current leader"
     return f"holds the lease, but {state_text(engine, holder.state)}"
 
 
 def lacks_only_its_place(name: str, prospects: Ranking, replicas: tuple[Replica, ...]) -> bool:
-    """Whether this standby streams, and could lead if it were in the sync set."""
+    """Return whether this standby is streaming and would be eligible if it were in the sync set."""
     objection = prospects.objections.get(name)
     streams = any(replica.name == name and replica.streaming for replica in replicas)
     return streams and objection is not None and objection.kind is Kind.SYNC_SET
 
 
 def has_replay_backlog(member: MemberView | None) -> bool:
-    """Whether clients would have to wait for this member's replay after a switchover. It never blocks a failover."""
+    """Return whether clients would have to wait for this member's replay after a switchover. This never blocks a failover."""
     return member is not None and (member.replay_lag_bytes or 0) > REPLAY_BACKLOG_BYTES
 
 
 def with_one_heir(group: GroupSpec, name: str | None) -> GroupSpec:
-    """The group as if nobody else could be chosen; None: as it is."""
+    """Return the group with `nofailover` set on every member except `name`, or unchanged if `name` is None."""
     if name is None:
         return group
     members = {other: candidacy if other == name else replace(candidacy, nofailover=True) for other, candidacy in group.members.items()}
@@ -163,11 +172,12 @@ def with_one_heir(group: GroupSpec, name: str | None) -> GroupSpec:
 
 
 def as_given_up(record: LeaseRecord, node: str, service: ServiceView) -> LeaseRecord:
-    """The record with whom its holder may hand the lease to, as far as `node`, which runs `service`, can tell: of its own alone.
+    """Return the record with the sync set that applies if `node`, which runs `service`, releases the lease.
 
-    In `sync` the set names them. A holder that never led in this epoch has promised nobody anything: whoever had every write when it took
-    the lease still has. That it never led is proven by its data: a promotion begins by using the number that is reserved for it.
-    Data that has gone back in time proves nothing.
+    In `sync`, only members of that set may take the lease. A leader that was never promoted in this epoch has acknowledged nothing, so the
+    members that had every write when it took the lease still do, and they become the set. Its data proves that it was never promoted,
+    because a promotion begins by switching to the reserved timeline. Data that has gone back in time proves nothing. In every other case,
+    including another node's lease, the record is returned unchanged.
     """
     if record.holder != node or record.sync_set is None or not record.had_all:
         return record
@@ -180,16 +190,17 @@ def as_given_up(record: LeaseRecord, node: str, service: ServiceView) -> LeaseRe
 
 
 def _went_back(service: ServiceView, record: LeaseRecord) -> bool:
-    """Whether a running standby is behind the acknowledged position. The position of a stopped server is only a lower bound."""
+    """Return whether a running standby is behind the acknowledged position. The position of a stopped server is only a lower bound."""
     if service.state is not ServiceState.STANDBY or service.position is None or record.acknowledged is None:
         return False
     return service.position.lsn < record.acknowledged.lsn
 
 
 def has_gathered(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], since: Instant, now: Instant) -> bool:
-    """Whether the choice may be made.
+    """Return whether enough final positions are known to elect a leader.
 
-    In `sync` any member of the set will do; in `async` all live members have said their final position, or GATHERING_S have gone by.
+    In `sync`, any member of the sync set has every write, so there is nothing to wait for. In `async`, every reachable standby must have
+    reported its final position, or POSITION_WAIT_S must have elapsed.
     """
     if record.sync_set is not None or observer_elapsed_s(since, now) >= GATHERING_S:
         return True
@@ -200,7 +211,7 @@ def has_gathered(group: GroupSpec, record: LeaseRecord, members: Mapping[str, Me
 def _objection(
     name: str, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
 ) -> Objection | None:
-    """Why this member cannot be chosen, whatever the others' positions; None when it can."""
+    """Return why this member is not eligible regardless of the other members' positions, or None if there is no such reason."""
     member = members.get(name)
     if never := why_never(name, group, record, member):
         return Objection(Kind.NEVER, never)
@@ -222,7 +233,7 @@ def _objection(
 
 
 def why_never(name: str, group: GroupSpec, record: LeaseRecord | None, member: MemberView | None) -> str:
-    """The setting that keeps this member from being elected, whatever its state; empty: there is none.
+    """Return the setting that keeps this member from being elected in any state, or an empty string if there is none.
 
     A replay delay does not count against the last leader, which has only its own WAL to replay and may have the only complete copy.
     """
@@ -241,7 +252,10 @@ def why_never(name: str, group: GroupSpec, record: LeaseRecord | None, member: M
 def lasting_objection(
     name: str, group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant
 ) -> str:
-    """The objection that remains in a forced failover; empty if none does. Data of unknown age is waived, and a diverged history is not."""
+    """Return the objection to this member that even a forced failover does not waive, or an empty string if there is none.
+
+    Data of unknown age is waived, but a diverged history is not.
+    """
     member = replace(members[name], problem="", replays_late=False)
     is_undated = member.position is not None and member.position.timeline == 0
     record = replace(record, sync_set=None, promotions=() if is_undated else record.promotions)
@@ -251,7 +265,7 @@ def lasting_objection(
 
 
 def terms_differ(record: LeaseRecord, member: MemberView) -> str:
-    """What is to be done about a member whose terms are not the recorded ones, nor were before its last change; empty: nothing."""
+    """Return what to do if neither the current nor the previous group settings of a member match the record, or an empty string."""
     if not record.shared or record.shared in member.shared:
         return ""
     if not member.shared:
@@ -260,7 +274,10 @@ def terms_differ(record: LeaseRecord, member: MemberView) -> str:
 
 
 def _durable_enough(name: str, record: LeaseRecord) -> bool:
-    """In `sync` only a member of the recorded set, or the last holder itself, has every acknowledged write."""
+    """Return whether the durability mode lets this member be promoted.
+
+    In `sync`, only the members of the recorded sync set and the last leader have every acknowledged write.
+    """
     return record.sync_set is None or name in record.sync_set or name == record.holder
 
 
@@ -271,7 +288,10 @@ def _not_final(member: MemberView, record: LeaseRecord) -> Objection | None:
 
 
 def _lost_data(member: MemberView, record: LeaseRecord) -> Objection | None:
-    """In `sync`: whether it is behind the acknowledged position. The last holder may take the lease regardless, but cannot promote."""
+    """Return an objection if, in `sync`, the member is behind the acknowledged position.
+
+    The last leader is exempt: it may take the lease, but is not promoted.
+    """
     missing = acknowledged.missing_bytes(member, record)
     if record.sync_set is None or not missing or member.name == record.holder:
         return None
@@ -279,7 +299,10 @@ def _lost_data(member: MemberView, record: LeaseRecord) -> Objection | None:
 
 
 def _too_far_behind(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseRecord) -> Objection | None:
-    """In `async`: whether more could be lost than max_lag. An ancestor's member is judged by its LSN alike."""
+    """Return an objection if, in `async`, promoting a member at `lsn` could lose more than max_lag.
+
+    A member on an ancestor timeline is compared by its LSN in the same way.
+    """
     lag_bytes = best_lsn - lsn
     if record.sync_set is not None or lag_bytes <= group.max_lag_bytes:
         return None
@@ -287,11 +310,12 @@ def _too_far_behind(lsn: int, best_lsn: int, group: GroupSpec, record: LeaseReco
 
 
 def last_known(group: GroupSpec, record: LeaseRecord, members: Mapping[str, MemberView], engine: Engine, now: Instant) -> Position:
-    """How far the last leader wrote, as far as anybody knows: at least so much is there to be lost.
+    """Return the furthest position that the last leader is known to have written. Data loss is measured against it.
 
-    Of a service that is down, or does not answer, its host may know less than the record does, or than the voters were told. One that led,
-    stands by and has said its final position has replayed all that it has: before that a rebooted one may still be at it. A restored disk
-    does not lower the acknowledged position. If a crash loses unsaved data, only what may still exist counts.
+    If its service is down or unresponsive, its own host may know less than the record does, or than the voters learned in failsafe mode.
+    The position of a former primary is trusted once it runs as a standby and has reported its final position, because it has then replayed
+    all its WAL; before that, a rebooted server may still be replaying. A restored disk does not lower the acknowledged position. If a crash
+    loses unsaved data (Redis), only data that may still exist counts.
     """
     told = (member.leader_wrote_to or EMPTY for member in members.values() if is_fresh(member, group.renew_s, now))
     recorded = max([record.wrote_to or EMPTY, *told])
@@ -302,16 +326,17 @@ def last_known(group: GroupSpec, record: LeaseRecord, members: Mapping[str, Memb
     holder = members.get(record.holder)
     said = EMPTY if holder is None else _position(holder)
     has_led = any(promotion.epoch == record.epoch and promotion.node == record.holder for promotion in promoted)
-    if holder is not None and holder.state is ServiceState.STANDBY and holder.stopped_for_epoch == record.epoch and has_led:
+    is_final = holder is not None and holder.state is ServiceState.STANDBY and holder.stopped_for_epoch == record.epoch
+    if holder is not None and is_final and has_led:
         return replace(said, lsn=said.lsn + acknowledged.missing_bytes(holder, record))
     return max(said, recorded)
 
 
 def surviving_position(leader: MemberView | None, recorded: Position, renew_s: float, now: Instant) -> Position:
-    """How much of its data a present or former Redis leader may still have.
+    """Return the position up to which a current or former Redis leader may still have its data.
 
-    A stopped server's position is unknown until it has loaded its files, so it counts as having everything. A lost host is waited for only
-    if it has an append-only file.
+    A stopped server's position is unknown until it has loaded its files, so it counts as having everything. The data of an unreachable host
+    counts only if it has an append-only file.
     """
     if leader is None:
         return EMPTY

@@ -36,11 +36,11 @@ class Command:
 
     resource: ClassVar[Resource]
     stored_as: ClassVar[str]
-    """Its name in the journal, in records, events and metrics, which outlives a better one in the code."""
+    """The command's name in the journal, decision records, events and metrics. It stays the same when the class is renamed."""
     epoch: int
 
     def __init_subclass__(cls, resource: Resource | None = None, stored_as: str = "") -> None:
-        if resource is not None:  # `slots=True` makes each class a second time, from what the first one has
+        if resource is not None:  # `slots=True` creates each class a second time, without these arguments
             cls.resource, cls.stored_as = resource, stored_as or cls.__name__
 
 
@@ -48,7 +48,7 @@ class Command:
 
 
 @dataclass(frozen=True, slots=True)
-class FormGroup(Command, resource=Resource.LEASE):
+class FormGroup(Command, resource=Resource.LEASE, stored_as="FormGroup"):
     """Bootstrap: write the group's first lease, based on every member's confirmation."""
 
     record: LeaseRecord
@@ -56,13 +56,16 @@ class FormGroup(Command, resource=Resource.LEASE):
 
     @property
     def is_first(self) -> bool:
-        """False when the holder recreates a deleted key. `words` cannot tell: a lone member that adopts its primary has none."""
+        """Return whether this is a real bootstrap, as opposed to the leader recreating a deleted key.
+
+        `confirmations` does not show this, because a single member that adopts its running primary has none.
+        """
         return self.epoch == 0
 
 
 @dataclass(frozen=True, slots=True)
 class RenewLease(Command, resource=Resource.LEASE):
-    """Renew this node's lease and write `record`. `relock_over`: the stored entry, if this node's session has ended."""
+    """Renew this node's lease and write `record`. If this node's session has ended, `relock_entry` is the stored entry to lock again."""
 
     record: LeaseRecord
     relock_over: Entry | None = None
@@ -70,7 +73,7 @@ class RenewLease(Command, resource=Resource.LEASE):
 
 @dataclass(frozen=True, slots=True)
 class VacateLease(Command, resource=Resource.LEASE):
-    """Release the lease, only after the service is proven not writable. `relock_over` is as in RenewLease."""
+    """Release the lease, only after the service is proven not writable. `relock_entry` is as in RenewLease."""
 
     record: LeaseRecord
     relock_over: Entry | None = None
@@ -97,22 +100,22 @@ class RecoverGroup(Command, resource=Resource.LEASE):
 
 
 @dataclass(frozen=True, slots=True)
-class AskPromises(Command, resource=Resource.FAILSAFE):
+class AskPromises(Command, resource=Resource.FAILSAFE, stored_as="AskPromises"):
     """Request a failsafe acknowledgement from every voter, to extend this node's lease while no renewal commits.
 
-    `wrote_to` and `awaits` tell them how the service stands, as `failsafe.Question` does.
+    `wrote_to` and `awaited_standbys` report the state of the primary to the voters; see `failsafe.PromiseRequest`.
     """
 
     wrote_to: Position | None = None
     awaits: tuple[str, ...] = ()
 
 
-# ------------------------------------------------------------------ votes and words
+# ------------------------------------------------------------------ votes and confirmations
 
 
 @dataclass(frozen=True, slots=True)
 class CastVote(Command, resource=Resource.VOTE):
-    """Vote on the primary's health in this epoch. `over_index`: the last read index of this node's vote (0: never voted)."""
+    """Vote on the primary's health in this epoch. `expected_index` is the index of this node's vote as last read, or 0 if it has none."""
 
     down: bool
     over_index: int
@@ -125,7 +128,7 @@ class AgreeToForm(Command, resource=Resource.VOTE, stored_as="GiveWord"):
 
 @dataclass(frozen=True, slots=True)
 class WriteReceipt(Command, resource=Resource.RECEIPT):
-    """Confirm that the local service is fenced, ending these waits. `over_index`: the index of its last confirmation (0: none)."""
+    """Confirm that the local service is fenced, which ends these waits. `expected_index` is that of the last confirmation, or 0."""
 
     debts: tuple[Debt, ...]
     over_index: int
@@ -144,20 +147,21 @@ class FenceRemotely(Command, resource=Resource.REMOTE):
 
 @dataclass(frozen=True, slots=True)
 class FenceService(Command, resource=Resource.SERVICE):
-    """Make the service not writable at once: kill every process of it and see that none is left."""
+    """Make the service not writable at once: kill all its processes and verify that none is left."""
 
     cause: str
     hands_over: bool = False
-    """The holder then releases the lease for this cause, if another member can lead, instead of restarting the service."""
+    """Whether the leader then releases the lease for this cause, if another member is eligible, instead of restarting the service."""
     position: Position | None = None
-    """Of a standby that hands over. A killed Redis reports none."""
+    """The position of a standby that is fenced in order to release the lease. It is saved here because a killed Redis reports none."""
 
 
 @dataclass(frozen=True, slots=True)
 class StopService(Command, resource=Resource.SERVICE):
-    """Stop the service cleanly (it flushes to its standbys), by force when that takes too long.
+    """Stop the service cleanly, so that it flushes to its standbys, or by force if that takes too long.
 
-    `hurry`: at once, also where it could serve on while it writes what is dirty. `saves`: write the data set even without persistence.
+    With `immediate`, it stops serving at once, even if it could keep serving while it writes dirty data. With `saves_data`, it writes its
+    data set even if persistence is off.
     """
 
     cause: str
@@ -202,12 +206,12 @@ class RejoinService(Command, resource=Resource.SERVICE):
     mode: RejoinMode
     order: str = ""
     keeps_files: bool = False
-    """The files may have the only copy of some writes, and are set aside first."""
+    """Whether to move the old files aside first, because they may have the only copy of some writes."""
 
 
 @dataclass(frozen=True, slots=True)
 class PromoteService(Command, resource=Resource.SERVICE):
-    """Make the service writable, under the lease of this epoch. The only command that does."""
+    """Make the service writable under the lease of this epoch. No other command makes it writable."""
 
     sync_names: tuple[str, ...] | None
     known_promotions: tuple[Promotion, ...]
@@ -235,7 +239,7 @@ class DisconnectClients(Command, resource=Resource.SETTINGS):
     older_than_s: float
 
 
-# ------------------------------------------------------------------ what follows the leader
+# ------------------------------------------------------------------ client routing and hooks
 
 
 class RaiseVips(Command, resource=Resource.ROUTES, stored_as="RaiseRoutes"):
@@ -250,11 +254,11 @@ class ProbeVips(Command, resource=Resource.ROUTES, stored_as="ProbeRoutes"):
     """Check whether another host answers for any VIP. Changes nothing."""
 
 
-class PointSignposts(Command, resource=Resource.SIGNPOSTS):
+class PointSignposts(Command, resource=Resource.SIGNPOSTS, stored_as="PointSignposts"):
     """Start pointing DNS records and proxies at this node, and keep them there. Does not wait for any provider."""
 
 
-class RestSignposts(Command, resource=Resource.SIGNPOSTS):
+class RestSignposts(Command, resource=Resource.SIGNPOSTS, stored_as="RestSignposts"):
     """Stop maintaining DNS records and proxies and leave them unchanged; the next leader updates them."""
 
 
@@ -273,7 +277,7 @@ class RunHooks(Command, resource=Resource.HOOKS):
     role: HookRole
 
 
-# ------------------------------------------------------------------ operators
+# ------------------------------------------------------------------ operator requests and orders
 
 
 class IntentOutcome(StrEnum):
@@ -296,7 +300,7 @@ class FinishIntent(Command, resource=Resource.INTENT):
 
 @dataclass(frozen=True, slots=True)
 class ConsentToRecovery(Command, resource=Resource.ORDER):
-    """Accept this coordinator, give up any lease unless `keeps_lease`, and publish the consent."""
+    """Accept this coordinator, drop any lease that this node holds unless `keeps_lease` is set, and publish the consent."""
 
     order: str
     keeps_lease: bool
@@ -304,7 +308,7 @@ class ConsentToRecovery(Command, resource=Resource.ORDER):
 
 @dataclass(frozen=True, slots=True)
 class MoveToSite(Command, resource=Resource.LEASE):
-    """Give up any lease, and use the coordinator of this site from now on."""
+    """Drop any lease that this node holds, and use the coordinator of this site from now on."""
 
     site: str
 
@@ -318,7 +322,7 @@ class FinishOrder(Command, resource=Resource.ORDER):
     sentence: str
 
 
-# ------------------------------------------------------------------ how one ended
+# ------------------------------------------------------------------ results
 
 
 @dataclass(frozen=True, slots=True)

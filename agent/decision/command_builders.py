@@ -65,7 +65,10 @@ def renew(ctx: Context) -> tuple[Command, ...]:
 
 
 def ask_promises(ctx: Context) -> tuple[Command, ...]:
-    """With what no renewal can say now: how far the service has written, and whom its commits wait for beyond all patience."""
+    """Build a failsafe request that carries what no renewal can record now.
+
+    That is the primary's position, and the standbys that its commits have waited for beyond sync_timeout.
+    """
     wait = ctx.sync_wait
     awaits = wait.standbys if wait is not None and holder_elapsed_s(wait.until, ctx.now) >= 0 else ()
     wrote_to = ctx.view.service.position if ctx.state is ServiceState.PRIMARY else None
@@ -91,7 +94,7 @@ def take_vacancy(ctx: Context) -> tuple[Command, ...]:
 
 
 def _why_released(holder: str, cause: str, service: str) -> str:
-    """The cause that the last holder recorded, as a sentence that names it."""
+    """Return the cause that the last leader recorded when it released the lease, as a message that names that leader."""
     if cause.startswith(safeguards.KILLED):
         return f"quorate killed {service} on {holder}{cause.removeprefix(safeguards.KILLED)}"
     known = {safeguards.CRASHED: f"{service} crashed on {holder}", safeguards.SWITCHOVER: f"switchover from {holder}"}
@@ -129,17 +132,26 @@ def fence_for_another(ctx: Context) -> tuple[Command, ...]:
 
 
 def is_outdated(ctx: Context) -> bool:
-    """A stopped server does not show how much data it has, so a verdict on its data has to outlast the fence."""
+    """Return whether the local service has definitely lost data that another member has.
+
+    A stopped server does not show how much data it has, so the fence command carries this result.
+    """
     return ctx.loss is not None and not ctx.loss.may_pass
 
 
 def stop(cause: str, *, hurry: bool = False) -> Callable[[Context], tuple[Command, ...]]:
-    """A restored coordinator shows an old epoch, which must not make the command obsolete."""
+    """Return a builder for a command that stops the service.
+
+    The command carries the highest epoch seen, because a restored coordinator shows an old one that would make the command stale.
+    """
     return lambda ctx: (StopService(max(conditions.epoch(ctx), ctx.view.highest_epoch), cause, hurry),)
 
 
 def promote(ctx: Context) -> tuple[Command, ...]:
-    """The service takes the number above all that it is told of: the reserved one."""
+    """Build the command that promotes the service to its reserved timeline.
+
+    The service picks the next timeline after all those in `known_promotions`, so the reserved one is left out of that list.
+    """
     assert ctx.tenure is not None
     reserved = safeguards.reserved_timeline(ctx)
     known = tuple(p for p in ctx.tenure.record.promotions if p.timeline != reserved)
@@ -149,7 +161,11 @@ def promote(ctx: Context) -> tuple[Command, ...]:
 
 
 def start(ctx: Context) -> tuple[Command, ...]:
-    """A member that an operator chose for its restored data must not continue in the archive before it is promoted."""
+    """Build the command that starts the service read-only.
+
+    The start is isolated from the WAL archive if the data may have diverged, or if an operator chose this member for its restored data.
+    Such a member must not replay archived WAL before it is promoted.
+    """
     last = ctx.record.overrides[-1] if ctx.record is not None and ctx.record.overrides else None
     position = ctx.view.service.position
     is_chosen = last is not None and last.node == ctx.view.node and position is not None and position.timeline < last.timeline
@@ -162,7 +178,10 @@ def disconnect(ctx: Context) -> tuple[Command, ...]:
 
 
 def keep_diverged(ctx: Context) -> tuple[Command, ...]:
-    """A server that was running before it was held may still have an upstream, and the WAL archive."""
+    """Build the commands that keep a diverged standby isolated.
+
+    A server that was already running when it was found to have diverged may still have an upstream, and access to the WAL archive.
+    """
     service = ctx.view.service
     last = ctx.view.outcomes.get(StartService.stored_as)
     if ctx.state is not ServiceState.STANDBY:
@@ -179,7 +198,10 @@ def follow(ctx: Context) -> tuple[Command, ...]:
 
 
 def rejoin(ctx: Context) -> tuple[Command, ...]:
-    """A copy after a rewind that failed; and a rewind after a copy that failed: it needs no room for a second one."""
+    """Build the command that rewinds the service or copies the leader's data.
+
+    A failed rewind is followed by a copy. A failed copy is followed by a rewind, which needs no space for a second copy of the data.
+    """
     assert ctx.record is not None
     last = ctx.view.outcomes.get(RejoinService.stored_as)
     rewound_in_vain = last is not None and not last.ok and cast("RejoinService", last.command).mode is RejoinMode.REWIND

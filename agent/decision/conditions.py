@@ -37,49 +37,67 @@ from agent.decision.view import IntentKind, ServiceState
 from agent.toolkit.instant import has_passed, holder_elapsed_s, observer_elapsed_s
 
 ASK_AFTER_PERIODS = 1.5
-"""Renew periods after the SENT of the last commit: the next renewal is late by half a period, and most of the ttl is left."""
+"""The number of renewal periods after the last committed renewal was sent at which the leader requests failsafe acknowledgements.
+
+The next renewal is then half a period late, and most of the ttl remains.
+"""
 FAILSAFE_AFTER_PERIODS = 2.0
-"""Renew periods by which promises carry the lease beyond the last commit before it is called failsafe: more than the first round does."""
+"""By how many renewal periods acknowledgements must extend the lease before the state is called failsafe. One round is not enough."""
 DEAF_S = 0.5
-"""How long it may receive nothing before it is told at all: mostly the leader has just died, and a member that is busy cannot take over."""
+"""How long a standby may receive nothing before it is pointed at the leader again.
+
+Usually the leader has just failed, and a member that is busy with that command could not take over.
+"""
 POSITIONS_PERIODS = 1.5
-"""Renew periods for which a leader waits for the replicas' next heartbeats before it restarts a crashed Redis."""
+"""The number of renewal periods for which a leader waits for the replicas' next heartbeats before it restarts a crashed Redis."""
 RECEIVER_PATIENCE_S = 2.0
-"""How long a standby may follow without receiving before it is told again."""
+"""How long after the last FollowLeader command it is repeated for a standby that still receives nothing."""
 
 
 def epoch(ctx: Context) -> int:
-    """The epoch a command is decided in: the own one, else that of the record; without a record the highest that was ever seen."""
+    """Return the epoch for a command: that of the lease this node holds, else that of the record, else the highest ever seen."""
     if ctx.tenure is not None:
         return ctx.tenure.epoch
     return ctx.view.highest_epoch if ctx.record is None else ctx.record.epoch
 
 
 def key_is_lost(ctx: Context) -> bool:
+    """Return whether this node must recreate the deleted lease key.
+
+    Only the leader does so, and only while its lease is valid. Any other node would have to know that the leader is gone.
+    """
     gone = not ctx.view.lease.exists and not ctx.is_blind and not ctx.view.coordination.lags
     return ctx.is_live and gone and ctx.may_try(FormGroup)
 
 
 def may_form(ctx: Context) -> bool:
-    """The own word, too, must still be true at this moment."""
+    """Return whether this node may write the group's first lease now.
+
+    All members must have confirmed that they are read-only, and this node must have the best data. Its own confirmation must still be true
+    at this moment: its service is not writable, unless it is the running primary that the group adopts.
+    """
     ready = ctx.never_formed and ctx.view.coordination.session is not None and (not ctx.may_be_writable or runs_already(ctx))
     ready = ready and not ctx.is_shutting_down and ctx.is_site_active
     return ready and first_to_form(ctx) and ctx.may_try(FormGroup) and not safeguards.missing_before_promotion(ctx)
 
 
 def must_relock(ctx: Context) -> bool:
-    """The key is no longer locked by this node's session, though the record is still its own."""
+    """Return whether the lease key is no longer locked by this node's session, although the record is still this node's."""
     entry = ctx.view.lease.entry
     tenure = ctx.tenure
     return entry is not None and tenure is not None and entry.index >= tenure.index and entry.session != ctx.view.coordination.session
 
 
 def renewal_is_due(ctx: Context) -> bool:
+    """Return whether to send a renewal now, because the renewal period has elapsed or the record must change.
+
+    A lease is never renewed after its deadline, because another node may already be taking it over.
+    """
     if ctx.tenure is None or ctx.is_late or ctx.view.coordination.session is None:
         return False
     sent = ctx.tenure.last_sent
     if ctx.tenure.index == 0:
-        return False  # known from the disk alone: nothing to build upon before the lease is read
+        return False  # the lease is known only from disk, and must be read before it can be renewed
     if cannot_be_ended(ctx) or must_let_lapse(ctx):
         return False
     due = sent is None or holder_elapsed_s(sent, ctx.now) >= ctx.group.renew_s
@@ -89,31 +107,34 @@ def renewal_is_due(ctx: Context) -> bool:
 
 
 def must_let_lapse(ctx: Context) -> bool:
-    """The other site may be recovered soon, so a promotion that is still in progress has to be fenced by the end of the lease."""
+    """Return whether the leader must stop renewing because it is not yet promoted and its site may no longer be the active one.
+
+    The group may soon be recovered in the other site, so a promotion that is still in progress has to be fenced when the lease ends.
+    """
     if ctx.is_site_active or paused(ctx):
         return False
     return not (ctx.state is ServiceState.PRIMARY or (ctx.state is ServiceState.UNKNOWN and safeguards.has_led(ctx)))
 
 
 def awaits_site(ctx: Context) -> bool:
-    """There is no primary, and none may be promoted before the other site is heard from."""
+    """Return whether there is no primary, and none may be promoted until the other site is reachable."""
     if ctx.is_site_active or ctx.record is None or paused(ctx) or ctx.view.node not in ctx.group.voters:
         return False
     return must_let_lapse(ctx) if ctx.is_holder_by_record else ctx.was_given_up or ctx.is_expired
 
 
 def renewal_is_late(ctx: Context) -> bool:
-    """Nothing is known to have committed for longer than a healthy coordinator ever takes."""
+    """Return whether no renewal is known to have committed for longer than a healthy coordinator ever takes."""
     tenure = ctx.tenure
     return tenure is not None and (tenure.dated is None or holder_elapsed_s(tenure.dated, ctx.now) >= ASK_AFTER_PERIODS * ctx.group.renew_s)
 
 
 def commits_nothing(ctx: Context) -> bool:
-    """Whether the lease stands by promises, and not by one late renewal.
+    """Return whether the lease depends on failsafe acknowledgements, beyond what one late renewal explains.
 
-    On a busy host each renewal may be late by half a period, so that a round of promises dates the lease farther than it almost always:
-    that alone is no failsafe, and a give-up would commit. It begins when a second round is out with nothing committed since the first; it
-    ends when a renewal dates the lease farther than all promises do.
+    On a busy host every renewal may be half a period late, so the last round of acknowledgements is almost always newer than the last
+    renewal. That alone is not failsafe mode, and a release would still commit. Failsafe mode begins when a second round has been sent with
+    nothing committed since the first. It ends when a renewal extends the lease further than the acknowledgements do.
     """
     tenure = ctx.tenure
     if tenure is None or tenure.promised is None or not tenure.is_by_promises:
@@ -123,7 +144,10 @@ def commits_nothing(ctx: Context) -> bool:
 
 
 def must_ask(ctx: Context) -> bool:
-    """The lease is this node's and alive, nothing commits, and a round is due. Not for a service that nobody can use for too long."""
+    """Return whether to send a round of failsafe requests, because this node's lease is still valid but its renewals do not commit.
+
+    No request is sent for a service that has been unusable for too long, because failsafe mode would keep a primary that serves no client.
+    """
     tenure = ctx.tenure
     if tenure is None or not ctx.group.failsafe or not ctx.has_time or tenure.vacating or cannot_be_ended(ctx) or must_let_lapse(ctx):
         return False
@@ -134,37 +158,48 @@ def must_ask(ctx: Context) -> bool:
 
 
 def _was_just_refused(ctx: Context) -> bool:
-    """A refused attempt is forgotten, so the next is due at once: a short pause, never the growing one, which could outlast the lease."""
+    """Return whether the last renewal failed less than BACKOFF_S ago.
+
+    A refused attempt is forgotten, which makes the next one due at once. It is delayed by this fixed time, never by the exponential
+    back-off, which could outlast the lease.
+    """
     last = ctx.view.outcomes.get(RenewLease.stored_as)
     return last is not None and not last.ok and observer_elapsed_s(last.ended, ctx.now) < BACKOFF_S
 
 
 def may_retake(ctx: Context) -> bool:
-    """The record is this node's own, but no deadline of it is alive here: a new epoch, by check-index alone."""
+    """Return whether this node may start a new epoch over its own record, for which it has no valid deadline.
+
+    This needs no votes: the transaction checks the index of the lease key, so it fails if any other node has written the lease.
+    """
     if not ctx.is_holder_by_record or ctx.is_live or not ctx.is_member or not ctx.may_try(TakeLease):
         return False
     crashed = ctx.tenure is not None and ctx.state is ServiceState.DOWN and not paused(ctx)
     if crashed and not ctx.fenced_since_crash:
-        return False  # once that is proven, giving up may be better; in a pause nothing is proven and nobody gives up: resume first
+        # Fence first, because releasing the lease may then be better. In a pause nothing is fenced or released until a resume.
+        return False
     if not ctx.is_of_this_boot and not ctx.has_stood_still:
-        return False  # another host may bear this name (a clone, a copied file): its service is not the one that is seen here
+        return False  # A clone or a copied file may give another host this name, and that host's service may still be running.
     if not ctx.has_heard_the_others:
-        return False  # no votes say that nobody has led since
+        return False  # without votes, only the other voters can confirm that no later epoch exists
     return not safeguards.forbids_takeover(ctx)
 
 
 def may_take(ctx: Context) -> bool:
-    """One that was given up is taken without votes, so that others have to have been heard."""
+    """Return whether this node may take the free lease now: no safeguard forbids it, and its turn among the candidates has come.
+
+    A released lease is taken without votes, so the other voters must have been seen first. One of them may know of a later epoch.
+    """
     if not ctx.is_vacancy or (ctx.record is not None and ctx.record.is_vacant and not ctx.has_heard_the_others):
         return False
     return ctx.may_try(TakeLease) and not safeguards.forbids_takeover(ctx) and chosen(ctx)
 
 
 def is_stray(ctx: Context) -> bool:
-    """Writable, or about to be, without a lease whose time is known.
+    """Return whether the service is writable, or is being promoted, without a lease whose deadline is known.
 
-    A deadline that a live watchdog still holds covers an agent that has not read the record yet, and one that does not know yet that its
-    first record was written.
+    A deadline that a running watchdog still holds covers two cases: a restarted agent that has not read the record yet, and an agent that
+    does not yet know that its first record was written. A leader whose lease is paused needs no deadline.
     """
     writable = ctx.state is ServiceState.PRIMARY or ctx.in_flight(PromoteService)
     if not writable or ctx.deadline is not None or ctx.is_live:
@@ -177,11 +212,12 @@ def is_stray(ctx: Context) -> bool:
 
 
 def is_covered_restart(ctx: Context) -> bool:
-    """A restarted agent has not read the record yet, and its watchdog still holds the deadline, or the pause, of the life before."""
+    """Return whether a restarted agent has not read the record yet, and the watchdog still holds the previous agent's deadline or pause."""
     return ctx.is_blind and ctx.tenure is None and _is_covered(ctx)
 
 
 def _is_covered(ctx: Context) -> bool:
+    """Return whether a running watchdog holds an unexpired deadline, or a pause, of the highest epoch that this node has seen."""
     fences = ctx.view.fences
     is_armed = fences.armed_deadline is not None and not has_passed(fences.armed_deadline, ctx.now)
     is_superseded = fences.armed_epoch is not None and fences.armed_epoch < ctx.view.highest_epoch
@@ -189,44 +225,56 @@ def _is_covered(ctx: Context) -> bool:
 
 
 def is_unformed_stray(ctx: Context) -> bool:
-    """Not before every member's agent is there: whoever installs them one by one keeps the primary that runs until the last one.
+    """Return whether a primary that predates the group must be stopped so that the group can be bootstrapped.
 
-    Nor while the group can be formed around it as it runs.
+    It is not stopped before every member's agent is reachable, so an operator who installs the agents one by one keeps the primary until
+    the last. Nor is it stopped while the group can be bootstrapped with it as the running primary.
     """
-    unformed = (
-        ctx.recovery is None and is_stray(ctx) and ctx.never_formed and not unheard(ctx) and not (runs_already(ctx) and not is_outdone(ctx))
-    )
-    return unformed and not ctx.is_busy(StopService.resource) and ctx.may_try(StopService)
+    is_stray_before_bootstrap = ctx.recovery is None and is_stray(ctx) and ctx.never_formed
+    if not is_stray_before_bootstrap or unheard(ctx):
+        return False
+    if runs_already(ctx) and not is_outdone(ctx):
+        return False
+    return not ctx.is_busy(StopService.resource) and ctx.may_try(StopService)
 
 
 def is_formed_stray(ctx: Context) -> bool:
-    """There is a lease, or may be one."""
+    """Return whether the service is writable without a lease in a group that has, or may have, one. It could be a second primary."""
     return is_stray(ctx) and not _may_have_run_before(ctx)
 
 
 def _may_have_run_before(ctx: Context) -> bool:
-    """The service may be older than the group. Who never knew of a lease and cannot read lets it be until it can.
+    """Return whether the service may have been running since before the group existed, so that it must not be fenced.
 
-    So it goes on where this life has read that there was none, and where nobody sealed it, which every primary of a group is. And where its
-    end would lose what it has not saved.
+    A node that has never known a lease leaves such a service running until it can read the coordinator. That applies if this agent has read
+    that there was no lease, if the service is not sealed (every primary of a group is), or if killing it would lose unsaved data.
     """
     is_older = ctx.view.coordination.answered is not None or not ctx.view.service.sealed
     return ctx.knows_of_no_lease and (is_older or not ctx.engine.survives_a_crash)
 
 
 def is_crashed(ctx: Context) -> bool:
-    """The main process has exited and others remain. A start and a rejoin pass through this state, and so may an operator in a pause."""
+    """Return whether the service's main process has exited while others remain, which could still commit.
+
+    A start and a rejoin pass through this state and are left alone. So is the leader's service in a pause, which an operator may be
+    restarting.
+    """
     starting = ctx.in_flight(StartService) or ctx.in_flight(RejoinService)
     crashed = ctx.state is ServiceState.CRASHED and not starting and not (paused(ctx) and ctx.is_holder_by_record)
     return crashed and _may_fence_again(ctx)
 
 
 def must_prove_down(ctx: Context) -> bool:
+    """Return whether the leader's service is down and not yet fenced. Only a fence proves that none of its processes can commit."""
     return ctx.tenure is not None and ctx.state is ServiceState.DOWN and not ctx.fenced_since_crash and not paused(ctx)
 
 
 def hung_limit_s(ctx: Context) -> float:
-    """How long the service may fail to respond. A leader that is working, on a long script for example, gets as long as a standby."""
+    """Return how long the service may be unresponsive before it is fenced.
+
+    A leader gets the ttl. If it is busy, for example with a long script, it gets as long as a standby, because the load would follow the
+    clients to the next primary.
+    """
     ttl_s = ctx.group.terms.ttl_s
     patience_s = ctx.group.patience_s
     if ctx.tenure is None:
@@ -235,20 +283,22 @@ def hung_limit_s(ctx: Context) -> float:
 
 
 def is_hung(ctx: Context) -> bool:
+    """Return whether the service has been unresponsive for too long. It is not fenced in a pause, or while that could lose data."""
     since = ctx.view.service.since
     hung = ctx.state is ServiceState.HUNG and since is not None and observer_elapsed_s(since, ctx.now) >= hung_limit_s(ctx)
     return hung and not paused(ctx) and not _may_be_saving_the_only_copy(ctx) and _may_fence_again(ctx)
 
 
 def _may_fence_again(ctx: Context) -> bool:
-    """After one that failed there is a pause, as long as the own lease covers what is left."""
+    """Return whether a fence may be attempted now. The back-off after a failure applies only while this node's lease is valid."""
     return not ctx.is_live or ctx.may_try(FenceService)
 
 
 def cannot_be_ended(ctx: Context) -> bool:
-    """The own service answers no more, and for longer than anybody should wait no fence ends it: its storage hangs.
+    """Return whether the service is hung or crashed and fencing has kept failing for ttl + patience, as when its storage hangs.
 
-    Only without this lease can another member lead; the other layers keep clients away from what is left here.
+    The leader then stops renewing, because no other member can lead while it holds the lease. The other fencing layers keep clients away
+    from the remaining processes.
     """
     last = ctx.view.outcomes.get(FenceService.stored_as)
     since = ctx.view.service.since
@@ -258,9 +308,10 @@ def cannot_be_ended(ctx: Context) -> bool:
 
 
 def _may_be_saving_the_only_copy(ctx: Context) -> bool:
-    """A service that loses with its end what it has not saved, answers nothing while it saves, and nobody is known to have the same data.
+    """Return whether killing the unresponsive service could destroy the only copy of its data.
 
-    While it is being stopped, whoever stops it knows how long it may take.
+    Redis loses unsaved data when it is killed, and does not respond while it saves. So it is spared unless another member is known to have
+    the same data. It is also spared during a stop, because the stop command has its own time limit.
     """
     if ctx.engine.survives_a_crash:
         return False
@@ -273,6 +324,10 @@ def _may_be_saving_the_only_copy(ctx: Context) -> bool:
 
 
 def lets_another_try(ctx: Context) -> bool:
+    """Return whether the leader cannot make its service the primary and another member is eligible.
+
+    The service is fenced so that the lease can be released. Otherwise this leader would block the group.
+    """
     if not ctx.is_live or ctx.record is None or paused(ctx):
         return False
     if ctx.state is ServiceState.STANDBY:
@@ -283,11 +338,12 @@ def lets_another_try(ctx: Context) -> bool:
 
 
 def _is_not_seen_to_lead(ctx: Context) -> bool:
-    """It is on its way and does not arrive; or nobody may ask it, and it did not take writes in this epoch before."""
+    """Return whether the service is still starting, or cannot be queried and has not accepted writes in this epoch."""
     return ctx.state is ServiceState.STARTING or (ctx.state is ServiceState.UNKNOWN and not safeguards.has_led(ctx))
 
 
 def is_unfenced(ctx: Context) -> bool:
+    """Return whether this node is the primary while a required fencing layer is missing, so that its deadline may not be enforced."""
     leads = ctx.tenure is not None and ctx.state is ServiceState.PRIMARY and not paused(ctx)
     return leads and bool(safeguards.missing_before_promotion(ctx))
 
@@ -301,25 +357,40 @@ def paused(ctx: Context) -> bool:
 
 
 def switches_over(ctx: Context) -> bool:
-    """Only when the lease can be given up afterwards: the lock is held and coordination is what it was."""
+    """Return whether to stop the primary for a switchover.
+
+    It is stopped only if the lease can be released afterwards: this node's session holds the lock, renewals commit, and the coordinator has
+    not gone back in time. Otherwise the group would be left without a primary.
+    """
     leads = ctx.is_live and ctx.state is ServiceState.PRIMARY and not ctx.view.coordination.went_back
     wanted = leads and safeguards.switchover_target(ctx) is not None
     return wanted and not must_relock(ctx) and not commits_nothing(ctx) and ctx.may_try(StopService)
 
 
 def steps_aside(ctx: Context) -> bool:
-    """As for a switchover: only when the lease can be given up afterwards."""
+    """Return whether to stop the primary because it is unhealthy or a member with a higher priority is eligible.
+
+    As in a switchover, it is stopped only if the lease can be released afterwards.
+    """
     leads = ctx.is_live and ctx.state is ServiceState.PRIMARY and not paused(ctx) and not must_relock(ctx) and not commits_nothing(ctx)
     return leads and not ctx.view.coordination.went_back and bool(safeguards.defers(ctx)) and ctx.may_try(StopService)
 
 
 def restarts_in_place(ctx: Context) -> bool:
+    """Return whether the leader restarts its fenced service under the same lease, because no failover is wanted or possible.
+
+    It never does while a release may still commit, because the next leader would promote without waiting.
+    """
     down = ctx.is_live and ctx.state is ServiceState.DOWN and ctx.fenced_since_crash and not paused(ctx)
     return down and not safeguards.gives_up(ctx) and not awaits_positions(ctx) and not vacate_may_commit(ctx) and ctx.may_try(StartService)
 
 
 def awaits_positions(ctx: Context) -> bool:
-    """A replica seems to exceed max_lag by a heartbeat from before the crash. Its next one may spare clients the wait for a reload."""
+    """Return whether to delay restarting a crashed Redis until the replicas' next heartbeats arrive.
+
+    A heartbeat from before the crash can make a replica seem to exceed max_lag. Its next one may allow a failover, which spares clients the
+    wait for a reload.
+    """
     since = ctx.view.service.since
     if ctx.engine.survives_a_crash or ctx.record is None or since is None or not safeguards.fails_over_on_crash(ctx):
         return False
@@ -329,22 +400,29 @@ def awaits_positions(ctx: Context) -> bool:
 
 
 def steps_down_at_a_call(ctx: Context) -> bool:
-    """Only when the lease can be given up afterwards; a service that nobody can ask is stopped, too: a quorum cannot use it."""
+    """Return whether to stop the primary because a quorum has voted it down.
+
+    It is stopped only if the lease can be released afterwards. A service that cannot be queried is stopped too, since a quorum cannot use
+    it.
+    """
     usable = ctx.state in (ServiceState.PRIMARY, ServiceState.UNKNOWN)
     leads = usable and safeguards.yields(ctx) and not must_relock(ctx) and not commits_nothing(ctx)
     return leads and ctx.may_try(StopService)
 
 
 def is_force_held(ctx: Context) -> bool:
-    """A quorum calls the holder unusable, it moves on, and only the hold-down keeps it in its place."""
+    """Return whether a quorum has voted out a leader that still renews, and only the cooldown prevents a forced takeover."""
     return ctx.is_called and ctx.hold is not None and ctx.lease_silence_s < ctx.group.terms.ttl_s / 2
 
 
-# ------------------------------------------------------------------ forced out
+# ------------------------------------------------------------------ after a forced takeover
 
 
 def must_prove_over(ctx: Context) -> bool:
-    """The lease was taken over this node's head: whatever the service looks like, one fence since then proves it over."""
+    """Return whether this node lost the lease in a forced takeover and has not fenced its service since.
+
+    The service is fenced in any state, even as a standby, because a promotion requested earlier may still be in progress.
+    """
     since = ctx.memory.owed_since
     last = ctx.view.outcomes.get(FenceService.stored_as)
     fenced = since is not None and last is not None and last.ok and observer_elapsed_s(since, last.ended) >= 0
@@ -352,11 +430,15 @@ def must_prove_over(ctx: Context) -> bool:
 
 
 def may_write_receipt(ctx: Context) -> bool:
+    """Return whether this node may confirm that it is fenced. The confirmation lets the new leader promote without waiting."""
     return bool(ctx.own_receipt_due) and ctx.is_proven_over and not ctx.view.coordination.lags and ctx.may_try(WriteReceipt)
 
 
 def is_not_allowed_yet(ctx: Context) -> bool:
-    """The own service takes writes although the own record still waits for a predecessor: it was never promoted for that."""
+    """Return whether the service accepts writes although this node's record still has a pending fencing wait.
+
+    Promotion is allowed only after the record shows that all waits have ended, so this service was never allowed to be writable.
+    """
     tenure = ctx.tenure
     return tenure is not None and bool(tenure.record.debts) and ctx.state is ServiceState.PRIMARY
 
@@ -364,13 +446,17 @@ def is_not_allowed_yet(ctx: Context) -> bool:
 # ------------------------------------------------------------------ the veto
 
 REMOTE_AFTER_PERIODS = 1.0
-"""Renew periods that a veto lasts before the old primary is ended from another host: the next look may lift it."""
+"""For how many renewal periods a veto must last before the old primary is fenced remotely. The next probe may lift the veto."""
 REMOTE_AGAIN_S = 10.0
-"""How long after one that succeeded, when the veto still stands."""
+"""How long after a successful remote fence it is repeated if the veto remains."""
 
 
 def must_fence_remotely(ctx: Context) -> bool:
-    """Only whoever would be next does it, and only while enough voters are known to have promised the old primary nothing."""
+    """Return whether this node must fence a former primary that still accepts writes.
+
+    Only the new leader or the first candidate does so, and only while enough voters are known not to have given the former primary a
+    failsafe acknowledgement. Otherwise its lease could still be valid.
+    """
     since = ctx.memory.vetoed_since
     if not ctx.group.remote_fence or not ctx.is_vetoed or since is None or paused(ctx) or ctx.is_promised_to_holder:
         return False
@@ -386,30 +472,44 @@ def vacate_may_commit(ctx: Context) -> bool:
 
 
 def may_promote(ctx: Context) -> bool:
-    stands_by = ctx.tenure is not None and ctx.state is ServiceState.STANDBY  # safeguards say it, too: most turns need not ask them all
+    """Return whether the leader may promote its standby now. `safeguards.promotion_blockers` lists the safety conditions."""
+    stands_by = ctx.tenure is not None and ctx.state is ServiceState.STANDBY  # the safeguards check this too; it is a cheap early exit
     return stands_by and ctx.may_try(PromoteService) and not safeguards.forbids_promotion(ctx) and not safeguards.wants_pause(ctx)
 
 
 def lacks_seal(ctx: Context) -> bool:
-    """Before a pause ends, of a service that its operator has stopped, too."""
+    """Return whether the leader must seal its service, so that it starts read-only whatever restarts it.
+
+    Before a pause ends, this also applies to a service that the operator has stopped.
+    """
     unsealed = ctx.must_stand(FenceLayer.SEAL) and ctx.is_live and not ctx.view.service.sealed and ctx.may_try(SealService)
     return unsealed and not is_its_operators(ctx) and (ctx.state is ServiceState.PRIMARY or ctx.is_suspended)
 
 
 def is_its_operators(ctx: Context) -> bool:
-    """The own pause is in force, and nobody wants it to end: whoever restarts the service has the leader back, if it comes back whole."""
+    """Return whether this leader's pause is in force and no resume is about to end it.
+
+    A service that the operator restarts should then come back as the primary, provided that its engine loses no data in a restart.
+    """
     wish = ctx.pause_intent
     resumes = wish is not None and wish.kind is IntentKind.RESUME and not safeguards.resume_refusal(ctx)
     return ctx.is_suspended and paused(ctx) and not resumes and ctx.engine.has_data and ctx.engine.survives_a_crash
 
 
 def may_unseal(ctx: Context) -> bool:
-    """Once the watchdog's clock stands still: it would end what an operator starts."""
+    """Return whether the seal may be removed for a pause.
+
+    The watchdog must be disarmed first, because it would kill a primary that the operator starts.
+    """
     leads = is_its_operators(ctx) and ctx.state is ServiceState.PRIMARY and ctx.view.service.sealed
     return leads and ctx.is_disarmed and ctx.may_try(UnsealService)
 
 
 def must_stop_receiving(ctx: Context) -> bool:
+    """Return whether the standby must stop replicating and read its final position, for an election or for its own promotion.
+
+    Otherwise an old primary that resumes could still have a commit acknowledged by this standby.
+    """
     if ctx.state is not ServiceState.STANDBY or not ctx.may_try(StopReceiving):
         return False
     if ctx.tenure is not None:
@@ -420,7 +520,10 @@ def must_stop_receiving(ctx: Context) -> bool:
 
 
 def may_be_overwritten(ctx: Context) -> bool:
-    """The other site may be recovered without this replica's last writes. Redis would replace them as soon as it reaches its upstream."""
+    """Return whether this Redis replica must drop its upstream, because the other site may be recovered without its last writes.
+
+    Redis would replace those writes with a full sync as soon as it reached its upstream again.
+    """
     if ctx.view.standby_site is None or ctx.record is None or not ctx.engine.has_data or ctx.engine.survives_a_crash:
         return False
     is_cut_off = ctx.state is ServiceState.STANDBY and ctx.tenure is None and not ctx.view.service.receiving
@@ -428,19 +531,21 @@ def may_be_overwritten(ctx: Context) -> bool:
 
 
 def must_start_anew(ctx: Context) -> bool:
-    """Before there is a lease, and in a pause, the service is its operator's."""
+    """Return whether a standby that needs a restart must be stopped. Before bootstrap and in a pause, that is left to the operator."""
     is_standby = ctx.state in (ServiceState.STANDBY, ServiceState.STARTING)
     wants = is_standby and bool(ctx.view.service.must_restart) and ctx.may_try(StopService)
     return wants and ctx.record is not None and not paused(ctx) and not ctx.view.coordination.went_back
 
 
 def may_start(ctx: Context) -> bool:
+    """Return whether a member that does not hold the lease may start its stopped service read-only."""
     down = ctx.is_member and ctx.state is ServiceState.DOWN and ctx.view.service.initialised and ctx.tenure is None
     free = not paused(ctx) and not ctx.view.coordination.went_back and not ctx.own_receipt_due
     return down and free and ctx.may_try(StartService)
 
 
 def must_follow(ctx: Context) -> bool:
+    """Return whether the standby must be pointed at the leader, from whose history it has not diverged."""
     if (
         not ctx.engine.has_data
         or not _has_a_leader(ctx)
@@ -455,7 +560,10 @@ def must_follow(ctx: Context) -> bool:
 
 
 def is_service_busy(ctx: Context) -> bool:
-    """Whether a command for the service has to end first. Following a leader that is no more gives way: it may wait for long."""
+    """Return whether a running service command has to finish first.
+
+    A command to follow a former leader does not count, because it may block for a long time.
+    """
     return any(flight.command.resource is Resource.SERVICE and not _is_in_vain(ctx, flight.command) for flight in ctx.view.in_flight)
 
 
@@ -464,11 +572,12 @@ def _is_in_vain(ctx: Context, command: Command) -> bool:
 
 
 def _has_a_leader(ctx: Context) -> bool:
-    """Another member leads, as far as anybody can trust what is read."""
+    """Return whether another member holds the lease, according to a record that can be trusted."""
     return ctx.is_led_by_other and ctx.is_member and not ctx.is_vacancy and not ctx.view.coordination.went_back
 
 
 def receives_nothing(ctx: Context) -> bool:
+    """Return whether the standby has received nothing for a while, although the leader is running as the primary."""
     last = ctx.view.outcomes.get("FollowLeader")
     waited = last is None or observer_elapsed_s(last.ended, ctx.now) >= RECEIVER_PATIENCE_S
     leads = ctx.leader is not None and ctx.leader.state is ServiceState.PRIMARY
@@ -478,6 +587,7 @@ def receives_nothing(ctx: Context) -> bool:
 
 
 def must_rejoin(ctx: Context) -> bool:
+    """Return whether the local data must be rewound or copied before it can follow the leader. This never happens in a pause."""
     cannot_start = ctx.state is ServiceState.DOWN and (not ctx.view.service.initialised or keeps_failing_to_start(ctx.view))
     ready = ctx.state is ServiceState.STANDBY or cannot_start
     differs = _has_a_leader(ctx) and ready and ctx.rejoin in (Rejoin.REWIND, Rejoin.COPY)
@@ -485,23 +595,23 @@ def must_rejoin(ctx: Context) -> bool:
 
 
 def sync_names_differ(ctx: Context) -> bool:
+    """Return whether the primary's synchronous standbys must be reconfigured."""
     led = ctx.is_live and ctx.record is not None and ctx.state is ServiceState.PRIMARY
-    settled = led and not ctx.is_busy(Resource.SERVICE)  # a promotion sets its own names, and knows only at its end that they are in force
+    # A promotion sets the names itself, and they are known to be in effect only when it has finished.
+    settled = led and not ctx.is_busy(Resource.SERVICE)
     return settled and records.wanted_names(ctx) is not None and ctx.may_try(SetSyncNames)
 
 
 def may_give_word(ctx: Context) -> bool:
+    """Return whether this member must write its bootstrap confirmation, because it has none or the stored one is out of date."""
     service = ctx.view.service
-    ready = (
-        ctx.never_formed
-        and not ctx.view.coordination.went_back
-        and ctx.is_member
-        and (ctx.state is ServiceState.STANDBY or (ctx.state is ServiceState.DOWN and not service.initialised))
-    )
+    is_read_only = ctx.state is ServiceState.STANDBY or (ctx.state is ServiceState.DOWN and not service.initialised)
+    ready = ctx.never_formed and not ctx.view.coordination.went_back and ctx.is_member and is_read_only
     word = ctx.view.words.get(ctx.view.node)
     position = service.position
     if word is not None and service.receiving and word.position is not None and position is not None and word.position <= position:
-        position = word.position  # it only goes on: a word that changed all the time would let nobody form the group around its upstream
+        # A streaming standby only advances. If its confirmation kept changing, its upstream could never bootstrap the group.
+        position = word.position
     now_true = (ctx.view.incarnation, position, service.system_identifier, service.replication_id, service.took_writes)
     said = word and (word.incarnation, word.position, word.system_identifier, word.replication_id, word.took_writes)
     stale = said != now_true

@@ -1,4 +1,4 @@
-"""Facts derived from a view at one moment, in which the rules are written. Pure; each is computed at most once per turn."""
+"""Facts derived from a view at one moment, in terms of which the rules are written. Pure; each is computed at most once per decision."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ from agent.decision.view import Intent, IntentKind, MemberView, ServiceState, Vi
 from agent.toolkit.instant import Instant, has_passed, observer_elapsed_s
 
 BLIND_PERIODS = 3
-"""Without a complete reading for this many renew periods a node calls itself blind."""
+"""The coordinator counts as unreachable after this many renewal periods without a complete read."""
 BACKOFF_S = 0.2
-"""Pause after the first failure of a command; doubled by each further one."""
+"""The delay before a command is retried after its first failure. It doubles with each further failure."""
 BACKOFF_MAX_S = 10.0
 INTENT_TIMEOUT_S = 60.0
-"""An intent that could not be carried out ends after this time."""
+"""An operator's request that could not be carried out expires after this time."""
 REPLAY_WAIT_S = 30.0
 """How long a switchover waits for a standby's replay backlog before it is refused."""
 
@@ -40,7 +40,7 @@ WITHOUT_MEMORY = frozenset(
         *("own_receipt_due", "lease_silence_s", "diverged", "recovery", "is_site_active"),
     }
 )
-"""What can be said of a context whatever its memory is (a test holds them to it)."""
+"""The cached properties that do not depend on the memory, so that `with_memory` can copy them. A test verifies this."""
 
 
 class Context:
@@ -51,13 +51,13 @@ class Context:
         self.memory: Final = memory
         self.engine: Final = engine
         self.now: Final = now
-        self.group: Final[GroupSpec] = view.group  # what almost every rule asks for, at hand
+        self.group: Final[GroupSpec] = view.group  # shortcuts to what almost every rule reads
         self.record: Final[LeaseRecord | None] = view.lease.record
         self.tenure: Final[Tenure | None] = view.tenure
         self.state: Final[ServiceState] = view.service.state
 
     def with_memory(self, memory: Memory) -> Context:
-        """The same view at the same moment with another memory: what does not depend on it is not worked out again."""
+        """Return a context for the same view and time with another memory, reusing the cached facts that do not depend on the memory."""
         if memory is self.memory:
             return self
         other = Context(self.view, memory, self.engine, self.now)
@@ -66,7 +66,7 @@ class Context:
 
     @once
     def is_member(self) -> bool:
-        """Whether this node runs the service (a witness does not)."""
+        """Return whether this node runs the service. A witness does not."""
         return self.view.node in self.group.members
 
     @property
@@ -82,27 +82,28 @@ class Context:
 
     @once
     def never_formed(self) -> bool:
-        """There is no lease and, as far as this node's disk and the last heartbeat of each other know, there never was one.
+        """Return whether there is no lease and, according to this node's disk and the other members' last heartbeats, there never was one.
 
-        Who has forgotten a lease must not begin anew beside a member that has not: that one may have the newest data, or lead, also where
-        this node's file does not list it any more. A witness has no data, and remembers for ever.
+        A node that has forgotten a lease must not bootstrap the group again beside a member that remembers it. That member may have the
+        newest data or be the primary, even if this node's configuration no longer lists it. Witnesses do not count, because they have no
+        data and never forget an epoch.
         """
         return not self.is_blind and self.knows_of_no_lease
 
     @property
     def knows_of_no_lease(self) -> bool:
-        """The same as it was when this node could last read; while it cannot, there may be one by now."""
+        """Return whether the last read showed no trace of any lease. While the coordinator is unreachable, one may have been created."""
         if self.view.lease.exists or self.view.highest_epoch:
             return False
         return not any(node.highest_epoch for name, node in self.view.members.items() if name not in self.group.witnesses)
 
-    # -------------------------------------------------------------- the own lease
+    # -------------------------------------------------------------- this node's lease
 
     @once
     def deadline(self) -> Instant | None:
-        """Until when this node may act as holder: its own deadline, or the one the watchdog acknowledged when that is earlier."""
+        """Return until when this node may act as the leader: its own deadline, or the watchdog's if that is earlier."""
         own = None if self.tenure is None else self.tenure.deadline
-        if self.tenure is None or own is None or self.is_suspended:  # suspended: the watchdog's clock stands still, too
+        if self.tenure is None or own is None or self.is_suspended:  # in a pause, the watchdog's deadline is suspended too
             return own
         armed = self.view.fences.armed_deadline
         if armed is not None and self.must_stand(FenceLayer.WATCHDOG) and self.view.fences.armed_epoch == self.tenure.epoch:
@@ -111,27 +112,27 @@ class Context:
 
     @once
     def is_suspended(self) -> bool:
-        """The own lease is paused for certain: it expires for nobody, its holder included."""
+        """Return whether this node's lease is certainly paused, so that it does not expire for any node, including this one."""
         return self.tenure is not None and self.tenure.stays_paused
 
     @property
     def is_disarmed(self) -> bool:
-        """The watchdog is suspended for a pause, or the group has none."""
+        """Return whether the watchdog is suspended for a pause, or the group does not require one."""
         return self.view.fences.suspended or not self.must_stand(FenceLayer.WATCHDOG)
 
     @once
     def has_time(self) -> bool:
-        """The own deadline is known and not over, by the clock alone."""
+        """Return whether this node's deadline is known and has not passed, regardless of any pause."""
         return self.deadline is not None and not has_passed(self.deadline, self.now)
 
     @once
     def is_live(self) -> bool:
-        """This node holds the lease and its time is not over."""
+        """Return whether this node holds the lease, and the lease is either unexpired or paused."""
         return self.has_time or self.is_suspended
 
     @once
     def is_late(self) -> bool:
-        """This node held the lease and its time is over."""
+        """Return whether this node held the lease and its deadline has passed."""
         return self.deadline is not None and not self.is_live
 
     @once
@@ -142,24 +143,27 @@ class Context:
     def is_led_by_other(self) -> bool:
         return self.record is not None and self.record.holder != self.view.node and self.record.state is LeaseState.HELD
 
-    # -------------------------------------------------------------- promises
+    # -------------------------------------------------------------- failsafe acknowledgements
 
     @once
     def is_bound(self) -> bool:
-        """A promise that this node gave, or may have given, is in force."""
+        """Return whether a failsafe acknowledgement that this node gave, or may have given, is still binding."""
         promise = self.view.promise
         return promise is not None and failsafe.is_in_force(promise, self.group.terms, self.record, self.now)
 
     @property
     def is_promised_to_holder(self) -> bool:
-        """It forbids to vote against the epoch that is read, and to take it over. A give-up of that epoch has ended it already."""
+        """Return whether an acknowledgement forbids this node to vote against the recorded epoch or to take it over.
+
+        A release of that epoch would already have ended the acknowledgement.
+        """
         promise = self.view.promise
         record = self.record
         return self.is_bound and promise is not None and record is not None and failsafe.speaks_of(promise, record.epoch)
 
     @property
     def is_promised_to_predecessor(self) -> bool:
-        """It forbids to promote in the own epoch: whoever it was given to may still take writes."""
+        """Return whether an acknowledgement to an earlier leader forbids this node to promote. That leader may still accept writes."""
         promise = self.view.promise
         tenure = self.tenure
         return self.is_bound and promise is not None and tenure is not None and (promise.epoch is None or promise.epoch < tenure.epoch)
@@ -168,12 +172,12 @@ class Context:
 
     @once
     def may_be_writable(self) -> bool:
-        """Whether the local service takes writes, or might: everything but a proven no. A promotion under way counts."""
+        """Return whether the local service accepts writes or might, which includes a promotion that is in progress."""
         return self.in_flight(PromoteService) or self.state not in (ServiceState.DOWN, ServiceState.STANDBY)
 
     @property
     def fenced_since_crash(self) -> bool:
-        """A fence succeeded after the service was first seen as it is now."""
+        """Return whether a fence has succeeded since the service was first seen in its current state."""
         outcome = self.view.outcomes.get("FenceService")
         since = self.view.service.since
         return outcome is not None and outcome.ok and since is not None and observer_elapsed_s(since, outcome.ended) >= 0
@@ -183,13 +187,13 @@ class Context:
 
     @once
     def missing_fences(self) -> tuple[str, ...]:
-        """The required layers that do not stand on this node right now."""
+        """Return the required fencing layers that are not available on this node."""
         missing = self.group.required_fences - self.view.fences.standing
         return tuple(sorted(layer.value for layer in missing)) if missing else ()
 
     @property
     def is_armed(self) -> bool:
-        """The watchdog holds a deadline of this very epoch and its clock runs, or none has to."""
+        """Return whether the watchdog enforces a deadline of this node's current epoch, or no watchdog is required."""
         if not self.must_stand(FenceLayer.WATCHDOG):
             return True
         fences = self.view.fences
@@ -198,14 +202,14 @@ class Context:
 
     @property
     def is_port_leased(self) -> bool:
-        """The kernel lets clients in for this very epoch only, or the layer is not there and need not be."""
+        """Return whether the kernel opens the service's port for this node's current epoch, or that layer is neither used nor required."""
         if FenceLayer.KERNEL not in self.group.required_fences | self.view.fences.standing:
             return True
         return self.tenure is not None and self.view.fences.kernel_epoch == self.tenure.epoch
 
     @once
     def loss(self) -> Loss | None:
-        """What the holder's service, which was started anew, has lost; None: nothing, or it takes writes."""
+        """Return what the leader's restarted service has lost, or None if it has lost nothing or already accepts writes."""
         if self.tenure is None or self.state not in (ServiceState.STANDBY, ServiceState.DOWN):
             return None
         record = self.tenure.record
@@ -213,7 +217,7 @@ class Context:
         override = self.own_override(record)
         position = self.view.service.position
         if position is None and not candidates:
-            return None  # it is restarted, and compared then
+            return None  # the service is restarted first, and compared then
         if override is not None and position is not None and self.state is ServiceState.STANDBY:
             if position < override.position:
                 return Loss("it has less data than when the operator chose it", may_pass=True)
@@ -223,21 +227,25 @@ class Context:
         return by_crash or acknowledged.loss(self.view, record, candidates, self.engine, self.now)
 
     def own_override(self, record: LeaseRecord) -> Override | None:
-        """The override that chose this node, until a promotion is recorded."""
-        if not record.overrides or not self.engine.has_data or (last := record.overrides[-1]).node != self.view.node:
+        """Return the operator's override that chose this node, until a promotion is recorded for it."""
+        if not record.overrides or not self.engine.has_data:
             return None
-        return None if any(p.epoch >= last.epoch and not p.is_reserved for p in record.promotions) else last
+        last = record.overrides[-1]
+        if last.node != self.view.node:
+            return None
+        was_promoted = any(p.epoch >= last.epoch and not p.is_reserved for p in record.promotions)
+        return None if was_promoted else last
 
     @once
     def diverged(self) -> Divergence | None:
-        """Why the local data is kept for the operator."""
+        """Return why the local data is kept read-only for an operator, or None if it is not."""
         if self.record is None or self.view.coordination.went_back or not self.is_member or not self.engine.has_data:
             return None
         return divergence.held(self.view, self.record)
 
     @property
     def may_have_diverged(self) -> bool:
-        """Whether the local data may be the only copy of some writes, so that a start must not apply other WAL."""
+        """Return whether the local data may be the only copy of some writes, so that a start must not apply other WAL."""
         if self.record is None or not self.engine.has_data:
             return False
         if divergence.pending(self.view, self.record):
@@ -250,10 +258,10 @@ class Context:
 
     @once
     def is_site_active(self) -> bool:
-        """Whether a member may take the lease and be promoted, as far as the other site is concerned."""
+        """Return whether a member may take the lease and be promoted, as far as the other site is concerned."""
         return sites.is_active(self.view, self.now)
 
-    # -------------------------------------------------------------- the vacancy
+    # -------------------------------------------------------------- a free lease
 
     @property
     def was_given_up(self) -> bool:
@@ -261,24 +269,27 @@ class Context:
 
     @once
     def is_expired(self) -> bool:
-        """The holder must have stopped: unchanged for takeover_wait by both clocks. Never while the record says paused."""
+        """Return whether the leader must have stopped, because the lease has not changed for takeover_wait by both clocks.
+
+        A paused lease never expires, because its leader's fences are disarmed.
+        """
         record = self.record
         return record is not None and not record.paused and not record.is_vacant and self.has_stood_still
 
     @once
     def has_stood_still(self) -> bool:
-        """Nobody has written the lease for takeover_wait, as this node saw it by both clocks, whatever its record says."""
+        """Return whether this node has seen no write of the lease for takeover_wait by both clocks, whatever the record contains."""
         sight = self.view.lease.sight
         return sight is not None and is_expired(sight, self.group.terms, self.now)
 
     @once
     def votes(self) -> tuple[CountedVote, ...]:
-        """The votes `down` that a takeover could count now."""
+        """Return the `down` votes that a takeover could count now."""
         return () if self.record is None else quorum.counted_votes(self.record, self.view, self.now)
 
     @property
     def is_restored(self) -> bool:
-        """The store tells of a past that this node, or anybody alive, has left: nobody takes over."""
+        """Return whether the stored record is older than one that this node or any reachable node has seen. No takeover is then allowed."""
         coordination = self.view.coordination
         record = self.record
         heard = (coordination.heard_epoch, coordination.heard_sequence)
@@ -286,11 +297,11 @@ class Context:
 
     @once
     def has_heard_the_others(self) -> bool:
-        """Whether each other voter has spoken since this node can read without a gap, or was silent for takeover_wait.
+        """Return whether every other voter has sent a heartbeat since the last gap in this node's reads, or has been waited for.
 
-        A restored store tells of a lease that stands still. Whoever knows better says so with its next heartbeat. So many silent ones as
-        can carry a lease by their promises may do just that, out of this node's sight; unless its own record says that nobody else was
-        ever eligible.
+        A restored coordinator shows a lease that does not change, and a voter that knows a later one reports it in its next heartbeat.
+        Unreachable voters are waited for until takeover_wait has elapsed. They must also be too few to extend another node's lease in
+        failsafe mode without this node noticing, unless this node's own record shows that no other member was ever eligible.
         """
         since = self.view.coordination.since
         record = self.record
@@ -306,21 +317,21 @@ class Context:
 
     @property
     def was_alone(self) -> bool:
-        """The lease is this node's own, of this boot, and names no standby that might have been elected after it."""
+        """Return whether this node wrote the lease during this boot, and it names no standby that could have been elected since."""
         is_own = self.record is not None and self.record.sync_set == () and {*self.record.had_all} <= {self.view.node}
         return is_own and self.is_holder_by_record and self.is_of_this_boot
 
     @property
     def is_of_this_boot(self) -> bool:
-        """Whether the record was written on this machine since it started: an incarnation begins with the name of its boot."""
+        """Return whether the record was written on this machine during this boot. An incarnation begins with the boot ID."""
         record = self.record
         return record is not None and record.incarnation.partition("-")[0] == self.view.incarnation.partition("-")[0]
 
     @property
     def may_be_overtaken(self) -> bool:
-        """The own lease is from before a gap in the readings, and not everybody was heard since.
+        """Return whether this node's lease predates a gap in its reads, and not all other voters have been seen since.
 
-        A renewal that was on its way commits in a restored store as if nothing had happened, and would give a lease back that is over.
+        A renewal that was in flight commits in a restored coordinator as if nothing had happened, and would revive a lease that has ended.
         """
         since = self.view.coordination.since
         began = None if self.tenure is None else self.tenure.began
@@ -333,9 +344,11 @@ class Context:
 
     @once
     def is_vacancy(self) -> bool:
-        """Somebody may take the lease now: it was given up, or a quorum says the service is down and it ran out, or is to be forced.
+        """Return whether a candidate may take the lease now.
 
-        Given up with a debt: the holder is proven over, its predecessor is not. That takes its time, but no votes.
+        That is so if it was released, if it has expired and a quorum reports the primary down, or if a forced takeover is due. A lease that
+        was released with a pending fencing wait must expire first, because its holder is fenced but an earlier leader may not be. It needs
+        no votes.
         """
         if self.record is None or self.view.coordination.went_back or self.view.coordination.lags or self.record.paused:
             return False
@@ -343,17 +356,17 @@ class Context:
 
     @once
     def vacancy_began(self) -> Instant | None:
-        """Since when this node has seen that somebody may take the lease."""
+        """Return since when this node has seen the lease as free."""
         sight = self.view.lease.sight
         if sight is None or self.record is None:
             return None
         return sight.since if self.record.is_vacant else self.memory.vacancy_since
 
-    # -------------------------------------------------------------- force
+    # -------------------------------------------------------------- forced takeover
 
     @once
     def calls(self) -> tuple[CountedVote, ...]:
-        """The votes `down` of others against a holder that has not given up, in the epoch that is read."""
+        """Return the other voters' `down` votes against a leader that still holds the lease in the recorded epoch."""
         record = self.record
         if record is None or not self.votes or record.state is not LeaseState.HELD or record.paused:
             return ()
@@ -363,17 +376,17 @@ class Context:
 
     @once
     def is_called(self) -> bool:
-        """A quorum calls the holder's service unusable, whether or not its lease moves."""
+        """Return whether a quorum reports the leader's service as unusable, whether or not its lease is being renewed."""
         return self.record is not None and bool(self.calls) and len(self.calls) >= quorum.votes_to_force(self.record)
 
     @once
     def hold(self) -> Hold | None:
-        """What forbids, for the sake of peace alone, to end an epoch by force; None: nothing."""
+        """Return the cooldown that suspends forced takeovers, or None. It prevents flapping and is not needed for safety."""
         return cooldown.hold(self.group, self.view.forced, self.now)
 
     @property
     def force_wait_s(self) -> float:
-        """How long a holder that is called has to step down, and how long it is waited for when it did not."""
+        """Return how long a leader that is voted out has to step down, and how long its successor waits for it if it does not."""
         sight = self.view.lease.sight
         record = self.record
         waits_s = [self.group.terms.takeover_wait_s]
@@ -392,21 +405,24 @@ class Context:
         may_owe = len(self.debts) < MAX_DEBTS and not self.vetoes
         return moves and may_owe and observer_elapsed_s(since, self.now) >= self.force_wait_s
 
-    # -------------------------------------------------------------- predecessors that are not proven over
+    # -------------------------------------------------------------- previous leaders that are not known to be fenced
 
     @once
     def debts(self) -> tuple[Debt, ...]:
-        """What the record that is read owes and no receipt has ended; nothing to the own service, which is known."""
+        """Return the record's pending fencing waits that no confirmation has ended, except for the local service, whose state is known."""
         return () if self.record is None else tuple(d for d in self.record.debts if d.node != self.view.node and not self.is_receipted(d))
 
     def is_receipted(self, debt: Debt) -> bool:
-        """Whether that node itself wrote that it is over."""
+        """Return whether the node that this wait is for has confirmed that it is fenced."""
         written = self.view.receipts.get(debt.node)
         return written is not None and written.receipt.proves(debt)
 
     @once
     def own_debts(self) -> tuple[Debt, ...]:
-        """For a holder: predecessors that it still has to wait for. One that is seen to take writes is not over, clock or not."""
+        """Return the fencing waits that still keep this leader from promoting.
+
+        A wait does not end while its node is seen to accept writes, however much time has passed.
+        """
         tenure = self.tenure
         if tenure is None or not tenure.record.debts:
             return ()
@@ -414,23 +430,28 @@ class Context:
         return tuple(d for d in tenure.record.debts if (d.node, d.epoch) in seen or not self._is_waited_for(d))
 
     def _is_waited_for(self, debt: Debt) -> bool:
-        """By its receipt; else from the moment this node saw its own takeover committed."""
+        """Return whether a confirmation has ended this wait, or its time has elapsed since this node saw its own takeover commit."""
         began = None if self.tenure is None else self.tenure.began
         return self.is_receipted(debt) or (began is not None and observer_elapsed_s(began, self.now) >= debt.wait_s)
 
     @once
     def vetoes(self) -> tuple[Veto, ...]:
-        """Old primaries whose lease is over, or is owed a wait, and that somebody sees take writes. Never the own service."""
+        """Return the former primaries that a voter sees accept writes although their lease has expired or was taken by force.
+
+        The local service is never included.
+        """
         record = self.record if self.tenure is None else self.tenure.record
         over = self.tenure is None and self.is_expired
         if record is None or not (over or record.debts):
             return ()
-        watched = [s for s in veto.subjects(record) if s[0] != self.view.node and (over or s != (record.holder, record.epoch))]
-        return veto.vetoes(record, tuple(watched), self.view.members, self.group.renew_s, self.now)
+        holder = (record.holder, record.epoch)
+        others = (primary for primary in veto.subjects(record) if primary[0] != self.view.node)
+        watched = tuple(primary for primary in others if over or primary != holder)
+        return veto.vetoes(record, watched, self.view.members, self.group.renew_s, self.now)
 
     @once
     def is_vetoed(self) -> bool:
-        """Somebody could take over, or promote, if no old primary were seen to take writes."""
+        """Return whether a takeover or promotion would be possible now, if a former primary were not seen to accept writes."""
         if not self.vetoes or self.record is None or self.view.coordination.went_back or self.is_blind:
             return False
         if self.tenure is None:
@@ -440,14 +461,14 @@ class Context:
 
     @property
     def may_go_on_by_promises(self) -> bool:
-        """So few voters are known to be free of a promise to this holder that it may well lead on without the coordinator."""
+        """Return whether the leader may be extending its lease in failsafe mode, because too few voters are known not to support it."""
         return self.record is not None and quorum.may_be_promised(self.record, self.view, self.now)
 
     @once
     def own_receipt_due(self) -> tuple[Debt, ...]:
-        """What the record that is read says of this node's own service, and no receipt of it has ended: its lease was taken by force.
+        """Return the record's fencing waits for this node that it has not confirmed yet. They exist if its lease was taken by force.
 
-        Not what it says of another boot: that service ended with it, and a receipt of today would prove nothing to anybody.
+        Waits from another boot are left out. That service ended with its boot, and a confirmation from this one would prove nothing.
         """
         record = self.record
         if record is None or not record.debts or self.tenure is not None or self.is_holder_by_record or self.view.coordination.went_back:
@@ -457,7 +478,7 @@ class Context:
 
     @property
     def is_proven_over(self) -> bool:
-        """A fence succeeded since the record was first seen to wait for this node, and nothing was started since."""
+        """Return whether a fence has succeeded since the record was first seen to wait for this node, and nothing was started since."""
         since = self.memory.owed_since
         outcome = self.view.outcomes.get(FenceService.stored_as)
         fenced = since is not None and outcome is not None and outcome.ok and observer_elapsed_s(since, outcome.ended) >= 0
@@ -465,7 +486,7 @@ class Context:
 
     @once
     def lease_silence_s(self) -> float:
-        """How long the lease has not moved, as this node saw it."""
+        """Return for how long this node has seen no change of the lease."""
         sight = self.view.lease.sight
         return 0.0 if sight is None else observer_elapsed_s(sight.since, self.now)
 
@@ -476,7 +497,7 @@ class Context:
 
     @once
     def prospects(self) -> Ranking:
-        """Who could take over if this node gave up now."""
+        """Return the ranking of the members that could take over if the leader released the lease now."""
         assert self.record is not None
         replicas = self.view.service.replicas if self.tenure is not None else ()
         record = candidate.as_given_up(self.record, self.view.node, self.view.service)
@@ -484,7 +505,7 @@ class Context:
 
     @property
     def members_before_fence(self) -> Mapping[str, MemberView]:
-        """The members, with the position that this node's service had when it was fenced for having too little data."""
+        """Return the members, with the position that the local service had when it was fenced for having outdated data."""
         members = self.view.members
         if self.state is not ServiceState.DOWN or self.view.service.position is not None or not self.fenced_since_crash:
             return members
@@ -493,17 +514,17 @@ class Context:
 
     @property
     def is_outranked(self) -> bool:
-        """This node leads a group that prefers its first member, and one of higher priority could take over."""
+        """Return whether this node leads a group with preemption, and a member with a higher priority could take over."""
         if self.group.preempt_after_s is None or self.tenure is None or self.record is None:
             return False
         own = self.group.members.get(self.view.node)
         return own is not None and any(self.group.members[name].priority > own.priority for name in self.prospects.order)
 
-    # -------------------------------------------------------------- following
+    # -------------------------------------------------------------- following the leader
 
     @property
     def leader(self) -> MemberView | None:
-        """The record's holder as it published itself."""
+        """Return the last heartbeat of the record's holder."""
         return None if self.record is None else self.view.members.get(self.record.holder)
 
     @once
@@ -512,11 +533,14 @@ class Context:
             return Rejoin.WAIT
         return self.engine.rejoin(self.view.service, self.leader, self.record, self.view.node)
 
-    # -------------------------------------------------------------- durability, operators, commands
+    # -------------------------------------------------------------- durability, operator requests and commands
 
     @once
     def sync_plan(self) -> SyncPlan:
-        """For a holder. By the record that is known to have committed: the one read last may be older."""
+        """Return the leader's next change to synchronous replication.
+
+        It is based on the record that is known to have committed, because the one that was read last may be older.
+        """
         assert self.tenure is not None
         fresh = (m for m in self.view.members.values() if quorum.is_fresh(m, self.group.renew_s, self.now))
         starting = {m.name for m in fresh if m.state in candidate.ENDED and m.name not in self.view.service.sync_names}
@@ -526,7 +550,7 @@ class Context:
 
     @once
     def heir_to_catch_up(self) -> str | None:
-        """Whom a switchover names that streams, and lacks nothing but a place in the sync set: it gets that first."""
+        """Return the target of a switchover if it is streaming and only needs to join the sync set. It is then added to the set first."""
         intent = self.intent(IntentKind.SWITCHOVER)
         record = self.record
         if intent is None or intent.node is None or record is None or intent.epoch != record.epoch or record.paused:
@@ -537,21 +561,21 @@ class Context:
 
     @once
     def sync_wait(self) -> SyncWait | None:
-        """For whom the commits of this holder's service wait in vain; None: for nobody."""
+        """Return the unresponsive standbys that this leader's commits wait for, or None if commits are not blocked."""
         if self.tenure is None or self.state is not ServiceState.PRIMARY:
             return None
         group = durability.without_delayed(self.group, self.view.members)
         return durability.wait(group, self.tenure.record, self.view.service, self.memory.sync_missing_since)
 
     def intent(self, kind: IntentKind) -> Intent | None:
-        """The oldest pending intent of this kind. Identities are random; the coordinator's index tells which was written first."""
+        """Return the oldest pending request of this kind. Identities are random, so the coordinator's index gives the order."""
         if not self.view.intents:
             return None
         return min((i for i in self.view.intents if i.kind is kind), key=lambda i: i.index, default=None)
 
     @once
     def pause_intent(self) -> Intent | None:
-        """The newest pending intent to pause or to resume: only it counts; the others were overtaken by it. None once it is too old."""
+        """Return the newest pending pause or resume request, which supersedes the others, or None if it has timed out."""
         if not self.view.intents:
             return None
         wishes = (i for i in self.view.intents if i.kind in (IntentKind.PAUSE, IntentKind.RESUME))
@@ -559,24 +583,24 @@ class Context:
         return None if newest is None or observer_elapsed_s(newest.seen, self.now) >= INTENT_TIMEOUT_S else newest
 
     def is_busy(self, resource: Resource) -> bool:
-        for flight in self.view.in_flight:  # noqa: SIM110 - asked for each row; `any` costs more than the whole answer
+        for flight in self.view.in_flight:  # noqa: SIM110 - called for every rule, and a loop is much faster than `any`
             if flight.command.resource is resource:
                 return True
         return False
 
     def in_flight(self, kind: type[Command]) -> bool:
-        for flight in self.view.in_flight:  # noqa: SIM110 - the same
+        for flight in self.view.in_flight:  # noqa: SIM110 - as in is_busy
             if isinstance(flight.command, kind):
                 return True
         return False
 
     def may_try(self, kind: type[Command]) -> bool:
-        """Whether enough time has gone by since the last failure of this kind of command."""
+        """Return whether the back-off after the last failure of this type of command has elapsed."""
         retry = self.retry_at(kind)
         return retry is None or observer_elapsed_s(retry, self.now) >= 0
 
     def retry_at(self, kind: type[Command]) -> Instant | None:
-        """When a command that failed may be tried again; None: at once."""
+        """Return when a failed command of this type may be retried, or None if it may run at once."""
         outcome = self.view.outcomes.get(kind.stored_as)
         if outcome is None or outcome.ok:
             return None

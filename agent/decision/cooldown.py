@@ -13,34 +13,37 @@ from agent.decision.group import GroupSpec
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 WINDOW_S = 3600.0
-"""The hour in which they are counted, and the longest hold that grows by itself."""
+"""The window in which forced takeovers are counted. It is also the longest cooldown that ends by itself."""
 
 Forced = tuple[tuple[int, Instant], ...]
-"""Epochs that were ended by force, each with when this node first saw it said."""
+"""The epochs that were ended by force, each with the time at which this node first saw it in the record."""
 
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """Forced takeover is suspended until `until`; None: until an operator resumes the group."""
+    """A suspension of forced takeovers. It lasts until `until` or, if that is None, until an operator resumes the group."""
 
     until: Instant | None
     sentence: str
 
 
 def lately(forced: Forced, now: Instant) -> Forced:
-    """Those of the last hour."""
+    """Return the forced takeovers of the last hour."""
     return tuple(each for each in forced if observer_elapsed_s(each[1], now) < WINDOW_S)
 
 
 def is_exhausted(group: GroupSpec, forced: Forced) -> bool:
-    """Whether so many fell into one hour that a person has to look, however long ago that is by now."""
+    """Return whether the limit of forced takeovers was reached within any one hour, however long ago. An operator must then intervene."""
     limit = group.forced_takeovers
     seen = sorted((moment for _, moment in forced), key=lambda moment: moment.boot_ns)
     return any(observer_elapsed_s(seen[i], seen[i + limit - 1]) < WINDOW_S for i in range(len(seen) - limit + 1))
 
 
 def hold_ends(group: GroupSpec, forced: Forced, now: Instant) -> Instant | None:
-    """When the newest of the last hour is long enough ago: twice as long with each further one. None: there was none."""
+    """Return when the cooldown after the last forced takeover ends, or None if there was none in the last hour.
+
+    The cooldown doubles with each further forced takeover in that hour.
+    """
     recent = lately(forced, now)
     if not recent:
         return None
@@ -49,7 +52,10 @@ def hold_ends(group: GroupSpec, forced: Forced, now: Instant) -> Instant | None:
 
 
 def hold(group: GroupSpec, forced: Forced, now: Instant) -> Hold | None:
-    """What forbids to end an epoch by force now; None: nothing."""
+    """Return the cooldown that forbids a forced takeover now, or None.
+
+    Without it, two unusable members would pass the lease back and forth.
+    """
     if not forced:
         return None
     if is_exhausted(group, forced):
@@ -61,7 +67,7 @@ def hold(group: GroupSpec, forced: Forced, now: Instant) -> Hold | None:
 
 
 def remembered(group: GroupSpec, epochs: tuple[int, ...], forced: Forced, now: Instant) -> tuple[int, ...]:
-    """Which of the record's epochs still count: all while a person has to look, else those of the last hour."""
+    """Return the forced epochs that the record must keep: all of them once the limit is reached, otherwise those of the last hour."""
     if not epochs or is_exhausted(group, forced):
         return epochs
     old = {epoch for epoch, _ in forced} - {epoch for epoch, _ in lately(forced, now)}

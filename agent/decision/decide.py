@@ -1,8 +1,8 @@
 """The core: `decide(memory, view, engine, now)` derives the next commands from the known facts. Start reading here.
 
-First the situation gets a name (diagnosis), then the table says what is done (rules), then the next moment at which anything could
-change by time alone is worked out (timers). No clock, no randomness, no I/O, no logging: the same input gives the same decision, in the
-agent, in the simulator and in a replay.
+It classifies the node's state (diagnosis.py), applies the rule table (rules.py), and computes the next time at which the decision could
+change without new input (timers.py). It uses no clock, randomness, I/O or logging, so the same input gives the same decision in the agent,
+in the simulator and in a replay.
 """
 
 from __future__ import annotations
@@ -23,12 +23,15 @@ from agent.decision.situation import Situation
 from agent.decision.view import ServiceState, View
 from agent.toolkit.instant import Instant
 
-_ROWS = {concern: tuple(row for row in rules.TABLE if row.concern is concern) for concern in Resource}
+_ROWS = {resource: tuple(rule for rule in rules.TABLE if rule.concern is resource) for resource in Resource}
 
 
 @dataclass(frozen=True)
 class Decision:
-    """The result of one turn. `rules`: the matching rule of each concern, even if idle. `wake_up`: decide again by then."""
+    """The result of one decision.
+
+    `rules` has the matching rule for each resource, even if it issues no command. `wake_at` is the latest time for the next decision.
+    """
 
     memory: Memory
     situation: Situation
@@ -40,12 +43,15 @@ class Decision:
 
     @once
     def outlook(self) -> Outlook:
-        """What a failover would do now. Worked out when somebody asks: most turns are asked by nobody."""
+        """Return what a failover would do now. It is computed on demand, because most decisions are never reported."""
         return explain.outlook(self.context)
 
     @property
     def reason(self) -> str:
-        """One sentence: the first row that acts, else the situation. Commits that wait in vain come before any row."""
+        """Return one message that explains the decision: that of the first rule that acts, or else that of the state.
+
+        Commits that are blocked by an unresponsive standby take precedence over any rule.
+        """
         if self.situation is Situation.WAITING and self.sync_wait is not None:
             return self.sync_wait.sentence
         acting = [r for r in self.rules if not r.name.endswith("-busy")]
@@ -53,13 +59,14 @@ class Decision:
 
 
 def decide(memory: Memory, view: View, engine: Engine, now: Instant) -> Decision:
-    """Decide once, by the rules of this kind of service. Total: any view gets a decision."""
+    """Make one decision with the rules of this engine. Every possible view gets a decision."""
     ctx = Context(sites.for_decision(view, now), memory, engine, now)
     ctx = ctx.with_memory(_remember(ctx))
     situation = diagnose(ctx)
     if situation is not ctx.memory.situation or ctx.memory.situation_since is None:
         ctx = ctx.with_memory(replace(ctx.memory, situation=situation, situation_since=now))
-    held = tuple([row for rows in _ROWS.values() if (row := _first(ctx, rows)) is not None])
+    first_matches = [_first(ctx, rows) for rows in _ROWS.values()]
+    held = tuple([row for row in first_matches if row is not None])
     commands = tuple([command for row in held for command in row.commands(ctx)])
     return Decision(ctx.memory, situation, held, commands, timers.wake_up(ctx), ctx.sync_wait, ctx)
 
@@ -72,7 +79,10 @@ def _first(ctx: Context, rows: tuple[Rule, ...]) -> Rule | None:
 
 
 def _remember(ctx: Context) -> Memory:
-    """Carry on the timers: each runs from the turn in which its condition was first seen, and ends with it. Mostly nothing changes."""
+    """Return the memory with its timers updated, or the same object if nothing has changed, which is the usual case.
+
+    Each timer starts with the decision in which its condition is first seen, and is cleared when the condition ends.
+    """
     tenure = ctx.tenure
     memory = ctx.memory
     writable = ctx.state is ServiceState.PRIMARY
@@ -104,7 +114,7 @@ def _is_deaf(ctx: Context) -> bool:
 
 
 def _missing_since(ctx: Context) -> Instant | None:
-    """Kept through a look that got no answer."""
+    """Return since when a synchronous standby has been unresponsive. The previous value is kept while the primary cannot be queried."""
     before = ctx.memory.sync_missing_since
     if ctx.tenure is None:
         return None

@@ -1,4 +1,4 @@
-"""Classifies this node's state in the group, before any rule is applied. Pure. The first matching row names the state."""
+"""Classifies this node's state in the group, before any rule is applied. Pure. The first matching row of the table gives the state."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ __all__ = ["Situation", "diagnose"]
 
 
 def diagnose(ctx: Context) -> Situation:
-    """The name of what is the case for this node at this moment."""
-    for situation, holds in _TABLE:  # the last line always holds
+    """Return this node's state in the group at this moment."""
+    for situation, holds in _TABLE:  # the last row always matches
         if holds(ctx):
             return situation
     raise AssertionError("a table without a last line")
@@ -38,7 +38,7 @@ def _steps_down(ctx: Context) -> bool:
 
 
 def _has_crashed(ctx: Context) -> bool:
-    """A service that the agent stopped for a switchover or a shutdown has not crashed."""
+    """Return whether the leader's service has crashed. One that the agent stopped for a switchover or a shutdown has not."""
     if not _leads(ctx) or ctx.state not in (ServiceState.DOWN, ServiceState.CRASHED):
         return False
     last = ctx.view.outcomes.get(StopService.stored_as)

@@ -1,7 +1,8 @@
 """Keeps a member read-only, instead of rewinding it, when an operator's override may have left it with the only copy of some writes. Pure.
 
-The lease record lists the latest overrides. A member has *passed* one when it has followed or led since. Until then it starts without an
-upstream or a WAL archive, and it is held if it has anything that the leader lacks. Only `reinit` ends that.
+The lease record lists the latest overrides (forced failovers and recoveries). A member has *passed* one when it has followed or led since.
+Until then it starts without an upstream or a WAL archive, and it is *held* (kept read-only) if it has anything that the leader lacks. Only
+`reinit` ends that.
 """
 
 from __future__ import annotations
@@ -13,23 +14,29 @@ from agent.decision.view import Branch, MemberView, ServiceState, ServiceView, V
 from agent.toolkit.words import format_lsn, size_text
 
 FAILED_STARTS = 2
-"""A member that has failed to start this often is rejoined as it is, or held."""
+"""After this many failed starts, a member is rejoined without being started, or is held."""
 EMPTY = Position(0, 0)
 
 
 def fork_of(member: MemberView, base: MemberView) -> Position:
-    """The last position of `member` that is also in the history of `base`; EMPTY if they share none."""
+    """Return the last position of `member` that is also in the history of `base`, or EMPTY_POSITION if they share none."""
     if None not in (member.system_identifier, base.system_identifier) and member.system_identifier != base.system_identifier:
         return EMPTY
     own = _timelines(member)
     other = _timelines(base)
-    shared = (t for t in own.keys() & other.keys() if t and (None in (own[t][0], other[t][0]) or own[t][0] == other[t][0]))
+
+    def is_shared(timeline: int) -> bool:
+        begin = own[timeline][0]
+        base_begin = other[timeline][0]
+        return begin is None or base_begin is None or begin == base_begin
+
+    shared = (timeline for timeline in own.keys() & other.keys() if timeline and is_shared(timeline))
     timeline = max(shared, default=0)
     return Position(timeline, min(own[timeline][1], other[timeline][1])) if timeline else EMPTY
 
 
 def _timelines(member: MemberView) -> dict[int, tuple[Branch | None, int]]:
-    """Where each timeline in a member's history begins, if that is known, and where it ends."""
+    """Return, for each timeline in a member's history, the branch at which it begins (None if unknown) and the LSN at which it ends."""
     if member.position is None:
         return {}
     ends = (*member.history, Branch(member.position.timeline, member.position.lsn))
@@ -37,7 +44,7 @@ def _timelines(member: MemberView) -> dict[int, tuple[Branch | None, int]]:
 
 
 def extra_bytes(member: MemberView, base: MemberView) -> int:
-    """How much `member` has that `base` lacks."""
+    """Return how many bytes `member` has that `base` lacks."""
     return 0 if member.position is None else max(0, member.position.lsn - fork_of(member, base).lsn)
 
 
@@ -48,7 +55,7 @@ def is_on_the_timeline_of(member: MemberView, base: MemberView) -> bool:
 
 
 def pending(view: View, record: LeaseRecord) -> tuple[Override, ...]:
-    """The overrides that the local data has not passed."""
+    """Return the overrides since which the local data has neither followed nor led, newest first."""
     found: list[Override] = []
     for override in reversed(record.overrides):
         if _has_passed(view, override):
@@ -58,14 +65,20 @@ def pending(view: View, record: LeaseRecord) -> tuple[Override, ...]:
 
 
 def _has_passed(view: View, override: Override) -> bool:
-    """A node that has lost its state directory counts as having joined, so the timeline must confirm it."""
+    """Return whether the local data has followed or led since this override.
+
+    A node that has lost its state directory counts as having joined, so its timeline must confirm that.
+    """
     position = view.service.position
     is_older = position is not None and 0 < position.timeline < override.timeline
     return override.node == view.node or (not is_older and not 0 < view.joined_epoch < override.epoch)
 
 
 def held(view: View, record: LeaseRecord) -> Divergence | None:
-    """Why the local service must not follow, be rewound or be elected; None if it may."""
+    """Return why the local service must not follow the leader, be rewound or be elected, or None if it may.
+
+    A rewind would destroy the only copy of writes that clients saw acknowledged.
+    """
     service = view.service
     overrides = pending(view, record)
     if not (overrides or view.group.holds_diverged) or not service.initialised or service.position == EMPTY:
@@ -106,7 +119,7 @@ def _compared(view: View, leader: MemberView) -> Divergence | None:
 
 
 def may_have_extra_writes(view: View, leader: MemberView) -> bool:
-    """False only if the leader is known to have all of the local data."""
+    """Return whether the local data may have writes that the leader lacks. It is False only if the leader is known to have them all."""
     own = view.members[view.node]
     if own.position is None:
         return True
@@ -117,11 +130,14 @@ def may_have_extra_writes(view: View, leader: MemberView) -> bool:
 
 
 def was_primary(service: ServiceView) -> bool:
-    """Whether the local data is on a timeline that this node's own promotion began."""
+    """Return whether the local data is on a timeline that began with this node's own promotion."""
     return service.position is not None and any(timeline == service.position.timeline for _, timeline in service.own_timelines)
 
 
 def keeps_failing_to_start(view: View) -> bool:
-    """Data of another history may not even start, for example if its upstream died during a rewind."""
+    """Return whether the service has repeatedly failed to start.
+
+    Data with a different history may not start at all, for example if its source failed during a rewind.
+    """
     last = view.outcomes.get(StartService.stored_as)
     return last is not None and not last.ok and last.failures >= FAILED_STARTS

@@ -1,28 +1,36 @@
 """Manages synchronous replication. The sync set consists of one streaming standby. Pure.
 
-The set in the lease record is the promise (a member of it has every acknowledged write); `sync_names` of the service is the means.
-Smaller: record first, then the service. Larger: the service first, the newcomer has flushed what was written after the setting took
-effect, then the record. So at every instant: who is in the record's set has all that was ever acknowledged.
+The sync set in the lease record is the guarantee: each of its members has every acknowledged write. The service's `sync_names` (for
+Postgres, synchronous_standby_names) enforce it. To keep the guarantee true at every instant, the two change in a fixed order:
 
-A taker therefore starts with an EMPTY set in the record, although its service already waits for a standby: that standby was perhaps in
-no set before and may lack what earlier epochs acknowledged. (Schedule: old set {B}; B takes over with set {C}; B dies before C caught
-up; C promotes: writes of the first epoch are lost.)
+- To shrink the set, the record is changed first, and then the service.
+- To grow it, the service is changed first. The record follows once the new standby has flushed the WAL that was written up to when the
+  setting took effect.
 
-A holder that takes its OWN lease back keeps the set: nothing was acknowledged since, and its commits wait for that set from the first one
-on. Else, if it cannot promote (its disk is full), nobody else might lead, for ever.
+A new leader therefore starts with an empty set in the record, although its service already waits for a standby. That standby may not have
+been in any earlier set, and may lack what earlier epochs acknowledged. For example: the old set is {B}; B takes over with the set {C}; B
+fails before C has caught up; C is promoted; and writes of the first epoch are lost.
 
-When is a standby gone? Postgres itself finds out only at wal_sender_timeout when a host dies without a word, 60 s by default, and until
-then calls it streaming. So its replies are watched. A reply owed is WAL flushed here and not there; commits that wait are such. While one
-is owed, each reply is a sign of life, whatever it says: a receiver answers each batch that it has written or flushed, so a slow disk, a
-slow replay or a long catch-up is no silence. While nothing is owed nobody waits, and silence proves nothing. Whether a reply is new is
-told by its stamp, compared for equality alone (it is the standby's clock); how long ago it came, by the own clock. A silence lasts only
-as far as the last look: an agent that was held up concludes nothing from old facts. After sync_timeout of it the set shrinks, whether
-Postgres has noticed or not; then the standby has to answer before it is waited for again, and so must every connection under its name:
-the dead one's sender may still stand there, and Postgres would wait for it.
+A leader that reacquires its own lease keeps the set. Nothing has been acknowledged since, and its commits wait for that set from the start.
+Otherwise, if it could not promote (for example with a full disk), no other member would ever be eligible.
 
-In strict mode (`sync_timeout: never`) the service always waits for some name. A silent standby leaves the set only when another can replace
-it: until then it still has every acknowledged write, and remains the failover candidate. With an empty set and no standby to wait for, the
-service waits for NO_STANDBY.
+When a standby's host fails without closing its connection, Postgres reports it as streaming until wal_sender_timeout, 60 s by default. So
+the agent watches the standby's replies:
+
+- A reply is due while the primary has flushed WAL that the standby has not, as is the case when commits wait. While none is due, no commit
+  waits, and a lack of replies proves nothing.
+- Any reply is a sign of life. A receiver answers each batch that it has written or flushed, so a slow disk, a slow replay or a long
+  catch-up does not count as unresponsive.
+- A reply is new if its timestamp has changed. That timestamp is from the standby's clock, so it is compared only for equality. The time
+  since the reply is measured by this host's clock.
+- Unresponsiveness is counted only up to the last poll, so an agent that was stalled concludes nothing from old data.
+
+After sync_timeout without a reply the set shrinks, whether or not Postgres has noticed. The standby is waited for again only when every
+connection under its name has replied, because the WAL sender of the dead connection may still exist, and Postgres would wait for it.
+
+In strict mode (`sync_timeout: never`) the service always waits for some name. An unresponsive standby leaves the set only when another can
+replace it: until then it still has every acknowledged write, and remains the failover candidate. With an empty set and no standby to wait
+for, the service waits for NO_STANDBY.
 """
 
 from __future__ import annotations
@@ -38,7 +46,11 @@ from agent.toolkit.instant import Instant, holder_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class SyncPlan:
-    """The next change, to either the record's sync set or the service's synchronous standbys. None: no change is needed."""
+    """The next change to synchronous replication.
+
+    With `changes_record`, the record's sync set becomes `record_set`. `names` are the service's new synchronous standbys, or None if those
+    need no change.
+    """
 
     record_set: tuple[str, ...] | None = None
     record_changes: bool = False
@@ -46,7 +58,7 @@ class SyncPlan:
 
 
 NOTED_S = 1.0
-"""A silence below this is an ordinary commit on a busy machine."""
+"""A shorter wait for a standby is not reported, because it may be an ordinary commit on a busy machine."""
 SETTLED_S = 30.0
 """How long a standby in the preferred site must have streamed before it replaces a synchronous standby elsewhere."""
 UNANSWERED = (ServiceState.HUNG, ServiceState.UNKNOWN)
@@ -62,7 +74,7 @@ class SyncWait:
     since: Instant
     until: Instant
     is_indefinite: bool = False
-    """Strict mode, and no standby can replace them: commits wait beyond `until`."""
+    """True in strict mode if no standby can replace them, so that commits keep waiting after `until`."""
     candidates: tuple[str, ...] = ()
     """The members that could become the synchronous standby. Any of them would end an indefinite wait."""
 
@@ -72,7 +84,7 @@ class SyncWait:
 
     @property
     def sentence(self) -> str:
-        """For people, the same at each turn."""
+        """Return a message for operators. It does not change while the wait lasts."""
         if self.is_indefinite:
             silent = f"no response from synchronous standby {', '.join(self.standbys)}" if self.standbys else "no synchronous standby"
             awaited = " or ".join(self.awaited) or "a standby without nosync or a replay delay"
@@ -82,7 +94,7 @@ class SyncWait:
 
 
 def without_delayed(group: GroupSpec, members: Mapping[str, MemberView], starting: Collection[str] = ()) -> GroupSpec:
-    """The group as if its delayed standbys had `nosync`. So have those in `starting`, which have yet to report whether they are delayed."""
+    """Return the group with `nosync` set on its delayed standbys, and on those in `starting`, which have not reported their delay yet."""
     barred = {name: replace(each, nosync=True) for name, each in group.members.items() if name in starting or _is_delayed(members, name)}
     return replace(group, members={**group.members, **barred}) if barred else group
 
@@ -92,12 +104,12 @@ def _is_delayed(members: Mapping[str, MemberView], name: str) -> bool:
 
 
 def names_when_alone(group: GroupSpec) -> tuple[str, ...]:
-    """What the service waits for while no standby can be synchronous."""
+    """Return the names that commits wait for while no standby can be synchronous."""
     return (NO_STANDBY,) if group.is_strict else ()
 
 
 def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None) -> SyncPlan:
-    """The next single step towards the wanted set, for a holder whose service takes writes."""
+    """Return the next single step towards the wanted sync set, for a leader whose service accepts writes."""
     if group.durability is not Durability.SYNC:
         return _plan_async(record, service)
     if record.sync_set is None:
@@ -110,7 +122,7 @@ def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: I
 def plan_without(
     leaving: Collection[str], group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None
 ) -> SyncPlan:
-    """The same, as if the standbys in `leaving`, whose hosts are shutting down, had been gone for longer than sync_timeout."""
+    """Return the next step as `plan` does, treating the standbys in `leaving` as timed out because their hosts are shutting down."""
     if not leaving:
         return plan(group, record, service, missing)
     if service.seen is not None and any(name in leaving for name in _needed(record, service)):
@@ -125,7 +137,10 @@ def _plan_async(record: LeaseRecord, service: ServiceView) -> SyncPlan:
 
 
 def _plan_kept(group: GroupSpec, holder: str, wanted: tuple[str, ...], service: ServiceView, missing: Instant | None) -> SyncPlan:
-    """The set has a standby. It shrinks, record first, if that one is given up or has nosync, or if another one is more suitable."""
+    """Plan for a sync set that has a standby.
+
+    The set shrinks, in the record first, if that standby has timed out or has `nosync`, or if another standby is more suitable.
+    """
     if _gives_up(group, holder, service, missing) or _has_nosync(group, wanted):
         return SyncPlan(record_set=(), record_changes=True)
     may_lead = any(name in group.members and group.members[name].may_lead for name in wanted)
@@ -146,7 +161,7 @@ def _has_nosync(group: GroupSpec, names: tuple[str, ...]) -> bool:
 
 
 def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing: Instant | None) -> SyncPlan:
-    """The set is empty: have the service wait for the best streaming standby, then record it once it has everything."""
+    """Plan for an empty sync set: make the service wait for the best streaming standby, and record it once it has every write."""
     best = best_replica(group, holder, service)
     if best is None:
         return _plan_alone(group, service, missing)
@@ -158,7 +173,7 @@ def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing: Ins
 
 
 def _plan_alone(group: GroupSpec, service: ServiceView, missing: Instant | None) -> SyncPlan:
-    """Nobody streams. A fresh leader gives the standby that it waits for sync_timeout to come before it goes on alone."""
+    """Plan for a primary with no streaming standby. A new leader gives its configured standby sync_timeout to connect."""
     names = service.sync_names
     alone = names_when_alone(group)
     is_expected = bool(names) and NO_STANDBY not in names and not _has_nosync(group, names)
@@ -168,7 +183,10 @@ def _plan_alone(group: GroupSpec, service: ServiceView, missing: Instant | None)
 
 
 def best_replica(group: GroupSpec, holder: str, service: ServiceView) -> Replica | None:
-    """The live streaming member to wait for. The one that is already waited for gives way only to one in the preferred site."""
+    """Return the best responsive, streaming member for commits to wait for.
+
+    The current synchronous standby is replaced only by one that has been streaming steadily in the preferred site.
+    """
 
     def rank(r: Replica) -> tuple[object, ...]:
         is_settled = _is_settled(group, holder, r, service)
@@ -179,7 +197,7 @@ def best_replica(group: GroupSpec, holder: str, service: ServiceView) -> Replica
 
 
 def is_preferred(group: GroupSpec, holder: str, name: str) -> bool:
-    """Whether this member is in a site that `sync_standby` asks for."""
+    """Return whether this member is in the site that `sync_standby` prefers."""
     if group.sites is None or group.active_site is not None:
         return False
     return group.are_apart(holder, name) is (group.sites.sync_standby is SyncStandby.OTHER_SITE)
@@ -199,9 +217,9 @@ def _live_candidates(group: GroupSpec, holder: str, service: ServiceView) -> lis
 
 
 def with_signs_of_life(before: ServiceView, seen: ServiceView, now: Instant) -> ServiceView:
-    """The facts read at `now`, each standby with when it last showed life, from the facts read `before`.
+    """Return the state polled at `now`, with each standby's last sign of life derived by comparison with the `previous` poll.
 
-    A look that got no answer tells nothing of the standbys: they stay as they were seen, so that the next one can be compared.
+    A poll that got no response shows nothing about the standbys. They are carried over, so that the next poll can be compared with them.
     """
     if seen.state in UNANSWERED:
         return replace(seen, replicas=before.replicas)
@@ -210,9 +228,10 @@ def with_signs_of_life(before: ServiceView, seen: ServiceView, now: Instant) -> 
 
 
 def _judged(replica: Replica, before: ServiceView, seen: ServiceView, now: Instant, *, knew: bool) -> Replica:
-    """What was owed at the look before, too, and has no reply since, is silence. A new connection is a sign of life.
+    """Return the replica with the time of its last sign of life.
 
-    (What is owed since then only may be as young as this very look, however long ago the last one was.)
+    It counts as unresponsive only if a reply was already due at the previous poll and none has arrived since. WAL that was not outstanding
+    then may have been written just before this poll, however long ago the previous one was. A new connection is a sign of life.
     """
     owes = seen.position is not None and replica.flushed_lsn < seen.position.lsn
     known = next((r for r in before.replicas if (r.name, r.sender) == (replica.name, replica.sender)), None)
@@ -221,11 +240,15 @@ def _judged(replica: Replica, before: ServiceView, seen: ServiceView, now: Insta
     if known is None:
         return replace(replica, owes=owes, heard=now if knew or not owes else None)
     answered = (known.reply, known.flushed_lsn) != (replica.reply, replica.flushed_lsn)
-    return replace(replica, owes=owes, heard=known.heard if owes and known.owes and not answered else now)
+    is_unresponsive = owes and known.owes and not answered
+    return replace(replica, owes=owes, heard=known.heard if is_unresponsive else now)
 
 
 def missing_since(record: LeaseRecord, service: ServiceView, before: Instant | None, now: Instant) -> Instant | None:
-    """Since when somebody that commits wait for, or that the record promises, shows no life; None: all do. `before`: what it was last."""
+    """Return since when a standby that commits wait for, or that is in the recorded sync set, has been unresponsive, or None.
+
+    `previous` is the last result of this function.
+    """
     silent = [_silent_since(name, service, before or now) for name in _needed(record, service)]
     return min((moment for moment in silent if moment is not None), key=lambda moment: moment.boot_ns, default=None)
 
@@ -235,7 +258,11 @@ def _needed(record: LeaseRecord, service: ServiceView) -> tuple[str, ...]:
 
 
 def _silent_since(name: str, service: ServiceView, unknown: Instant) -> Instant | None:
-    """None: the last look found a sign of life. Of several connections the worst counts: Postgres may wait for that one."""
+    """Return since when this standby has been unresponsive, or None if the last poll found a sign of life.
+
+    If it has several connections, the worst counts, because Postgres may be waiting for that one. `fallback` is used if the time is
+    unknown.
+    """
     streaming = [r for r in service.replicas if r.streaming and r.name == name]
     if not streaming:
         return unknown
@@ -244,12 +271,12 @@ def _silent_since(name: str, service: ServiceView, unknown: Instant) -> Instant 
 
 
 def silence_s(since: Instant | None, service: ServiceView) -> float:
-    """How long, as far as the last look at the service says."""
+    """Return the time from `since` until the last poll of the service."""
     return 0.0 if since is None or service.seen is None else max(0.0, holder_elapsed_s(since, service.seen))
 
 
 def wait(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None) -> SyncWait | None:
-    """Whom the service's commits wait for in vain, once that is worth a word."""
+    """Return the unresponsive standbys that commits wait for, or None if the wait is too short to report or there is none."""
     if missing is None or not service.sync_names or silence_s(missing, service) < NOTED_S:
         return None
     silent = tuple(name for name in _needed(record, service) if name != NO_STANDBY and _silent_since(name, service, missing) is not None)
@@ -261,7 +288,10 @@ def wait(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: I
 
 
 def refusal_of(service: ServiceView, waiting: SyncWait | None) -> tuple[str, str]:
-    """The cause and message to report if writes fail or hang. A silent standby explains waiting commits better than the server can."""
+    """Return the cause and message to report if writes fail or hang.
+
+    An unresponsive standby explains waiting commits better than the server's own report does.
+    """
     if waiting is not None and (not service.refuses_writes or service.refusal_cause == RefusalCause.STANDBY_FLUSH):
         return (RefusalCause.NO_STANDBY if waiting.is_indefinite else RefusalCause.STANDBY_SILENT).value, waiting.sentence
     return service.refusal_cause, service.refuses_writes

@@ -21,12 +21,15 @@ class Rejoin(StrEnum):
     REWIND = "rewind"
     COPY = "copy"
     WAIT = "wait"
-    """Cannot be told yet."""
+    """The step cannot be determined yet."""
 
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """Data that the leader's service has lost. `may_pass`: the loss is uncertain or no member has the data, so do not fail over."""
+    """Data that the leader's service has lost.
+
+    `is_inconclusive` is set if the loss is uncertain or no other member has the data, so that it is no reason for a failover.
+    """
 
     sentence: str
     may_pass: bool = False
@@ -37,23 +40,23 @@ class Engine(Protocol):
 
     @property
     def has_data(self) -> bool:
-        """True if a member can lack data that another has. Standbys then replicate, and an election waits for final positions."""
+        """Return whether a member can lack data that another has. Standbys then replicate, and an election waits for final positions."""
 
     @property
     def survives_a_crash(self) -> bool:
-        """True if a killed service still has everything that it wrote."""
+        """Return whether a killed service still has everything that it wrote."""
 
     def is_recoverable(self, lsn: int) -> bool:
-        """True if a server that has flushed up to `lsn` is certain to reach it again in crash recovery."""
+        """Return whether a server that has flushed up to `lsn` is certain to reach it again in crash recovery."""
 
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
-        """The step that makes the service of `node` a standby of `leader`."""
+        """Return the step that makes the service of `node` a standby of `leader`."""
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
-        """A message that explains how this member's history has diverged from the group's; empty if it has not."""
+        """Return a message that explains how this member's history has diverged from the group's, or an empty string if it has not."""
 
     def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
-        """The data that `others` have and the leader's read-only service has lost, which forbids its promotion. None: no loss.
+        """Return the data that `others` have and the leader's read-only service has lost, or None. A loss forbids its promotion.
 
-        For an unreachable member, `others` has its last heartbeat with the state unknown; None if it has never sent one.
+        For an unreachable member, `others` has its last heartbeat with the state unknown, or None if it has never sent one.
         """

@@ -42,7 +42,11 @@ class Blocker(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Reason:
-    """One such reason. `stops`: it prevents any failover; otherwise it delays one, excludes this node, or forbids a forced one."""
+    """A reason that affects a failover.
+
+    With `prevents_failover`, no failover is possible. Otherwise the reason only delays one, excludes this node, or forbids a forced
+    takeover.
+    """
 
     blocker: Blocker
     sentence: str
@@ -51,10 +55,10 @@ class Reason:
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """The prediction.
+    """What would happen if the primary failed now.
 
-    `heirs`: the candidates in order. `blocking`: messages of the `reasons` that prevent a failover. `rejected`: the members that are not
-    eligible, each with its reason.
+    `candidates` are in order of preference. `blocking` has the messages of the `reasons` that prevent a failover. `rejected` has the
+    members that are not eligible, each with its reason.
     """
 
     possible: bool
@@ -68,12 +72,12 @@ NO_CANDIDATE = "no failover candidate"
 PAUSED = "the group is paused"
 """The command line compares this with the answers of agents of any version: do not reword it."""
 MOST_CAUSES = 3
-"""Of members that cannot take over, in one sentence; `rejected` has all."""
+"""How many ineligible members one message lists. `rejected` has all of them."""
 BY_MEMBER = {Kind.LAG: Blocker.LAG, Kind.SYNC_SET: Blocker.SYNC_SET, Kind.TERMS: Blocker.TERMS_DIFFER}
 
 
 def outlook(ctx: Context) -> Outlook:
-    """The prospects of a failover, as this node sees them."""
+    """Return the failover forecast as this node sees it."""
     if ctx.record is None:
         reason = Reason(Blocker.NO_LEASE, _no_lease(ctx))
         return Outlook(possible=False, heirs=(), blocking=(reason.sentence,), rejected=(), reasons=(reason,))
@@ -85,12 +89,12 @@ def outlook(ctx: Context) -> Outlook:
 
 
 def _ranking(ctx: Context, record: LeaseRecord) -> Ranking:
-    """What the rules ask, too: who may take a lease that is over; while it lasts, who could take over from its holder."""
+    """Return the ranking that the rules use: the election ranking for a released or expired lease, and otherwise the forecast."""
     return ctx.ranking if record.is_vacant or ctx.is_expired else ctx.prospects
 
 
 def _no_lease(ctx: Context) -> str:
-    """Why there is none, and what is waited for."""
+    """Return a message that explains why there is no lease, and what the group is waiting for."""
     if ctx.is_blind and ctx.knows_of_no_lease:
         return Situation.BLIND.sentence
     if not ctx.never_formed:
@@ -106,7 +110,7 @@ def _no_lease(ctx: Context) -> str:
 
 
 def _nobody(ranking: Ranking) -> str:
-    """With what keeps the first of them from it."""
+    """Return the message for a group without a candidate, with the reasons against the first few members."""
     causes = [f"{name} ({each.sentence})" for name, each in sorted(ranking.objections.items()) if each.kind is not Kind.LEADS]
     more = f" and {len(causes) - MOST_CAUSES} more" if len(causes) > MOST_CAUSES else ""
     return f"{NO_CANDIDATE}: {', '.join(causes[:MOST_CAUSES]) or 'the group has no other member'}{more}"
@@ -144,14 +148,14 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
 
 
 def _of_members(ranking: Ranking, heirs: tuple[str, ...]) -> Iterator[Reason]:
-    """What keeps members from being heirs, where it has a name of its own. With other heirs it blocks nothing."""
+    """Yield the objections to members that have their own blocker name. They prevent a failover only if there is no candidate."""
     for name, objection in sorted(ranking.objections.items()):
         if objection.kind in BY_MEMBER:
             yield Reason(BY_MEMBER[objection.kind], f"{name}: {objection.sentence}", stops=not heirs)
 
 
 def _of_this_node(ctx: Context, heirs: tuple[str, ...]) -> Iterator[Reason]:
-    """What keeps this node out of it. Where it is the only heir, there is none."""
+    """Yield the reasons that keep this node from taking over. If it is the only candidate, they prevent any failover."""
     if ctx.is_promised_to_holder:
         yield Reason(Blocker.PROMISE, f"{ctx.view.node} has acknowledged the leader in failsafe mode, and must wait for that to expire")
     if ctx.loss is not None and ctx.state is ServiceState.STANDBY:

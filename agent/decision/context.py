@@ -396,7 +396,7 @@ class Context:
 
     @once
     def is_forceable(self) -> bool:
-        """The holder renews, was called unusable for long enough, and did not step down: its lease may be taken over its head."""
+        """Return whether the lease may be taken by force: its leader was voted out, still renews, and has not stepped down in time."""
         record = self.record
         since = self.memory.called_since
         if record is None or since is None or not self.is_called or not self.is_led_by_other or self.hold is not None:

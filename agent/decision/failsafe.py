@@ -1,25 +1,23 @@
-"""Failsafe mode: voters' acknowledgements (promises) extend the lease while the coordinator accepts no writes.
+"""Failsafe mode: voters' acknowledgements (promises) extend the lease while the coordinator accepts no writes. Pure.
 
-Pure: no clock, network or randomness.
+A lease that was not released can be taken over only with k `down` votes, whose indexes the takeover's transaction checks. A leader that
+cannot commit a renewal contacts the n voters directly. A voter that acknowledges undertakes not to vote for or attempt any takeover of this
+epoch, including a forced one, until takeover_wait after its reply. With n - k + 1 acknowledgements, including the leader's own, fewer than
+k voters remain, so the deadline is extended. It counts from the oldest request whose acknowledgement is used. Safety rests on one fact: k
+votes and n - k + 1 acknowledgements must share a voter, and no voter gives both.
 
-A takeover without a give-up needs k votes `down`, whose indexes its transaction checks. A holder that cannot commit a renewal asks the
-voters directly; who answers promises to vote for no takeover of this epoch, of any kind (a forced one, too), and to make none, until
-takeover_wait after its answer. With n - k + 1 promises, the own one included, no k voters are left, so the deadline moves on, dated from
-the OLDEST question counted. k votes and n - k + 1 promises share a voter, and in one voter a vote and a promise exclude each other: that
-alone carries it.
+The condition must hold for the n and k of the last confirmed record and of every record sent since, because a takeover could be based on
+any of them. The leader's own acknowledgement is not written to disk, and does not keep it from reacquiring its lease: it never votes in its
+own epoch, and reacquires the lease only when its service is not writable and its deadline has passed. An acknowledgement ends early if that
+epoch is released or its leader writes a fencing confirmation. Either proves that the leader is fenced.
 
-Which n and k? Those of the last confirmed record AND of every one sent since: a takeover is built upon one of these records, and each of
-them has to yield its own n - k + 1. The holder's own promise needs no disk and binds no retake of its own: it never votes in its own
-epoch, and takes its own epoch over only when its service is not writable and no deadline of it lives. What ends a promise early is a
-`vacated` of that very epoch, or its holder's `fenced` receipt: either way the holder is proven over.
+A forced takeover needs one more rule: a withdrawn vote still counts as cast until the withdrawal is read back with the epoch unchanged.
+Otherwise this could happen: candidate A counts the vote of V and takes the lease from primary P by force; V, whose last read is older,
+withdraws its vote; P, partitioned by then, gets an acknowledgement from V and extends its lease; and A's wait for P is too short.
 
-A takeover over a live holder's head needs one thing more of this: a vote that was withdrawn still counts as out until the withdrawal is
-READ BACK with the epoch unchanged. (Schedule: A counts V's vote and takes the lease over P's head; V, whose reading is older, withdraws;
-P, cut off by then, asks V for a promise: P would live on by it, and A's wait for P would be too short.)
-
-A coordinator that was lost or restored may hold votes and records that its voters have left behind, so the count above proves nothing. A
-promise given or received in that state is *conditional*: it counts only if every voter has promised in the same round. Then no node is left
-that could take or use another lease.
+A coordinator that was lost or restored may contain votes and records that are out of date, so the count above proves nothing. An
+acknowledgement that is given or received in that state is *conditional*: it counts only if every voter has acknowledged the same round. No
+node is then left that could take or use another lease.
 """
 
 from __future__ import annotations
@@ -33,7 +31,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 NO_RECEIPTS: Mapping[str, Receipt] = {}
 
-# ---------------------------------------------------------------------------------------------------- what is said
+# ---------------------------------------------------------------------------------------------------- messages
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,18 +48,18 @@ class Question:
     holder: str
     wait_s: float
     wrote_to: Position | None = None
-    """How far it has written: no renewal can say it now."""
+    """The primary's position, which no renewal can record now."""
     awaits: tuple[str, ...] = ()
-    """Standbys that its commits have waited for in vain for longer than sync_timeout."""
+    """The standbys that the primary's commits have been waiting for, without a response, for longer than sync_timeout."""
     knows_conditions: bool = False
-    """The leader understands conditional promises."""
+    """Whether the leader understands conditional acknowledgements."""
     recovered_epoch: int = 0
-    """If set, this is no request but a notice to a node that was assumed down: a recovery has ended all epochs below this one."""
+    """If set, this is not a request but a notice to a node that was assumed down: a recovery has ended all epochs below this one."""
 
 
 @dataclass(frozen=True, slots=True)
 class PromiseReply:
-    """A voter's reply to one request. `reason`: why it refuses; empty if it acknowledges."""
+    """A voter's reply to one request. `reason` explains a refusal, and is empty if the voter acknowledges."""
 
     may_grow: ClassVar[bool] = True
     member: str
@@ -73,7 +71,7 @@ class PromiseReply:
     is_conditional: bool = False
 
     def fits(self, question: Question, member: str) -> bool:
-        """Whether it is this voter's answer to this very question."""
+        """Return whether this is the reply of `member` to exactly this request."""
         said = (self.member, self.group, self.epoch, self.nonce)
         return said == (member, question.group, question.epoch, question.nonce)
 
@@ -83,7 +81,10 @@ class PromiseReply:
 
 @dataclass(frozen=True, slots=True)
 class KeptPromise:
-    """An acknowledgement as stored on disk. It has no timestamp and restarts in full with the agent, so one write covers an epoch."""
+    """An acknowledgement as stored on disk.
+
+    It has no timestamp, and is binding for the full period again after an agent restart, so one write covers a whole epoch.
+    """
 
     epoch: int
     holder: str
@@ -104,7 +105,7 @@ class Promise:
 
     @property
     def kept(self) -> KeptPromise | None:
-        """What the disk has to know of it."""
+        """Return the part that must be stored on disk, or None if the epoch is unknown."""
         return None if self.epoch is None else KeptPromise(self.epoch, self.holder, self.wait_s)
 
 
@@ -116,24 +117,28 @@ class VoterState:
     leads: bool
     highest_epoch: int
     hears: bool
-    """It read the coordinator lately; else `record` is an old one, and proves only what it names."""
+    """Whether it has read the coordinator recently. If not, `record` may be out of date."""
     record: LeaseRecord | None
     went_back: bool
     takeover_is_out: bool
     vote_is_out: bool
-    """A vote `down` for the question's epoch stands, or one was sent and nobody knows whether it will commit."""
+    """Whether it has voted `down` in the request's epoch, or has sent such a vote that may still commit."""
     lost: bool
-    """Its state folder was lost and what it may have promised, voted or sent before may still count."""
+    """Whether its state directory was lost, so that earlier acknowledgements, votes or takeovers that it has forgotten may still count."""
     called_unusable_since: Instant | None
     patience_s: float
     standbys: frozenset[str] = frozenset()
-    """Who stands by and is heard through the coordinator."""
+    """The standbys whose heartbeats it currently sees in the coordinator."""
     has_namesake: bool = False
-    """Another agent has this node's name, too."""
+    """Whether another agent uses this node's name."""
 
 
 def why_not_promise(question: Question, standing: VoterState, now: Instant) -> str:
-    """Why this voter must not promise; empty: it may. Without any one of these lines a promise and a takeover could both come true."""
+    """Return why this voter must refuse the request, or an empty string if it may acknowledge.
+
+    The checks ensure that an acknowledgement and a takeover cannot both take effect. The last two keep failsafe mode from preserving a
+    primary that clients cannot use.
+    """
     record = None if standing.went_back else standing.record
     foreign = record is not None and record.epoch == question.epoch and record.holder != question.holder
     behind = record is not None and standing.hears and record.epoch != question.epoch
@@ -166,7 +171,10 @@ def _is_given_up(record: LeaseRecord, epoch: int) -> bool:
 
 
 def promise_to(question: Question, before: Promise | None, own: Terms, record: LeaseRecord | None, now: Instant) -> Promise:
-    """The promise that an answer at `now` gives. It never gets shorter than one that is still in force: its terms may still be armed."""
+    """Return the acknowledgement that a reply at `now` gives.
+
+    It is never shorter than a previous one that is still in force, because a deadline based on that one may still be armed.
+    """
     waits_s = [question.wait_s, own.takeover_wait_s]
     if record is not None:
         waits_s.append(record.longest_wait_s)
@@ -176,63 +184,64 @@ def promise_to(question: Question, before: Promise | None, own: Terms, record: L
 
 
 def is_in_force(promise: Promise, own: Terms, record: LeaseRecord | None, now: Instant) -> bool:
-    """Whether it still binds: the largest wait that anybody may count is not over, by both clocks."""
+    """Return whether the acknowledgement is still binding: the longest wait that any node may apply has not elapsed by both clocks."""
     return observer_elapsed_s(promise.since, now) < wait_s(promise, own, record)
 
 
 def wait_s(promise: Promise, own: Terms, record: LeaseRecord | None) -> float:
-    """How long it binds from `since`."""
+    """Return for how long after `since` the acknowledgement is binding."""
     return max(promise.wait_s, own.takeover_wait_s, 0.0 if record is None else record.longest_wait_s)
 
 
 def speaks_of(promise: Promise, epoch: int) -> bool:
-    """Whether it forbids to vote against this epoch, or to take it over. An older epoch is only the past of the promised one."""
+    """Return whether the acknowledgement forbids voting against this epoch or taking it over. It also covers all earlier epochs."""
     return promise.epoch is None or epoch <= promise.epoch
 
 
 def is_freed_by(promise: Promise, record: LeaseRecord, node: str, receipts: Mapping[str, Receipt] = NO_RECEIPTS) -> bool:
-    """Whether what was read ends the promise early: a `vacated` of that very epoch, its holder's `fenced` receipt, or a recovery.
+    """Return whether the acknowledgement ends early: its epoch was released, its leader confirmed fencing, or a recovery replaced it.
 
-    What an earlier, forgotten life may have promised to the holders of older epochs is void, for each of these was taken over with votes;
-    to the holder of this one it is void when that is this node itself, or gave up.
+    If this node has lost its state, the epoch is unknown. Acknowledgements to the leaders of older epochs are void, because each of those
+    epochs was taken over with votes. One to the current leader is void if that leader is this node, or has released the lease.
     """
     if promise.epoch is None:
         return record.state is LeaseState.VACATED or record.holder == node
     recovery = record.last_recovery
     if recovery is not None and promise.epoch < recovery.epoch == record.epoch and promise.holder in record.voters:
-        return promise.holder not in recovery.assumed_down  # it has consented
+        return promise.holder not in recovery.assumed_down  # unless assumed down, it has consented to the recovery
     receipt = receipts.get(promise.holder)
     is_over = receipt is not None and record.epoch > promise.epoch and receipt.epoch >= promise.epoch
     return is_over or _is_given_up(record, promise.epoch)
 
 
-# ---------------------------------------------------------------------------------------------------- the holder's side
+# ---------------------------------------------------------------------------------------------------- the leader's side
 
 VoterSet = tuple[frozenset[str], int]
-"""The voters of one record, and k."""
+"""The voters of one record, and the number of votes (k) that a takeover needs."""
 
 
 def promises_needed(voters: int, votes_needed: int) -> int:
-    """How many promises leave no k voters for a takeover: n - k + 1. Never none: the holder's own always counts."""
+    """Return how many acknowledgements leave too few voters for a takeover: n - k + 1, and at least the leader's own."""
     return max(1, voters - votes_needed + 1)
 
 
 def voter_sets(tenure: Tenure) -> tuple[VoterSet, ...]:
-    """The voters and k of every record that a takeover could be built upon: the last confirmed one and all that were sent since."""
+    """Return the voters and k of every record that a takeover could be based on: the last confirmed one and all that were sent since."""
     records = (tenure.record, *(a.record for a in tenure.attempts))
     return tuple(dict.fromkeys((frozenset(r.voters), r.votes_needed) for r in records))
 
 
 def voters_asked(tenure: Tenure) -> tuple[str, ...]:
-    """Everybody whose promise may count, the holder left out. Sorted."""
+    """Return the sorted names of all voters whose acknowledgement may count, except the leader."""
     return tuple(sorted(frozenset[str]().union(*(voters for voters, _ in voter_sets(tenure))) - {tenure.record.holder}))
 
 
 def extended_from(promises: Mapping[str, Instant], sets: Iterable[VoterSet]) -> Instant | None:
-    """The moment from which promises date the lease: the oldest question counted, in the newest answers that suffice for EVERY set.
+    """Return the time from which the acknowledgements extend the lease, or None if there are too few for any of the voter sets.
 
-    `promises`: by voter, when the newest question that it answered was SENT. Answers of several rounds may be counted together, each
-    dated by its own question: an old promise does not last longer for a new question. None: for some set they do not suffice.
+    `promises` has, for each voter, when the newest request that it acknowledged was sent. The result is the oldest of the newest
+    acknowledgements that suffice for every set. Several rounds may be combined, but each acknowledgement is dated by its own request, so
+    that a new request does not make an old acknowledgement last longer.
     """
     counted: list[Instant] = []
     for voters, votes_needed in sets:
@@ -254,7 +263,7 @@ def _oldest(moments: list[Instant]) -> Instant | None:
 
 
 def count_of(tenure: Tenure) -> tuple[int, int]:
-    """How many promises back the newest extension, and how many it takes, for the set of voters in which it stands worst. For people."""
+    """Return how many acknowledgements support the latest extension and how many are needed, in the weakest voter set. For display."""
     since = tenure.promised
 
     def counts(voters: frozenset[str]) -> int:
@@ -265,12 +274,15 @@ def count_of(tenure: Tenure) -> tuple[int, int]:
 
 
 def with_round(tenure: Tenure, asked: Instant) -> Tenure:
-    """The tenure as a round of questions is sent. The holder's own promise counts from here; a lone voter needs no other."""
+    """Return the held lease after a round of requests is sent. The leader's own acknowledgement counts from then, and may suffice."""
     return with_promise(replace(tenure, asked=asked), tenure.record.holder, asked)
 
 
 def with_promise(tenure: Tenure, voter: str, asked: Instant) -> Tenure:
-    """The tenure after `voter` promised upon a question SENT at `asked`. Never backwards; nothing after a give-up was sent."""
+    """Return the held lease after `voter` acknowledged a request that was sent at `requested_at`.
+
+    The extension never moves backwards, and acknowledgements are ignored once a release has been sent.
+    """
     if tenure.vacating:
         return tenure
     promises = dict(tenure.promises)
@@ -284,40 +296,48 @@ def with_promise(tenure: Tenure, voter: str, asked: Instant) -> Tenure:
 
 
 def question_of(tenure: Tenure, nonce: str, wrote_to: Position | None = None, awaits: tuple[str, ...] = ()) -> Question:
-    """What a round asks."""
+    """Return the request for one round."""
     record = tenure.record
     waits_s = (record.longest_wait_s, *(a.record.longest_wait_s for a in tenure.attempts))
     return Question(record.group, record.epoch, nonce, record.holder, max(waits_s), wrote_to, awaits, knows_conditions=True)
 
 
-# ---------------------------------------------------------------------------------------------------- the holder's disk
+# ---------------------------------------------------------------------------------------------------- the leader's persistent state
 
 
 def charter(record: LeaseRecord) -> tuple[object, ...]:
-    """What a restarted agent must know of a record to ask for promises. Renewals that change none of it need no disk."""
+    """Return the fields that a restarted agent needs to request acknowledgements. A renewal that changes none needs no disk write."""
     return (record.epoch, record.voters, record.votes_needed, record.terms, record.prior_wait_s, record.paused, record.state)
 
 
 def with_charter_of(record: LeaseRecord, known: LeaseRecord) -> LeaseRecord:
-    """`record` as far as it can be sent without a word on disk."""
-    same = (known.voters, known.votes_needed, known.terms, known.prior_wait_s, known.paused)
-    voters, votes_needed, terms, prior_wait_s, paused = same
-    return replace(record, voters=voters, votes_needed=votes_needed, terms=terms, prior_wait_s=prior_wait_s, paused=paused)
+    """Return `record` with the voters, timeouts and pause flag of `stored`, so that it can be sent without a disk write."""
+    return replace(
+        record,
+        voters=known.voters,
+        votes_needed=known.votes_needed,
+        terms=known.terms,
+        prior_wait_s=known.prior_wait_s,
+        paused=known.paused,
+    )
 
 
 def promises_of(record: LeaseRecord) -> tuple[object, ...]:
-    """What others rely on as long as the record stands, and must not forget: who has every write, who votes, for how long it holds."""
+    """Return the fields that other nodes rely on while the record is current: the sync set, the voters and the timeouts."""
     return (record.sync_set, *charter(record))
 
 
 def kept_with(kept: tuple[LeaseRecord, ...], record: LeaseRecord) -> tuple[LeaseRecord, ...]:
-    """The records to keep before `record` is sent: those of its epoch that may be in force, and it."""
+    """Return the records to store before `record` is sent: those of its epoch that may be in force, and `record` if it differs."""
     of_epoch = tuple(r for r in kept if r.epoch == record.epoch)
     return of_epoch if any(charter(r) == charter(record) for r in of_epoch) else (*of_epoch, record)
 
 
 def kept_after(kept: tuple[LeaseRecord, ...], tenure: Tenure) -> tuple[LeaseRecord, ...]:
-    """The records to keep once `tenure.record` is confirmed: it and what was sent since. `kept` itself when nothing of weight differs."""
+    """Return the records to store once the held lease's record is confirmed: that record and those that were sent since.
+
+    It returns `stored_records` itself if no field that matters differs.
+    """
     records: tuple[LeaseRecord, ...] = (tenure.record,)
     for attempt in tenure.attempts:
         records = kept_with(records, attempt.record)
@@ -325,9 +345,10 @@ def kept_after(kept: tuple[LeaseRecord, ...], tenure: Tenure) -> tuple[LeaseReco
 
 
 def undecided_of(kept: tuple[LeaseRecord, ...], record: LeaseRecord, deadline: Instant) -> tuple[Attempt, ...]:
-    """What an earlier life sent after `record` and may yet commit, for one that adopts its `deadline`; each cuts it by its own ttl.
+    """Return the writes that the previous agent sent after `record` and that may still commit, for an agent that adopts `deadline`.
 
-    When it was sent is forgotten: not before the renewal that dates the deadline.
+    Each may shorten the deadline by its own ttl. Their send times are not stored, but cannot be earlier than that of the renewal on which
+    the deadline is based.
     """
     sent = deadline.after(-record.terms.ttl_s)
     later = (r for r in kept if r.epoch == record.epoch and r.sequence > record.sequence and r.state is LeaseState.HELD)
@@ -335,9 +356,9 @@ def undecided_of(kept: tuple[LeaseRecord, ...], record: LeaseRecord, deadline: I
 
 
 def resumed(kept: tuple[LeaseRecord, ...], node: str, deadline: Instant, began: Instant) -> Tenure | None:
-    """The tenure that a restarted agent has by its disk and the deadline that the watchdog holds; None: these give it none.
+    """Return the lease that a restarted agent holds according to its disk and the watchdog's deadline, or None if it holds none.
 
-    It knows no index: it may ask for promises, and nothing can be renewed before the lease is read.
+    The index is unknown, so the agent may request acknowledgements, but cannot renew before it has read the lease.
     """
     if not kept or any(r.holder != node or r.epoch != kept[0].epoch or r.paused or r.state is not LeaseState.HELD for r in kept):
         return None

@@ -44,13 +44,13 @@ class SyncStandby(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Sites:
-    """The sites of a group. `of` has the site of each member and witness."""
+    """The sites of a group. `of` maps each member and witness to its site."""
 
     of: Mapping[str, str]
     sync_standby: SyncStandby = SyncStandby.SAME_SITE
     failover_delay_s: float = 0.0
     active: str | None = None
-    """If each of two sites has its own coordinator, the site whose coordinator has the lease. None: all sites share one."""
+    """If each of two sites has its own coordinator, the site whose coordinator has the lease. None if all sites share one."""
     first: str | None = None
     """The site that is active until the group moves for the first time."""
 
@@ -74,7 +74,7 @@ class Candidacy:
 
     @property
     def may_be_synchronous(self) -> bool:
-        """Whether it may be chosen as the synchronous standby, which is also the failover candidate."""
+        """Return whether it may be chosen as the synchronous standby, which is also the failover candidate."""
         return self.may_lead and not self.nosync
 
 
@@ -97,29 +97,29 @@ class GroupSpec:
     cooldown_s: float
     required_fences: frozenset[FenceLayer]
     failsafe: bool = False
-    """Whether a holder that cannot commit asks the voters for promises: wanted, and the agents can prove to each other who they are."""
+    """Whether failsafe mode is available: it is enabled, and the agents can authenticate each other."""
     failsafe_absence: str = ""
-    """Why it does not, for people."""
+    """Why failsafe mode is unavailable, as a message for operators."""
 
     hooks: frozenset[HookRole] = frozenset()
-    """On which occasions the operator wants commands run."""
+    """The role changes for which hooks are configured."""
     forced_takeovers: int = 3
-    """So many epochs may be ended by force within an hour; then none until an operator says so."""
+    """The limit of forced takeovers within an hour. After that there are none until an operator resumes the group."""
     preempt_after_s: float | None = None
-    """The lead goes back to a member of higher priority that could have had it for so long; None: whoever leads stays."""
+    """How long a member with a higher priority must have been eligible before the leader steps down for it. None disables preemption."""
     remote_fence: bool = False
-    """Whether an old primary that goes on taking writes can be ended from another host."""
+    """Whether a former primary that still accepts writes can be fenced from another host."""
     holds_diverged: bool = False
     """Whether a member with writes that the leader lacks is always kept for the operator, instead of only after a forced promotion."""
     is_strict: bool = False
-    """Whether commits always need a standby (`sync_timeout: never`). After `sync_timeout_s` a silent one is only ever replaced."""
+    """Whether commits always need a standby (`sync_timeout: never`). After `sync_timeout_s`, an unresponsive one can only be replaced."""
     dns_ttl_s: float = 0.0
-    """The longest TTL of the DNS records that follow the leader."""
+    """The longest TTL of the DNS records that point to the leader."""
     sites: Sites | None = None
 
     @once
     def shared(self) -> str:
-        """The terms that leader and followers must agree on, in short. What only one side needs to know is not among them."""
+        """Return a summary of the settings that all members must agree on: the engine, the durability and the voters."""
         who = hashlib.blake2s(",".join(self.voters).encode(), digest_size=4).hexdigest()
         return f"{self.engine}/{self.durability.value}/{len(self.voters)} voters/{who}"
 
@@ -135,19 +135,19 @@ class GroupSpec:
 
     @property
     def active_site(self) -> str | None:
-        """None unless each of two sites has its own coordinator."""
+        """Return the active site, or None unless each of two sites has its own coordinator."""
         return None if self.sites is None else self.sites.active
 
     def site_of(self, node: str) -> str | None:
-        """None in a group without sites, in which all nodes therefore count as one site."""
+        """Return the node's site, or None in a group without sites, in which all nodes therefore count as one site."""
         return None if self.sites is None else self.sites.of.get(node)
 
     def are_apart(self, node: str, other: str) -> bool:
-        """Whether they are known to be in different sites."""
+        """Return whether the two nodes are known to be in different sites."""
         return len({self.site_of(node), self.site_of(other)} - {None}) > 1
 
     def with_active_site(self, site: str | None) -> GroupSpec:
-        """The group while its lease is in this site's coordinator."""
+        """Return the group as it is while its lease is in this site's coordinator."""
         if self.sites is None or site is None:
             return self
         members = {name: replace(each, is_in_standby_site=self.site_of(name) != site) for name, each in self.members.items()}

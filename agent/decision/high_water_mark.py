@@ -14,7 +14,7 @@ class HighWaterMark:
 
 
 NOWHERE = HighWaterMark()
-"""No record was ever seen."""
+"""The mark of a node that has never seen a record."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,20 +16,22 @@ Ended = tuple[Intent, IntentOutcome, str]
 
 
 def finished(ctx: Context) -> Ended | None:
-    """The oldest intent that has ended, how, and the sentence for whoever asked; None: none has.
+    """Return the oldest request that has ended, with its outcome and a message for the operator, or None if none has.
 
-    The oldest first: a pause that a resume has overtaken would count again once the resume were off the list.
+    The oldest is closed first, because a pause that a resume has superseded would take effect again if the resume were closed before it.
     """
     if ctx.tenure is None or ctx.record is None:
         return None
-    oldest_first = sorted(ctx.view.intents, key=lambda intent: intent.index)
-    return next((ended for ended in (_judge(ctx, i) for i in oldest_first) if ended is not None), None)
+    for intent in sorted(ctx.view.intents, key=lambda pending: pending.index):
+        ended = _judge(ctx, intent)
+        if ended is not None:
+            return ended
+    return None
 
 
 def _judge(ctx: Context, intent: Intent) -> Ended | None:
-    ended = {IntentKind.PAUSE: _judge_pause, IntentKind.RESUME: _judge_resume, IntentKind.SWITCHOVER: _judge_switchover}[intent.kind](
-        ctx, intent
-    )
+    evaluators = {IntentKind.PAUSE: _judge_pause, IntentKind.RESUME: _judge_resume, IntentKind.SWITCHOVER: _judge_switchover}
+    ended = evaluators[intent.kind](ctx, intent)
     if ended is not None:
         return intent, *ended
     if observer_elapsed_s(intent.seen, ctx.now) >= INTENT_TIMEOUT_S:
@@ -38,7 +40,10 @@ def _judge(ctx: Context, intent: Intent) -> Ended | None:
 
 
 def _timed_out(ctx: Context, intent: Intent) -> Ended | None:
-    """Report the state that the group is really in. While a renewal that would change it may still commit, that is not known."""
+    """Return the result of a request that has timed out, with the group's actual state.
+
+    It returns None while a renewal that would change that state may still commit.
+    """
     assert ctx.record is not None
     assert ctx.tenure is not None
     paused = ctx.record.paused
@@ -65,7 +70,10 @@ def _overtaken(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None
 
 
 def _judge_pause(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
-    """Done when the fences are disarmed, too: only then may the agent be stopped, or the service restarted."""
+    """Return the outcome of a pause request, or None while it is pending.
+
+    It is done only when the fences are disarmed too, because only then may the agent be stopped or the service restarted.
+    """
     assert ctx.record is not None
     if overtaken := _overtaken(ctx, intent):
         return overtaken
@@ -80,7 +88,10 @@ def _judge_pause(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | No
 
 
 def _judge_resume(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
-    """The record is not paused, and no pause that was asked for before can come into it any more."""
+    """Return the outcome of a resume request, or None while it is pending.
+
+    It is done when the record is not paused, no write that would pause it can still commit, and the forced takeovers are cleared.
+    """
     assert ctx.record is not None
     if overtaken := _overtaken(ctx, intent):
         return overtaken
@@ -108,7 +119,7 @@ def _judge_switchover(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str]
 
 
 def _replay_backlog(ctx: Context, intent: Intent) -> str:
-    """The reason, if a replay backlog is all that keeps a suitable standby from being promoted; else empty."""
+    """Return a message if only a replay backlog keeps a suitable standby from being promoted, or else an empty string."""
     joins_the_sync_set = intent.node is not None and lacks_only_its_place(intent.node, ctx.prospects, ctx.view.service.replicas)
     for name, member in sorted(ctx.view.members.items()):
         if intent.node in (None, name) and (joins_the_sync_set or name in ctx.prospects.order) and has_replay_backlog(member):
@@ -118,7 +129,7 @@ def _replay_backlog(ctx: Context, intent: Intent) -> str:
 
 
 def _judge_new_epoch(ctx: Context, intent: Intent) -> tuple[IntentOutcome, str] | None:
-    """The epoch that it spoke of is over: it is done when the wanted member leads and takes writes."""
+    """Return the outcome of a switchover whose epoch has ended. It succeeded if the requested member is now the primary."""
     if ctx.state is not ServiceState.PRIMARY:
         return None
     if intent.node in (None, ctx.view.node):

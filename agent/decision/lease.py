@@ -1,10 +1,10 @@
 """The lease: its record, its time limits and its transactions, all as values. Pure: no clock, no network, no randomness.
 
-A holder's time runs from the moment its renewal was SENT; everybody else's from the moment the change was SEEN. Sent <= committed <=
-seen, so with clocks whose RATES differ by at most RATE_ERROR the holder has stopped before anyone else may start. Nothing here compares
-two machines' clocks.
+The leader counts from when it sent a renewal, and every other node from when it saw the change. A renewal is sent before it commits, and
+commits before it is seen. So if the clocks' rates differ by at most RATE_ERROR, the leader has stopped before another node may start. The
+clocks of two machines are never compared.
 
-House rules: whatever touches the record's meaning is in this file and lease_record.py; neither knows Postgres, neither reads a clock.
+Everything that defines the meaning of the record is in this file and in lease_record.py. Neither depends on Postgres or reads a clock.
 """
 
 from __future__ import annotations
@@ -72,51 +72,54 @@ __all__ = [
 
 
 def group_folder(group: str) -> str:
-    """The folder that holds everything of one group."""
+    """Return the key prefix under which all state of one group is stored."""
     return f"{group}/"
 
 
 def lease_key(group: str) -> str:
-    """The one key whose lock and record say who may be primary."""
+    """Return the key whose lock and record determine which node may be the primary."""
     return f"{group}/lease"
 
 
 def vote_key(group: str, node: str) -> str:
-    """What this voter says of the service; written only when the vote changes."""
+    """Return the key of a voter's vote on the primary. It is written only when the vote changes."""
     return f"{group}/votes/{node}"
 
 
 def member_key(group: str, node: str) -> str:
-    """This node's heartbeat and facts."""
+    """Return the key of a node's heartbeat."""
     return f"{group}/members/{node}"
 
 
 def formation_key(group: str, node: str) -> str:
-    """This member's word, before the first lease: not writable, and it promises to stay so without a lease."""
+    """Return the key of a member's bootstrap confirmation: its service is not writable, and will stay so without a lease."""
     return f"{group}/formation/{node}"
 
 
 def receipt_key(group: str, node: str) -> str:
-    """The `fenced` receipt of a holder that was forced out."""
+    """Return the key of the fencing confirmation of a leader that was replaced by force."""
     return f"{group}/receipts/{node}"
 
 
 def intent_key(group: str, identity: str) -> str:
-    """One operator's intent."""
+    """Return the key of one operator request."""
     return f"{group}/intents/{identity}"
 
 
 def order_key(group: str, slot: str) -> str:
-    """The latest order of one kind (order.py)."""
+    """Return the key of the latest order in one slot (see `order.slot_of`)."""
     return f"{group}/orders/{slot}"
 
 
 def history_key(group: str, epoch: int) -> str:
-    """How one epoch began and ended, for people. Beside the group's folder, which every turn reads; no group's name begins with `_`."""
+    """Return the key of one epoch's history entry, which tells operators how the epoch began and ended.
+
+    It is outside the group's prefix, which agents read constantly. It cannot clash with a group, because no group name begins with `_`.
+    """
     return f"_history/{group}/{epoch:010d}"
 
 
-# ---------------------------------------------------------------------------------------------------- the holder's side
+# ---------------------------------------------------------------------------------------------------- the leader's side
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +134,8 @@ class Attempt:
 class Tenure:
     """A leader's knowledge of its own lease: the last committed write, the writes that may still commit, and its deadline.
 
-    `dated` is when the confirmed attempt was SENT; None for a lease adopted after a restart, whose only truth is `adopted_deadline`.
+    `confirmed_sent_at` is when the last confirmed write was sent. It is None for a lease that was adopted after an agent restart, for which
+    only `adopted_deadline` is known.
     """
 
     record: LeaseRecord
@@ -141,13 +145,13 @@ class Tenure:
     adopted_deadline: Instant | None = None
     attempts: tuple[Attempt, ...] = ()
     began: Instant | None = None
-    """When the answer arrived that this epoch is ours: a predecessor's debt is waited for from here."""
+    """When this node learned that it holds this epoch. Pending fencing waits count from then."""
     promises: tuple[tuple[str, Instant], ...] = ()
-    """Voters that promised in this epoch, each with when the newest question that it answered was SENT (failsafe.py)."""
+    """The voters that have acknowledged in this epoch, each with when the newest request that it acknowledged was sent (failsafe.py)."""
     promised: Instant | None = None
-    """From when promises of every voter set date the lease, as a renewal's SENT does; None: there are too few."""
+    """The time from which failsafe acknowledgements extend the lease, like a renewal sent then. None if there are too few."""
     asked: Instant | None = None
-    """When the newest round of questions was sent."""
+    """When the last round of failsafe requests was sent."""
 
     @property
     def epoch(self) -> int:
@@ -155,7 +159,7 @@ class Tenure:
 
     @property
     def deadline(self) -> Instant | None:
-        """Until when the holder may act: by its renewal or by promises; None: not at all yet."""
+        """Return until when the leader may act, by its last renewal or by failsafe acknowledgements, or None if it may not act yet."""
         committed = self._adopted_cut() if self.dated is None else self._end_of(self.dated)
         if self.promised is None:
             return committed
@@ -163,7 +167,11 @@ class Tenure:
         return promised if committed is None or committed.boot_ns < promised.boot_ns else committed
 
     def _end_of(self, since: Instant) -> Instant:
-        """A ttl from then. A shorter one that was sent cuts it, but counts from its own sending: others see it no earlier."""
+        """Return the time one ttl after `since`.
+
+        A pending write with a shorter ttl may bring it forward. That ttl counts from when the write was sent, because no other node can
+        have seen it earlier.
+        """
         end = since.after(self.record.terms.ttl_s)
         for attempt in self.attempts:
             begins = since if attempt.sent.boot_ns < since.boot_ns else attempt.sent
@@ -172,11 +180,14 @@ class Tenure:
 
     @property
     def is_by_promises(self) -> bool:
-        """Whether promises carry it farther than the last renewal that is known to have committed."""
+        """Return whether failsafe acknowledgements extend the lease beyond the last renewal that is known to have committed."""
         return self.promised is not None and (self.dated is None or self.dated.boot_ns < self.promised.boot_ns)
 
     def _adopted_cut(self) -> Instant | None:
-        """What is left of an adopted deadline: when its renewal was sent is unknown, but what was sent since binds from its own sending."""
+        """Return the adopted deadline, brought forward by any pending write whose ttl ends earlier.
+
+        It is not known when the renewal behind that deadline was sent, but each later write is binding from when it was sent.
+        """
         deadline = self.adopted_deadline
         for attempt in self.attempts:
             deadline = None if deadline is None else deadline.earlier(attempt.sent.after(attempt.record.terms.ttl_s))
@@ -184,31 +195,31 @@ class Tenure:
 
     @property
     def stays_paused(self) -> bool:
-        """Paused for certain, and nothing that was sent ends that."""
+        """Return whether the confirmed record is paused, and no pending write would end the pause."""
         return self.record.paused and all(attempt.record.paused for attempt in self.attempts)
 
     @property
     def last_sequence(self) -> int:
-        """The highest sequence that is confirmed or was sent."""
+        """Return the highest sequence number that was confirmed or sent."""
         return max([self.record.sequence, *(a.record.sequence for a in self.attempts)])
 
     @property
     def last_sent(self) -> Instant | None:
-        """When the newest attempt was sent."""
+        """Return when the newest write was sent."""
         return self.attempts[-1].sent if self.attempts else self.dated
 
     @property
     def vacating(self) -> bool:
-        """A give-up was sent and may commit: the service stays down in this epoch until a later renewal has committed."""
+        """Return whether a release was sent and may commit. The service then stays down in this epoch until a later renewal commits."""
         return LeaseState.VACATED in [self.record.state, *[a.record.state for a in self.attempts]]
 
 
 MAX_ATTEMPTS = 64
-"""Undecided attempts that a tenure remembers. Beyond it the holder sends nothing new until it has read back."""
+"""The most writes with an unknown outcome that a leader tracks. At the limit, it sends nothing new until it has read the lease."""
 
 
 def with_attempt(tenure: Tenure, attempt: Attempt) -> Tenure:
-    """The tenure after `attempt` was sent. Call it BEFORE the request leaves."""
+    """Return the held lease with `attempt` added. Call this before the request is sent, because it may commit at any time after."""
     if len(tenure.attempts) >= MAX_ATTEMPTS:
         raise ValueError("too many lease writes with an unknown outcome; read the lease first")
     if attempt.record.state is LeaseState.VACATED:
@@ -217,10 +228,10 @@ def with_attempt(tenure: Tenure, attempt: Attempt) -> Tenure:
 
 
 def settle(tenure: Tenure, record: LeaseRecord, index: int) -> Tenure | None:
-    """The tenure after the record in the coordinator was read with certainty; None when it is no longer ours.
+    """Return the held lease after a reliable read of the stored record, or None if the lease is no longer this node's.
 
-    The lease is dated by the attempt that the record names. Attempts up to it are decided; later ones may yet commit only if they were
-    built on this very record, so they stay. (An error reply is no proof of failure.)
+    The deadline counts from the attempt whose nonce is in the record. That attempt and all earlier ones are resolved. Later ones are kept,
+    because they may still commit if they were based on this record. An error reply does not prove that a write has failed.
     """
     if record.holder != tenure.record.holder or record.epoch != tenure.epoch:
         return None
@@ -234,47 +245,49 @@ def settle(tenure: Tenure, record: LeaseRecord, index: int) -> Tenure | None:
 
 
 def without_attempt(tenure: Tenure, nonce: str) -> Tenure:
-    """The tenure after the coordinator REFUSED this attempt for certain: nothing was done by it."""
+    """Return the held lease without an attempt that the coordinator has definitely refused."""
     return replace(tenure, attempts=tuple(a for a in tenure.attempts if a.record.nonce != nonce))
 
 
-# ---------------------------------------------------------------------------------------------------- everybody else's side
+# ---------------------------------------------------------------------------------------------------- the other nodes' side
 
 
 @dataclass(frozen=True, slots=True)
 class ObservedLease:
-    """An observer's knowledge of the lease's liveness: the last (epoch, sequence), and when that change was SEEN."""
+    """What another node knows about the lease's renewals: the last (epoch, sequence), and when it saw that change."""
 
     epoch: int
     sequence: int
     index: int
     since: Instant
     record_wait_s: float
-    """The takeover_wait that this record asks for."""
+    """The takeover_wait that this record requires."""
     wait_s: float
-    """The longest takeover_wait of this record and the one before it: its writer may not know yet which of the two holds."""
+    """The longer takeover_wait of this record and the previous one. The leader may not know yet which of the two is in force."""
     nonce: str = ""
-    """Names the write that was seen."""
+    """Identifies the write that was seen."""
 
 
 def look(sight: ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> ObservedLease:
-    """The sight after reading `record` at `seen` (the arrival of the answer).
+    """Return the observed lease after reading `record`. `seen_at` is when the response arrived.
 
-    Time starts anew on a change, on the first sight, and when the index went back. The nonce names each write of the holder: another one is
-    a change, whatever its numbers say (a key that was made anew may bear the old ones); the same one means that it has not renewed, however
-    long nobody looked. So an election of the coordinator costs its own time, and not the whole wait once more.
+    The wait restarts on the first read, on a change, and when the index has gone back. The nonce identifies each write of the leader. A
+    different nonce is a change even with the same epoch and sequence, because a recreated key may repeat those. The same nonce means that
+    the leader has not renewed, however long this node was unable to read. So a leader election in the coordinator does not restart the
+    wait.
     """
     wait_s = record.longest_wait_s
     if sight is None:
         return ObservedLease(record.epoch, record.sequence, index, seen, wait_s, wait_s, record.nonce)
     is_the_same = (record.epoch, record.sequence, record.nonce) == (sight.epoch, sight.sequence, sight.nonce)
     if is_the_same and index >= sight.index:
-        return replace(sight, index=index)  # a higher index alone is no life of the holder: its session ended and the lock fell off
+        # A higher index alone is not a renewal: the leader's session has ended and the key was unlocked.
+        return replace(sight, index=index)
     return ObservedLease(record.epoch, record.sequence, index, seen, wait_s, max(wait_s, sight.record_wait_s), record.nonce)
 
 
 def is_expired(sight: ObservedLease, own: Terms, now: Instant) -> bool:
-    """Whether the holder must have stopped: unchanged for the largest takeover_wait that anybody may count, by both clocks."""
+    """Return whether the leader must have stopped: the lease is unchanged, by both clocks, for the longest applicable takeover_wait."""
     return observer_elapsed_s(sight.since, now) >= max(sight.wait_s, own.takeover_wait_s)
 
 
@@ -290,18 +303,18 @@ class CountedVote:
 
 
 def formation(record: LeaseRecord, session: str, words: tuple[CountedVote, ...]) -> Transaction:
-    """The first lease of a group: only if there is none, and only while every member's word stands unchanged.
+    """Return the transaction that writes a group's first lease, provided that none exists and no member's confirmation has changed.
 
-    The words are used up: an earlier try that comes late, when the key was deleted again, finds none.
+    It deletes the confirmations, so that a delayed earlier attempt fails even if the lease key has been deleted again.
     """
     checks = tuple(Operation(Verb.CHECK_INDEX, formation_key(record.group, w.voter), index=w.index) for w in words)
-    # a delete-cas of itself checks nothing: it succeeds where there is no key
+    # DELETE_CAS alone is not a sufficient check, because it succeeds if the key does not exist.
     used = tuple(Operation(Verb.DELETE_CAS, formation_key(record.group, w.voter), index=w.index) for w in words)
     return (Operation(Verb.CHECK_NOT_EXISTS, lease_key(record.group)), *checks, *used, _lock(record, session))
 
 
 def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
-    """Renew, or change the record: only by the session that locks the key and only over what it wrote last."""
+    """Return the transaction that renews or changes the record, provided that this session locks the key and `index` is unchanged."""
     key = lease_key(record.group)
     return (
         Operation(Verb.CHECK_SESSION, key, session=session),
@@ -310,12 +323,12 @@ def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
 
 
 def relock(record: LeaseRecord, session: str, entry: Entry) -> Transaction:
-    """The holder's own renewal under a new session, because the old one ended: only over the very record it wrote last."""
+    """Return the transaction that renews the lease under a new session, provided that the record is still the leader's last write."""
     return (*_release(record.group, entry), _lock(record, session))
 
 
 def vacating(record: LeaseRecord, session: str, index: int) -> Transaction:
-    """Give up: write `vacated` and unlock in one step, only over what this session wrote last."""
+    """Return the transaction that writes the released record and unlocks the key, provided that this session wrote it last."""
     key = lease_key(record.group)
     return (
         Operation(Verb.CHECK_INDEX, key, index=index),
@@ -325,13 +338,16 @@ def vacating(record: LeaseRecord, session: str, index: int) -> Transaction:
 
 
 def takeover(record: LeaseRecord, session: str, entry: Entry, votes: tuple[CountedVote, ...]) -> Transaction:
-    """Take the lease as last seen, with the votes counted. A late renewal, a withdrawn vote or a second challenger makes it fail."""
+    """Return the transaction that takes over the lease as last read, with the counted votes.
+
+    A late renewal, a withdrawn vote or a competing candidate makes it fail.
+    """
     checks = tuple(Operation(Verb.CHECK_INDEX, vote_key(record.group, v.voter), index=v.index) for v in votes)
     return (*checks, *_release(record.group, entry), _lock(record, session))
 
 
 def replacement(record: LeaseRecord, session: str, entry: Entry | None) -> Transaction:
-    """For a recovery: write the lease over whatever was read there, readable or not, or where there was none."""
+    """Return the transaction with which a recovery writes the lease over whatever was last read: a record, an invalid value or no key."""
     if entry is None:
         return (Operation(Verb.CHECK_NOT_EXISTS, lease_key(record.group)), _lock(record, session))
     return relock(record, session, entry)

@@ -12,24 +12,24 @@ from enum import StrEnum
 from typing import Any, ClassVar, cast
 
 RATE_ERROR = 0.01
-"""The largest error of a clock's rate that safety is promised for."""
+"""The largest relative error of a clock's rate for which safety is guaranteed."""
 FASTEST = 1 + RATE_ERROR
 SLOWEST = 1 - RATE_ERROR
 
 RECORD_VERSION = 2
-"""The form of the record that is written. 1: one debt, no shared terms, nothing of forced takeovers; it is still read."""
+"""The format version that is written. Version 1, which is still read, has one fencing wait and no `shared` or `forced_epochs`."""
 OLDEST_VERSION = 1
 NEWEST_VERSION = 3
-"""The form of a record with overrides. An agent that cannot read it does not rewind a member whose data must be kept."""
+"""The format version of a record with overrides. An agent that cannot read it does not rewind a member whose data must be kept."""
 KEPT_OVERRIDES = 8
 MAX_DEBTS = 4
-"""Debts that a record may hold; while so many stand nobody takes a lease over its holder's head."""
+"""The most pending fencing waits in a record. At the limit, no further takeover is forced."""
 KEPT_FORCED = 16
-"""Epochs that the record remembers to have been ended by force."""
+"""How many epochs that were ended by force the record lists."""
 RESERVED = 0
-"""The switch LSN of a promotion that is not known to have happened; no timeline ends at 0."""
+"""The switch LSN of a promotion that is not known to have happened. No timeline ends at 0."""
 MAX_SECONDS = 1e6
-"""The longest time that a record may name; anything else is no record."""
+"""The longest duration that a record may contain. A record with a longer one is invalid."""
 
 
 class LeaseState(StrEnum):
@@ -37,7 +37,7 @@ class LeaseState(StrEnum):
 
     HELD = "held"
     VACATED = "vacated"
-    """Given up on purpose, after its service was fenced. The only proof that needs no clock."""
+    """Released deliberately, after the service was fenced. This is the only proof of fencing that needs no clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,13 +52,16 @@ class Terms:
 
     @property
     def takeover_wait_s(self) -> float:
-        """How long everybody else waits after the last change they saw. One function for expiry, promises and forced waits alike."""
+        """Return how long the other nodes wait after the last change that they saw.
+
+        Expiry, failsafe acknowledgements and pending fencing waits all use this value.
+        """
         return (self.ttl_s + self.fence_budget_s) * FASTEST / SLOWEST
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Position:
-    """A place in the service's history: for Postgres a timeline and the greater of flushed-received and replayed LSN (bytes)."""
+    """A position in the service's history. For Postgres it is a timeline and the greater of the flushed and the replayed LSN."""
 
     timeline: int
     lsn: int
@@ -75,9 +78,9 @@ class Acknowledged:
 
 @dataclass(frozen=True, slots=True)
 class Promotion:
-    """One promotion: in which epoch, by whom, to which timeline, branching where from which parent.
+    """One promotion: its epoch, its node, its new timeline, and where that branches from its parent.
 
-    The number is reserved in the record before it is used (`switch_lsn` is RESERVED), so that no two promotions ever share one.
+    The timeline number is reserved in the record before it is used (`switch_lsn` is RESERVED_LSN), so that no two promotions share one.
     """
 
     epoch: int
@@ -88,21 +91,21 @@ class Promotion:
 
     @property
     def is_reserved(self) -> bool:
-        """Whether it is not known to have happened."""
+        """Return whether the timeline is only reserved, and the promotion is not known to have happened."""
         return self.switch_lsn == RESERVED
 
 
 @dataclass(frozen=True, slots=True)
 class Debt:
-    """A pending wait for a previous leader that is not known to be fenced: its epoch, its name and the longest wait of its terms."""
+    """A pending fencing wait for a previous leader that is not known to be fenced. `wait_s` is the longest takeover_wait of its lease."""
 
     epoch: int
     node: str
     wait_s: float
     incarnation: str = ""
-    """Which life of that node's agent held the lease."""
+    """The run of that node's agent that held the lease."""
     nonce: str = ""
-    """The very write of it that was taken over: a receipt names it. Empty: only time ends this debt."""
+    """The lease write that was taken over, which a fencing confirmation must name. If empty, only time ends this wait."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +118,7 @@ class Override:
     position: Position
     is_recovery: bool = False
     copy_all: bool = False
-    """No data from before it can be continued or rewound."""
+    """Whether all other members need a full copy, because no earlier data can be continued or rewound."""
     assumed_down: tuple[str, ...] = ()
 
 
@@ -132,62 +135,64 @@ class Receipt:
     nonces: tuple[str, ...]
 
     def proves(self, debt: Debt) -> bool:
-        """Whether it ends this very debt. Not one of another boot: a clone or a copied file may bear the name; a reboot ends by time.
+        """Return whether this confirmation ends exactly this fencing wait.
 
-        (The epoch alone would not do: after a group was formed anew its epochs begin again, and an old receipt may still lie there.)
+        It must come from the same boot, because a clone or a copied file may use the same node name; after a reboot, the wait ends by time.
+        It must also name the write that was taken over. The epoch alone is not enough, because a group that is bootstrapped again counts
+        its epochs from the start, and an old confirmation may still exist.
         """
         names_it = bool(debt.nonce) and debt.nonce in self.nonces and self.epoch >= debt.epoch
         return names_it and is_same_boot(self.incarnation, debt.incarnation)
 
 
 def is_same_boot(incarnation: str, other: str) -> bool:
-    """Whether two lives of agents ran on one machine since it started: an incarnation begins with the name of its boot."""
+    """Return whether two agent runs were on the same machine during the same boot. An incarnation begins with the boot ID."""
     return incarnation.partition("-")[0] == other.partition("-")[0]
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseRecord:
-    """The value of the lease key. What belongs together changes in one compare-and-set."""
+    """The value of the lease key. All its fields change together, in one compare-and-set."""
 
     group: str
     holder: str
     incarnation: str
-    """Names one life of one agent (boot id and start), so that a clone or a second agent is seen."""
+    """Identifies one run of one agent (boot ID and start time), so that a clone or a second agent is detected."""
     epoch: int
     sequence: int
     nonce: str
-    """Names the attempt that wrote this record: the attempt's SENT time dates the lease."""
+    """Identifies the attempt that wrote this record. The lease counts from when that attempt was sent."""
     terms: Terms
     state: LeaseState
     voters: tuple[str, ...]
     votes_needed: int
     sync_set: tuple[str, ...] | None = None
-    """Members that ALL must acknowledge a commit (`sync`); empty: only the holder is eligible; None: durability is async."""
+    """The members that must all acknowledge each commit in `sync`. If empty, only the leader is eligible. None in `async`."""
     had_all: tuple[str, ...] = ()
-    """Who had every acknowledged write when this epoch began. They still do until its holder has led: then it is empty."""
+    """The members that had every acknowledged write when this epoch began. That stays true until the promotion, which clears it."""
     promotions: tuple[Promotion, ...] = ()
     paused: bool = False
     heir: str | None = None
-    """For a switchover: only this member may take the vacated lease for takeover_wait."""
+    """The target of a switchover. For takeover_wait, only this member may take the released lease."""
     final_position: Position | None = None
-    """Where the service ended when it was shut down cleanly; what an heir must have replayed."""
+    """The position at which the service was shut down cleanly. The switchover target must have reached it."""
     wrote_to: Position | None = None
-    """Where the last leader was when it was last known to take writes: each renewal says it, and it outlives the leader's host."""
+    """The last known position of the last primary. Each renewal records it, so that it survives the loss of that host."""
     debts: tuple[Debt, ...] = ()
     system_identifier: str | None = None
     prior_wait_s: float = 0.0
-    """After the terms became shorter: the takeover_wait of the longer ones, while the holder's watchdog may still be armed by them."""
+    """After the timeouts were shortened, the previous takeover_wait, for as long as the leader's watchdog may be armed with the old ttl."""
     cause: str = ""
-    """Why this epoch began or ended, for people and history: one sentence."""
+    """Why this epoch began or ended, as one sentence for operators and the history."""
     forced_epochs: tuple[int, ...] = ()
-    """Epochs that a quorum ended: taken over the holder's head, or given up at its call. The newest are last; an operator clears them."""
+    """The epochs that a quorum ended, by a forced takeover or by making the leader step down. The newest is last. A resume clears them."""
     shared: str = ""
-    """The terms that leader and followers must agree on, in short; empty: the record was written before there were any."""
+    """A summary of the settings that all members must agree on. It is empty if the writer predates this field."""
     protocol: int = RECORD_VERSION
     acknowledged: Acknowledged | None = None
-    """None: the engine keeps no durable position, or the writer predates this field. Older agents ignore it."""
+    """None if the engine has no durable position, or if the writer predates this field. Older agents ignore it."""
     overrides: tuple[Override, ...] = ()
-    """The newest are last. See divergence.py."""
+    """The latest forced failovers and recoveries, the newest last. See divergence.py."""
 
     @property
     def last_recovery(self) -> Override | None:
@@ -195,17 +200,20 @@ class LeaseRecord:
 
     @property
     def left_out(self) -> tuple[str, ...]:
-        """The nodes that a recovery assumed down, and that have not become voters again."""
+        """Return the nodes that a recovery assumed down, and that have not become voters again."""
         return tuple(sorted({name for override in self.overrides for name in override.assumed_down} - {*self.voters}))
 
     @property
     def is_vacant(self) -> bool:
-        """Free to take without a clock. Not unlocked, not absent, not unreadable: only this."""
+        """Return whether the lease was released with no pending fencing wait, so that it can be taken without waiting.
+
+        That is never true of a key that is merely unlocked, missing or unreadable, because its leader may be healthy.
+        """
         return self.state is LeaseState.VACATED and not self.debts
 
     @property
     def longest_wait_s(self) -> float:
-        """The takeover_wait that it asks for: its own terms' or that of longer ones before it."""
+        """Return the takeover_wait that this record requires: that of its own timeouts, or of longer previous ones."""
         return max(self.terms.takeover_wait_s, self.prior_wait_s)
 
 
@@ -214,7 +222,7 @@ class UnreadableRecord(ValueError):
 
 
 def encode_record(record: LeaseRecord) -> bytes:
-    """The record as JSON: its fields in their order, with the terms among them, and what has parts as a list of these."""
+    """Encode the record as a JSON object, with the fields of `terms` at the top level and other nested values as lists."""
     value: dict[str, object] = {"protocol": record.protocol}
     for name, said in _parts(record).items():
         value |= _parts(said) if name == "terms" else {name: said}
@@ -230,7 +238,7 @@ def _parts(value: Any) -> dict[str, object]:
 
 
 def decode_record(value: bytes) -> LeaseRecord:
-    """The record in a stored value. Raises `UnreadableRecord`."""
+    """Decode a stored record. Raise UnreadableRecord if it is invalid or has an unsupported version."""
     try:
         raw = cast("dict[str, object]", json.loads(value))
         if not OLDEST_VERSION <= _whole(raw["protocol"]) <= NEWEST_VERSION:
@@ -244,7 +252,7 @@ def decode_record(value: bytes) -> LeaseRecord:
 
 
 def is_of_a_newer_version(value: bytes) -> bool:
-    """Whether an unreadable value is a record that a later agent wrote, and not damage."""
+    """Return whether an unreadable value is a record from a newer agent, as opposed to corrupt data."""
     try:
         return _whole(json.loads(value)["protocol"]) > NEWEST_VERSION
     except (KeyError, TypeError, ValueError, RecursionError):
@@ -315,7 +323,7 @@ def _debt_of(raw: list[object]) -> Debt:
 
 
 def _first_debts(raw: object) -> tuple[Debt, ...]:
-    """The one debt that a record of the first form may hold: no receipt can name it."""
+    """Decode the single fencing wait that a version 1 record may have. It has no nonce, so no confirmation can end it."""
     if raw is None:
         return ()
     epoch, node, wait_s = _list(raw)
@@ -343,7 +351,7 @@ def _flag(value: object) -> bool:
 def _seconds(value: object) -> float:
     if not isinstance(value, int | float) or isinstance(value, bool):
         raise TypeError(f"{value!r} is not a number")
-    if not 0 <= value <= MAX_SECONDS:  # also refuses NaN, with which nothing would ever expire
+    if not 0 <= value <= MAX_SECONDS:  # also rejects NaN, with which nothing would ever expire
         raise ValueError(f"{value!r} is not a valid duration")
     return float(value)
 

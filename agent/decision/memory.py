@@ -1,4 +1,4 @@
-"""The state that the core keeps between turns. Everything else is in the view. Losing it in a restart is harmless."""
+"""The state that the core keeps between decisions. Everything else is in the view. Losing it in a restart is harmless."""
 
 from __future__ import annotations
 
@@ -15,24 +15,24 @@ class Memory:
     situation: Situation = Situation.UNFORMED
     situation_since: Instant | None = None
     sync_missing_since: Instant | None = None
-    """A standby that commits wait for does not stream, or has not answered since: its last sign of life."""
+    """The last sign of life of a standby that commits wait for, if it is not streaming or has not replied since."""
     unwritable_since: Instant | None = None
-    """This node holds the lease and its service takes no writes, crashed or not: a loop of crashes is one outage."""
+    """Since when this node has held the lease while its service accepts no writes. A crash loop counts as one outage."""
     vacancy_since: Instant | None = None
-    """Somebody may take the lease. Votes may come long after it ran out; the others' final positions are waited for from here."""
+    """Since when the lease can be taken. The wait for final positions starts then, because votes may arrive long after the expiry."""
     called_since: Instant | None = None
-    """A quorum calls the service of a holder that renews unusable: from here on it has takeover_wait to step down."""
+    """Since when a quorum has reported the leader's service as unusable. The leader has takeover_wait from then to step down."""
     debts_seen: Instant | None = None
-    """When the record that is read was last seen to owe somebody a wait: its holder may take writes, and patience counts, from then on."""
+    """When the record was last seen with a pending fencing wait. Only then may its leader promote, so `patience` counts from then."""
     owed_since: Instant | None = None
-    """The record waits for this node, and this node has not written its receipt: a fence counts from here on."""
+    """Since when the record has been waiting for this node's fencing confirmation. Only a fence after this time counts."""
     vetoed_since: Instant | None = None
-    """An old primary whose lease is over is seen to take writes."""
+    """Since when a former primary has been seen to accept writes after its lease ended."""
     deaf_since: Instant | None = None
-    """The local standby is set to receive from somebody and receives nothing."""
+    """Since when the local standby has had an upstream but has received nothing."""
     outranked_since: Instant | None = None
-    """This node leads, and a member of higher priority could."""
+    """Since when a member with a higher priority than this leader has been eligible."""
     rerouted_since: Instant | None = None
-    """Another member leads, and its DNS records and proxies point to it."""
+    """Since when another member has been the leader, with its DNS records and proxies pointing to it."""
     led_epoch: int | None = None
-    """The newest epoch of this node's own in which its service was seen to take writes."""
+    """The latest epoch in which this node held the lease and its service was seen to accept writes."""

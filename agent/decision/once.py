@@ -1,6 +1,7 @@
 """A lock-free cached property. Pure.
 
-`functools.cached_property` takes a lock at each first question (until Python 3.12). The core asks hundreds of them a turn, in one thread.
+Before Python 3.12, `functools.cached_property` takes a lock on each first access. The core makes hundreds of those for each decision, in a
+single thread.
 """
 
 from __future__ import annotations
@@ -11,8 +12,8 @@ from typing import Any, Generic, TypeVar
 T = TypeVar("T")
 
 
-class once(Generic[T]):  # noqa: N801 - it is read as a decorator
-    """A property that keeps its first answer in the object's `__dict__`, where Python finds it without asking here again."""
+class once(Generic[T]):  # noqa: N801 - used as a decorator
+    """A property that caches its value in the object's `__dict__`, where Python then finds it without calling this descriptor."""
 
     def __init__(self, func: Callable[[Any], T]) -> None:
         self.func = func

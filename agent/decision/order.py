@@ -1,8 +1,9 @@
 """Orders: an operator's `failover`, `recover` and `reinit`, as values. Pure.
 
-An intent asks the leader for something that the rules already allow. An order overrides the rules, and is carried out by the member that it
-names. It is planned first (order_plan.py), stored in the coordinator once the operator has confirmed the plan, and then carried out
-(order_rules.py). The transaction that writes the new lease also closes the order, so an order that is withdrawn has changed no lease.
+An intent (a switchover, pause or resume) asks the leader for something that the rules already allow. An order overrides the rules, and is
+carried out by the member that it names. It is planned first (order_plan.py), stored in the coordinator once the operator has confirmed the
+plan, and then carried out (order_rules.py). The transaction that writes the new lease also closes the order, so an order that is withdrawn
+has changed no lease.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from agent.decision.lease import Position
 from agent.toolkit.instant import Instant
 
 SILENCE_S = 60.0
-"""How long a node must not have been heard before it can be assumed down."""
+"""How long a node must have been unreachable before it can be assumed down."""
 FAILOVER_TIMEOUT_S = 10.0
 ORDER_TIMEOUT_S = 180.0
 """How long a recovery may take to stop and start servers, and how long a rebuild may wait before it begins."""
 ABANDONED_S = 15.0
-"""The other nodes close an order when the member that it names has been silent for this long."""
+"""The other nodes close an order when the member that it names has been unreachable for this long."""
 
 
 class OrderKind(StrEnum):
@@ -52,7 +53,7 @@ class OrderRequest:
 
 @dataclass(frozen=True, slots=True)
 class DataLoss:
-    """What an order may give up. `lost_bytes` is what is known to be missing, so a lower bound; None: unknown.
+    """The data that an order may lose. `lost_bytes` is what is known to be missing, so it is a lower bound, or None if unknown.
 
     Writes after `since_wall_s` are affected, which is at most `lost_s` seconds of them.
     """
@@ -73,9 +74,9 @@ class Order:
     epoch: int
     """For `recover`, the epoch that it begins or continues. Otherwise the epoch in which it was planned."""
     loss: DataLoss | None = None
-    """None: nothing is lost, and a recovery verifies that."""
+    """None if nothing is lost, which a recovery then verifies."""
     position: Position | None = None
-    """The named member must still have this much."""
+    """The position that the named member must still have when it carries out the order."""
     nonce: str = ""
     """For `failover`, the lease write to replace."""
     nodes: tuple[str, ...] = ()
@@ -83,11 +84,11 @@ class Order:
     awaited: tuple[str, ...] = ()
     """The members whose final positions a recovery waits for."""
     keeps_primary: bool = False
-    """The named member is the primary under a valid lease, and only writes its record again."""
+    """Whether the named member is the primary under a valid lease, and only writes its record again."""
     copy_all: bool = False
-    """No other member can continue from the named member's data, even after a rewind."""
+    """Whether all other members need a full copy, because they cannot continue from the named member's data even after a rewind."""
     modes: tuple[RejoinMode, ...] = ()
-    """For `reinit`, the methods to try in turn."""
+    """For `reinit`, the methods to try, in order."""
     identity: str = ""
     who: str = ""
     why: str = ""
@@ -96,7 +97,7 @@ class Order:
 
     @property
     def summary(self) -> str:
-        """Who ordered it, why, and the loss that they accepted, for the history."""
+        """Return a message for the history with the order's author, its reason and the accepted loss."""
         down = f", assuming {', '.join(self.request.assume_down)} down" if self.request.assume_down else ""
         what = f"{self.request.kind.value}{' of restored data' * self.request.restored}"
         loss = "No data is lost" if self.loss is None else self.loss.sentence
@@ -105,7 +106,7 @@ class Order:
 
 @dataclass(frozen=True, slots=True)
 class OpenOrder:
-    """An open order as read. `seen`: when this node first saw it."""
+    """An open order as read from the coordinator. `seen_at` is when this node first saw it."""
 
     order: Order
     index: int
@@ -119,22 +120,22 @@ class Recollection:
     may_grow: ClassVar[bool] = True
     epoch: int
     timeline: int
-    """The highest that was used or reserved."""
+    """The highest timeline that was used or reserved."""
     nodes: tuple[str, ...]
     """The voters in its configuration and in the last record that it trusted."""
     wrote_to: Position | None = None
     """The leader's last recorded position in `epoch`."""
     was_primary: bool = False
-    """Its own service was promoted in `epoch`."""
+    """Whether its own service was promoted in `epoch`."""
     leads: bool = False
-    """It holds the lease of `epoch`, which is not paused."""
+    """Whether it holds the lease of `epoch`, and that lease is not paused."""
     went_back: bool = False
     is_empty: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Divergence:
-    """Why a member is kept read-only. `fork` is the last position that it shares with the leader; None: unknown."""
+    """Why a member is kept read-only. `fork` is the last position that it shares with the leader, or None if that is unknown."""
 
     may_grow: ClassVar[bool] = True
     sentence: str
@@ -144,5 +145,5 @@ class Divergence:
 
 
 def slot_of(request: OrderRequest) -> str:
-    """The name of an order's key. Orders that exclude each other share one."""
+    """Return the name of an order's key. Orders that exclude each other share one."""
     return f"reinit-{request.node}" if request.kind is OrderKind.REINIT else "leader"

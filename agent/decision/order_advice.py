@@ -22,16 +22,16 @@ from agent.toolkit.instant import observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """A command for the present state. `words` says when to run it; without them, only the plan's refusal is of use."""
+    """A command that would resolve the current state. `when_to_run` explains it; if that is empty, only the plan's refusal is useful."""
 
     words: str
     plan: OrderPlan
     command: str = ""
-    """The command for all groups, if a whole site is assumed down."""
+    """The equivalent command for all groups, if a whole site is assumed down."""
 
 
 def advice(ctx: Context, wall_s: float) -> Advice | None:
-    """None while the group is well or is recovering by itself, and while an order is open."""
+    """Return the command to suggest, or None while the group is healthy or recovering by itself, or an order is open."""
     if ctx.view.standby_site is not None and ctx.is_blind:
         ctx = _from_the_other_site(ctx)
     since = ctx.view.coordination.since
@@ -39,11 +39,14 @@ def advice(ctx: Context, wall_s: float) -> Advice | None:
     if ctx.is_blind or sites.current_orders(ctx.view, ctx.now) or since is None or observer_elapsed_s(since, ctx.now) < wait_s:
         return None
     found = _for_the_standby_site(ctx) if ctx.view.is_of_standby_site else _for_the_group(ctx) or _for_a_member(ctx)
-    return None if found is None else Advice(found[0], plan(ctx, found[1], wall_s), _site_command(ctx, found[1]))
+    if found is None:
+        return None
+    words, request = found
+    return Advice(words, plan(ctx, request, wall_s), _site_command(ctx, request))
 
 
 def best_in_site(ctx: Context, site: str) -> str | None:
-    """The member to promote in this site; None: no member there is reachable and has data."""
+    """Return the member to promote in this site, or None if no member there is reachable and has data."""
     ctx = Context(sites.with_all_heartbeats(ctx.view, ctx.now), ctx.memory, ctx.engine, ctx.now)
     members = {name: replace(each, is_in_standby_site=False) for name, each in ctx.group.members.items() if ctx.group.site_of(name) == site}
     if order_checks.running_primary(ctx) is not None:  # a planned move
@@ -52,7 +55,7 @@ def best_in_site(ctx: Context, site: str) -> str | None:
 
 
 def _is_excluded(ctx: Context, name: str) -> bool:
-    """Whether its settings keep the member from being elected, once its site is the active one."""
+    """Return whether its settings would keep the member from being elected even if its site were the active one."""
     members = {name: replace(ctx.group.members[name], is_in_standby_site=False)}
     return bool(why_never(name, replace(ctx.group, members=members), None, ctx.view.members.get(name)))
 
@@ -67,7 +70,7 @@ def _silent(ctx: Context) -> tuple[str, ...]:
 
 
 def _for_the_standby_site(ctx: Context) -> tuple[str, OrderRequest] | None:
-    """The active site's coordinator does not answer."""
+    """Suggest a recovery in the standby site, for when the active site's coordinator does not respond."""
     assert ctx.view.standby_site is not None
     lost = ctx.view.standby_site
     silent = _silent(ctx)
@@ -101,10 +104,8 @@ def _for_the_group(ctx: Context) -> tuple[str, OrderRequest] | None:
     if any(order_checks.is_seen_as_primary(ctx, name) for name in silent):
         if_lost = ""  # never advise powering off the only primary
     if record is None or order_checks.is_untrusted(ctx):
-        return (
-            if_lost if silent else f"If the coordinator is the intended one, form the group in it again with {best} as the leader",
-            recover,
-        )
+        words = if_lost if silent else f"If the coordinator is the intended one, form the group in it again with {best} as the leader"
+        return words, recover
     if record.paused:
         if restored := _restored_member(ctx, record):
             words = f"To make the restored data on {restored} the group's data"
@@ -125,7 +126,7 @@ def _bootstraps_by_itself(ctx: Context) -> bool:
 
 
 def _best_for_the_group(ctx: Context) -> str | None:
-    """A member of the active site, unless that site may have lost data that the standby site still has."""
+    """Return the best member of the active site, unless that site may have lost data that the standby site still has."""
     holder = None if ctx.record is None else reachable(ctx).get(ctx.record.holder)
     may_have_lost = ctx.engine.has_data and (not ctx.engine.survives_a_crash or (holder is not None and bool(holder.problem)))
     local = {name: each for name, each in ctx.group.members.items() if not each.is_in_standby_site}
@@ -134,7 +135,10 @@ def _best_for_the_group(ctx: Context) -> str | None:
 
 
 def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:
-    """A veto is not overridden: the former primary has to be stopped."""
+    """Return whether the group has no primary and cannot elect one by itself.
+
+    A veto does not count, because no order overrides it: the former primary has to be stopped.
+    """
     if order_checks.running_primary(ctx) is not None or ctx.vetoes:
         return False
     if record.is_vacant or ctx.is_expired:
@@ -149,7 +153,7 @@ def _is_stuck(ctx: Context, record: LeaseRecord) -> bool:
 
 
 def _best_member(ctx: Context, among: Mapping[str, Candidacy]) -> str | None:
-    """The last primary if it has all its data, or else the member that an election would choose, or else the one with the most data.
+    """Return the last primary if it has all its data, else the member that an election would choose, else the one with the most data.
 
     A delayed standby comes last, because a promotion destroys the earlier state that it is kept for.
     """
@@ -173,12 +177,15 @@ def _best_member(ctx: Context, among: Mapping[str, Candidacy]) -> str | None:
 
 
 def _has_the_newest_file(ctx: Context, member: MemberView) -> bool:
-    """Whether it was the last primary, and has an append-only file that it has not loaded yet."""
+    """Return whether it was the last primary, and has an append-only file that it has not loaded yet."""
     return member.is_append_only and member.position is None and was_last_primary(ctx, member)
 
 
 def _restored_member(ctx: Context, record: LeaseRecord) -> str | None:
-    """One that is on a later timeline than the group ever used, or has the result of pg_upgrade. A running primary needs only `resume`."""
+    """Return a member that is on a later timeline than the group ever used, or that has the result of pg_upgrade.
+
+    It returns None if there is a running primary, which needs only `resume`.
+    """
     if record.acknowledged is None or order_checks.running_primary(ctx) is not None:
         return None
     used = {promotion.timeline for promotion in record.promotions}

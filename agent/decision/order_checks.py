@@ -20,7 +20,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 def reachable(ctx: Context) -> dict[str, MemberView]:
-    """The nodes whose agents are running and use this coordinator."""
+    """Return the nodes whose agents are running and use this coordinator."""
     return {name: member for name, member in sorted(ctx.view.members.items()) if is_fresh(member, ctx.group.renew_s, ctx.now)}
 
 
@@ -29,7 +29,7 @@ def recollections(ctx: Context) -> list[Recollection]:
 
 
 def known_nodes(ctx: Context) -> tuple[str, ...]:
-    """Every node that may take part in the group. One host's configuration is not enough: the leader may be missing from it."""
+    """Return every node that may take part in the group. One host's configuration is not enough, because it may lack the leader."""
     return tuple(sorted({*reachable(ctx), *(name for each in recollections(ctx) for name in each.nodes)}))
 
 
@@ -40,14 +40,14 @@ def highest_epoch(ctx: Context) -> int:
 
 
 def highest_timeline(ctx: Context) -> int:
-    """Includes the last heartbeats of nodes that are down."""
+    """Return the highest timeline that was used or reserved, including those in the last heartbeats of nodes that are down."""
     recorded = () if ctx.record is None else ctx.record.promotions
     known = (member.recollection.timeline for member in ctx.view.members.values() if member.recollection is not None)
     return max([0, *known, *(promotion.timeline for promotion in recorded)])
 
 
 def is_untrusted(ctx: Context) -> bool:
-    """Whether the coordinator lacks a lease that all nodes accept."""
+    """Return whether the coordinator lacks a lease that all nodes accept."""
     return ctx.record is None or ctx.is_restored or any(each.went_back for each in recollections(ctx))
 
 
@@ -56,7 +56,7 @@ def running_primary(ctx: Context) -> MemberView | None:
 
 
 def common_refusal(ctx: Context, node: str) -> str:
-    """What forbids any order."""
+    """Return a reason that forbids any order for `node`, or an empty string."""
     name = ctx.group.name
     entry = ctx.view.lease.entry
     nodes = reachable(ctx)
@@ -84,7 +84,10 @@ def common_refusal(ctx: Context, node: str) -> str:
 
 
 def failover_refusal(ctx: Context, node: str) -> str:
-    """A forced failover waives objections to one member. It never waives anything that prevents two primaries."""
+    """Return why a forced failover to `node` is refused, or an empty string.
+
+    A forced failover waives objections to one member. It never waives anything that prevents two primaries.
+    """
     return common_refusal(ctx, node) or lease_is_not_free(ctx, node) or is_not_needed(ctx) or _cannot_be_forced(ctx, node)
 
 
@@ -119,16 +122,19 @@ def _cannot_be_forced(ctx: Context, node: str) -> str:
     assert ctx.record is not None
     member = ctx.view.members[node]
     objection = member.pending_restore or candidate.lasting_objection(node, ctx.group, ctx.record, ctx.view.members, ctx.engine, ctx.now)
-    return (
-        objection and f"{node} cannot be promoted ({objection}). Name another member, or use `quorate recover {ctx.group.name} --to {node}`"
-    )
+    if not objection:
+        return ""
+    return f"{node} cannot be promoted ({objection}). Name another member, or use `quorate recover {ctx.group.name} --to {node}`"
 
 
 # ------------------------------------------------------------------ recover
 
 
 def recovery_refusal(ctx: Context, request: OrderRequest) -> str:
-    """Every node must either take part or be assumed down, and nothing may contradict that assumption."""
+    """Return why a recovery is refused, or an empty string.
+
+    Every node must either take part or be assumed down, and nothing may contradict that assumption.
+    """
     if refusal := common_refusal(ctx, request.node):
         return refusal
     nodes = known_nodes(ctx)
@@ -171,13 +177,13 @@ def is_seen_as_primary(ctx: Context, node: str) -> bool:
 
 
 def silence_s(ctx: Context, node: str) -> float:
-    """How long this node has listened without hearing anything from that one."""
+    """Return for how long this node has been reading the coordinator without any sign of life from `node`."""
     since = ctx.view.coordination.since
     return 0.0 if since is None else min(observer_elapsed_s(moment, ctx.now) for moment in (since, *signs_of_life(ctx, node)))
 
 
 def signs_of_life(ctx: Context, node: str) -> Iterator[Instant]:
-    """When its heartbeat and its lease last changed, and when it was last seen as the primary."""
+    """Yield when the node's heartbeat and its lease last changed, and when it was last seen as the primary."""
     member = ctx.view.members.get(node)
     sight = ctx.view.lease.sight
     if member is not None:
@@ -192,7 +198,7 @@ def signs_of_life(ctx: Context, node: str) -> Iterator[Instant]:
 
 
 def reinit_refusal(ctx: Context, node: str) -> str:
-    """A member's data is replaced only while another member is the primary."""
+    """Return why a rebuild of `node` is refused, or an empty string. A member's data is replaced only while another is the primary."""
     if not ctx.engine.has_data:
         return f"{ctx.group.name} is a service group, which has no data to rebuild. Use `quorate restart`"
     if refusal := common_refusal(ctx, node):
@@ -205,6 +211,6 @@ def reinit_refusal(ctx: Context, node: str) -> str:
     if record.paused:
         return f"the group is paused. Run `quorate resume {ctx.group.name}` first"
     state = ctx.view.members[record.holder].state
-    return (
-        "" if state is ServiceState.PRIMARY else f"there is no primary to copy from: {state_text(ctx.group.engine, state, record.holder)}"
-    )
+    if state is ServiceState.PRIMARY:
+        return ""
+    return f"there is no primary to copy from: {state_text(ctx.group.engine, state, record.holder)}"

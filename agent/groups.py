@@ -19,7 +19,7 @@ from agent.decision import sites
 from agent.decision.command import IntentOutcome
 from agent.decision.event_kind import EventKind
 from agent.decision.lease import intent_key
-from agent.decision.order import Order, OrderKind, OrderRequest, slot_of
+from agent.decision.order import Order, OrderKind, OrderRequest, Refusal, slot_of
 from agent.decision.order_advice import best_in_site
 from agent.decision.order_plan import OrderPlan, for_order, plan
 from agent.decision.situation import Situation
@@ -218,6 +218,13 @@ class Groups:
             await asyncio.sleep(POLL_S)
         raise CoordinationRefused(f"the outcome of request {identity} is unknown. See: quorate status {group}")
 
+    def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
+        """Pass on a Sentinel's event about `master` (empty: about the Sentinel itself), and return the groups that now poll again."""
+        concerned = {name: loop for name, loop in self._sentinel_groups.items() if master in ("", loop.settings.master)}
+        for loop in concerned.values():
+            loop.hear_of(sentence)
+        return tuple(sorted(concerned))
+
     def restart(self, group: str, who: str, why: str) -> None:
         """Have the rules restart this node's standby. Raises CoordinationRefused."""
         loop = self._loops.get(group)
@@ -243,12 +250,12 @@ class Groups:
             raise CoordinationRefused(f"the agent has just started and has not evaluated {group} yet. Try again")
         if site:
             if (best := best_in_site(decision.context, site)) is None:
-                return OrderPlan(request, refusal=f"site {site} has no member of {group} that is reachable and can be promoted")
+                return OrderPlan(request, refusal=Refusal(f"site {site} has no member of {group} that is reachable and can be promoted"))
             request = replace(request, node=best)
         ctx = for_order(decision.context, request)
         for other in (each.order for each in sites.current_orders(ctx.view, ctx.now) if not ctx.is_blind):
             if slot_of(other.request) == slot_of(request):
-                return OrderPlan(request, refusal=f"{other.who} is already running `{other.request.command_line(group)}`")
+                return OrderPlan(request, refusal=Refusal(f"{other.who} is already running `{other.request.command_line(group)}`"))
         return plan(decision.context, request, self._clock.wall_s())
 
     async def submit_order(
@@ -256,8 +263,9 @@ class Groups:
     ) -> Order:
         """Store an order, if its plan is still the one that the operator confirmed. `loss` replaces the plan's words for the history."""
         planned = self.plan(group, request)
-        if planned.order is None:
-            raise CoordinationRefused(planned.refusal)
+        if planned.refusal is not None:
+            raise CoordinationRefused(planned.refusal.sentence)
+        assert planned.order is not None
         if planned.token != token:
             raise CoordinationRefused("the group has changed since the plan was made, so nothing was done. Run the command again")
         if plan_status(group, planned).needs_acceptance and not accepts_loss:
@@ -272,6 +280,18 @@ class Groups:
 
     async def order(self, group: str, identity: str) -> Order | None:
         return (await self._find_order(group, identity))[1]
+
+    async def outcome_of_order(self, group: str, order: Order, waiting: Callable[[], None] = lambda: None) -> Order:
+        """Poll until the order is closed, calling `waiting` each time. The caller enforces the deadline, since a rebuild may take hours."""
+        while order.outcome is None:
+            await asyncio.sleep(POLL_S)
+            waiting()
+            try:
+                stored = await self.order(group, order.identity)
+            except CoordinationError:
+                continue
+            order = stored or replace(order, outcome=IntentOutcome.EXPIRED, sentence="another order has replaced it")
+        return order
 
     async def _find_order(self, group: str, identity: str) -> tuple[Coordinator, Order | None]:
         for coordinator in self._reachable_coordinators(group):

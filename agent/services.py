@@ -41,6 +41,7 @@ from agent.traffic.tools import Tools
 from agent.web.access import Access
 from agent.web.peers import PeerEdge
 from agent.web.server import Serving, make_app, serve
+from agent.web.source import Sources
 from agent.wiring import tokens_of
 
 if TYPE_CHECKING:
@@ -73,20 +74,23 @@ class Services:
         parts = self._parts
         began_wall_s = parts.clock.wall_s()
         await self._make_signposts()
-        sources = (
+        status = StatusService(
+            parts.node,
+            parts.clock,
+            parts.coordinator,
+            parts.groups,
             self._scheduler,
             parts.audit,
-            parts.watchdog,
-            parts.sentinel_groups,
-            parts.folder,
-            self._refused,
-            self._gates,
-            parts.watches,
-            self._remediations,
-            self._notifications,
-            self._history_file.history,
+            watchdog=parts.watchdog,
+            sentinel_groups=parts.sentinel_groups,
+            folder=parts.folder,
+            refused=self._refused,
+            gates=self._gates,
+            watches=parts.watches,
+            remediations=self._remediations,
+            notifications=self._notifications,
+            history=self._history_file.history,
         )
-        status = StatusService(parts.node, parts.clock, parts.coordinator, parts.groups, *sources)
         groups = Groups(parts.clock, parts.coordinator, parts.audit, parts.groups, parts.sentinel_groups)
         known = (parts.node, parts.incarnation, parts.clock, parts.coordinator, parts.audit, parts.folder.path, parts.configuration)
         parts.jobs = status.job_service = Jobs(Host(*known, groups, parts.groups, status.status, status.group, self._traffic.splits))
@@ -100,7 +104,7 @@ class Services:
         await self._take_catalogue(await asyncio.to_thread(catalogue_of, parts.configuration, parts.node, pool=self._workers))
         self._scheduler.start()
         verifier = None if parts.keys is None else PeerVerifier(parts.node, parts.keys, parts.clock)
-        application = make_app(status, parts.metrics, self._access, PeerEdge(verifier, parts.desks))
+        application = make_app(Sources(status, groups, self._remediations), parts.metrics, self._access, PeerEdge(verifier, parts.desks))
         host, port = host_and_port(parts.configuration.nodes[parts.node].listens_on)
         self._serving = await serve(application, host, port, parts.configuration.api.tls)
         await write_result(parts.folder.path, ReloadResult(began_wall_s))

@@ -1,7 +1,4 @@
-"""The agent's side of the HTTP API; implements web.source.StatusSource.
-
-The status is read from memory. History, operators' requests and remediations are read from and written to the coordinator.
-"""
+"""Builds this node's status from memory, for the HTTP API. Implements web.source.StatusSource."""
 
 from __future__ import annotations
 
@@ -12,17 +9,13 @@ from typing import TYPE_CHECKING
 
 import agent
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.history import HistoryEntry
-from agent.coordination.intents import StoredIntent
 from agent.coordination.reading import LONG_AGO_S
 from agent.decision.context import BLIND_PERIODS
-from agent.decision.order import OrderRequest
 from agent.decision.order_advice import advice
-from agent.decision.view import CoordinationView, IntentKind, View
+from agent.decision.view import CoordinationView, View
 from agent.group.disk.state_folder import StateFolder
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
-from agent.groups import Groups
 from agent.monitoring.check_history import CheckHistory, day_of
 from agent.monitoring.check_report import CheckReport, check_report, descriptions_of
 from agent.monitoring.cloudspaces import cloudspace_status
@@ -30,16 +23,13 @@ from agent.monitoring.gates import GateKeeper
 from agent.monitoring.overview import NodeOverview, Overview, node_overview
 from agent.monitoring.scheduler import CheckState, Scheduler
 from agent.notifications.notifications import Notifications
-from agent.policies.alert_calls import MatchedAlerts
-from agent.policies.alert_message import AlertMessage
 from agent.remediation.remediations import Remediations
 from agent.reporting.check_verdicts import check_verdicts
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
-from agent.reporting.group_status import build_group_status, sync_wait_status
+from agent.reporting.group_status import build_group_status, reason_statuses, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.job_status import JobsStatus
-from agent.reporting.orders import PlanStatus, order_status, plan_status
 from agent.reporting.other_nodes import with_hosts
 from agent.reporting.serving import ServesAs, serves_as
 from agent.reporting.state_report import state_report
@@ -50,8 +40,6 @@ from agent.reporting.status import (
     GroupStatus,
     HaStatus,
     MemberStatus,
-    OrderStatus,
-    RemediationStatus,
     StatusDocument,
     WatchdogStatus,
 )
@@ -103,7 +91,6 @@ class StatusService:
         self._gates = gates
         self._watches = {} if watches is None else watches
         self._remediations = remediations
-        self._asked = Groups(clock, coordinator, audit, groups, self._sentinel_groups)
         self._notifications = notifications
         if notifications is not None:
             notifications.status = self.status
@@ -166,10 +153,7 @@ class StatusService:
         return None if self._gates is None else self._gates.ha(self.gates())
 
     def group(self, name: str) -> GroupStatus | None:
-        return self._group(name, self._clock.now()) if self.has_group(name) else None
-
-    def has_group(self, name: str) -> bool:
-        return self._asked.has(name)
+        return self._group(name, self._clock.now()) if name in self._groups or name in self._sentinel_groups else None
 
     def split(self, name: str) -> TrafficSplit | None:
         return None if self.traffic is None else self.traffic.splits.get(name)
@@ -191,16 +175,16 @@ class StatusService:
         if loop.view is None or loop.decision is None:
             return None
         decision = loop.decision
-        acting = [row for row in decision.rules if not row.name.endswith("-busy")]
-        rule = acting[0].name if acting else ""
+        rule = "" if decision.acting_rule is None else decision.acting_rule.name
         view = loop.fresh_view()
         report = state_report(loop.view, decision)
         status = build_group_status(view, decision.situation.value, report, rule, decision.outlook.blocking, now)
         blockers = tuple(dict.fromkeys(reason.blocker.value for reason in decision.outlook.reasons))
+        reasons = reason_statuses(decision.outlook.reasons)
         members = tuple(self._as_heard(member, now) for member in status.members)
         waits = sync_wait_status(decision.sync_wait, now)
         restart = loop.tools.knowledge.restart_wanted
-        whole = replace(status, members=members, blockers=blockers, sync_wait=waits, restart_wanted=restart)
+        whole = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=waits, restart_wanted=restart)
         watch = self._watches.setdefault(name, GroupWatch())
         watch.look(view, decision.sync_wait, now, self._clock.wall_s())
         return watch.judge(whole, view, decision.outlook.heirs, now, advice(decision.context, self._clock.wall_s()))
@@ -274,56 +258,9 @@ class StatusService:
     def audit(self) -> EventLog:
         return self._audit
 
-    def restart(self, group: str, who: str, why: str) -> None:
-        self._asked.restart(group, who, why)
-
     async def jobs(self) -> JobControl:
         assert self.job_service is not None
         return await self.job_service.control()
-
-    async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
-        return MatchedAlerts({}) if self._remediations is None else await self._remediations.intake.hear(message)
-
-    async def remediation_runs(self) -> tuple[RemediationStatus, ...]:
-        return () if self._remediations is None else await self._remediations.runs()
-
-    async def pause_remediations(self, who: str, why: str, *, is_on: bool) -> None:
-        if self._remediations is not None:
-            await self._remediations.pause(who, why, is_on=is_on)
-
-    async def approve(self, identity: str, who: str) -> None:
-        if self._remediations is not None:
-            await self._remediations.approve(identity, who)
-
-    async def history(self, group: str) -> tuple[HistoryEntry, ...]:
-        return await self._asked.history(group)
-
-    def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
-        """A Sentinel's script says that something happened to its `master` (empty: to itself); the groups that look again now."""
-        concerned = {name: loop for name, loop in self._sentinel_groups.items() if master in ("", loop.settings.master)}
-        for loop in concerned.values():
-            loop.hear_of(sentence)
-        return tuple(sorted(concerned))
-
-    async def intent(self, group: str, identity: str) -> StoredIntent | None:
-        return await self._asked.intent(group, identity)
-
-    async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
-        return await self._asked.submit(kind, group, node, who, why)
-
-    def plan_order(self, group: str, request: OrderRequest, site: str = "") -> PlanStatus:
-        return plan_status(group, self._asked.plan(group, request, site))
-
-    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:
-        return order_status(group, await self._asked.submit_order(group, request, token, who, why, accepts_loss=accepts_loss))
-
-    async def order(self, group: str, identity: str) -> OrderStatus | None:
-        found = await self._asked.order(group, identity)
-        return None if found is None else order_status(group, found)
-
-    async def withdraw_order(self, group: str, identity: str, who: str) -> OrderStatus | None:
-        found = await self._asked.withdraw_order(group, identity, who)
-        return None if found is None else order_status(group, found)
 
 
 def _own_coordinator(view: View) -> CoordinationView:

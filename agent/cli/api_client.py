@@ -172,6 +172,10 @@ class _NotConnected(OSError):
     """The connection was not made: nothing was sent."""
 
 
+class _NoResponse(TimeoutError):
+    """The deadline for the whole request has passed."""
+
+
 def _connect(connection: http.client.HTTPConnection) -> None:
     try:
         connection.connect()
@@ -195,7 +199,7 @@ def _within(seconds: float, work: Callable[[], T]) -> T:
     try:
         result, error = done.get(timeout=seconds)
     except queue.Empty:
-        raise TimeoutError(f"no response within {seconds:.0f} s") from None
+        raise _NoResponse(f"no response within {seconds:.0f} s") from None
     if error is not None:
         raise error
     assert result is not None
@@ -208,7 +212,7 @@ def _why(error: Exception) -> str:
     if isinstance(error, ssl.SSLError):
         return f"TLS: {(error.reason or 'failed').replace('_', ' ').lower()}"
     if isinstance(error, TimeoutError):
-        return str(error) if error.args and "within" in str(error) else "timed out"
+        return str(error) if isinstance(error, _NoResponse) else "timed out"
     if isinstance(error, OSError):
         return error.strerror or str(error) or type(error).__name__
     return str(error) or type(error).__name__

@@ -111,7 +111,7 @@ def _wait(client: ApiClient, name: str, wait_s: float) -> GateStatus:
 
 def _changes(found: GateStatus, states: dict[str, str]) -> Iterator[str]:
     """One line for the gate and for each need whose state differs from that in `states`, which is updated."""
-    from agent.reporting.gate_status import RERUN, health_text  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.gate_status import health_text  # noqa: PLC0415 - slow; only when a command runs
 
     if states.get(GATE) != found.state:
         states[GATE] = found.state
@@ -119,21 +119,22 @@ def _changes(found: GateStatus, states: dict[str, str]) -> Iterator[str]:
     for need in found.needs:
         if (need.blocks or need.name in states) and states.get(need.name) != need.state:
             states[need.name] = need.state
-            todo = f". {need.todo}" if need.blocks and need.todo and not need.todo.startswith(RERUN) else ""
+            todo = f". {need.todo}" if need.blocks and need.todo and not need.suggests_rerun else ""
             yield f"  {need.name} is {health_text(need.state)}: {need.sentence}{todo}"
 
 
 def gate_lines(found: GateStatus, wall_s: float) -> Iterator[str]:
     """The gate as a person reads it: what it is, then each thing that blocks it, since when, and what to do."""
-    from agent.reporting.gate_status import RERUN, health_text  # noqa: PLC0415 - slow; only when a command runs
+    from agent.reporting.gate_status import health_text  # noqa: PLC0415 - slow; only when a command runs
     from agent.reporting.status import lasting  # noqa: PLC0415 - the same
 
     yield f"gate {found.name} has been {found.state} for {lasting(wall_s - found.since_wall_s)}: {found.sentence}"
     blocking = [need for need in found.needs if need.blocks]
     for need in blocking:
         yield f"  {need.name} has been {health_text(need.state)} for {lasting(wall_s - need.since_wall_s)}"
-        yield from (f"    {line}" for line in (need.sentence, need.todo) if line and not line.startswith(RERUN))
-    if any(need.todo.startswith(RERUN) for need in blocking):
+        todo = "" if need.suggests_rerun else need.todo
+        yield from (f"    {line}" for line in (need.sentence, todo) if line)
+    if any(need.suggests_rerun for need in blocking):
         yield "To re-run a check, on a node that reports it: quorate check NAME"
 
 

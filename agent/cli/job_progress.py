@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 import typer
@@ -164,7 +164,7 @@ class _Follower:
                 note(f"  {event.node}: {event.sentence}")
                 self._event, self._printed = event.number, self._clock.now()
         if job.outcome is None and job.activity != job.step:
-            self._print(job.activity.removeprefix(f"{job.step}: "))
+            self._print(replace(job, sentence=job.progress or job.sentence).activity)
 
     def _print(self, line: str) -> None:
         quiet_s = ROLLOUT_QUIET_S if self.job.kind == "rollout" else QUIET_S

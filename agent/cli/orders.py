@@ -54,7 +54,7 @@ def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | 
     answer = client.post(f"/api/v1/groups/{group}/orders/plan", body, also=unknown_route, is_repeatable=True)
     if answer.status not in unknown_route:
         return answer.node, answer.parsed(PlanStatus)
-    if answer.sentence == "unknown group":
+    if client.only(answer.node).get(f"/api/v1/groups/{group}", also=HTTPStatus.NOT_FOUND).status == HTTPStatus.NOT_FOUND:
         raise Refused(f"the agent on {answer.node} does not know the group {group}. Check its configuration, and restart it")
     raise Refused(f"the agent on {answer.node} is too old for this command. Finish the upgrade first")
 

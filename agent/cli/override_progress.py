@@ -16,7 +16,7 @@ from agent.cli.options import note
 from agent.decision.command import IntentOutcome
 from agent.decision.order import ABANDONED_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, ServiceState
-from agent.reporting.group_status import UNHEARD, is_streaming
+from agent.reporting.group_status import is_streaming
 from agent.reporting.orders import percent_of, progress_text
 from agent.reporting.status import GroupStatus, MemberStatus, OrderStatus
 from agent.reporting.verdict import error_line
@@ -109,9 +109,9 @@ class OrderWatch:
             return Result("unknown", f"the order could not be withdrawn, and may still take effect. {self._see}", CANNOT_TELL)
         order = self._order
         if order.outcome != IntentOutcome.DONE:
-            is_cancelled = order.sentence.startswith("cancelled by")
-            sentence = f"{'the order was ' * is_cancelled}{order.sentence}. It changed no lease. {self._see}"
-            return Result("cancelled" if is_cancelled else str(order.outcome), sentence, INTERRUPTED if self._interrupted() else NO)
+            cause = f"the order was {order.sentence}" if order.is_cancelled else order.sentence
+            outcome = "cancelled" if order.is_cancelled else str(order.outcome)
+            return Result(outcome, f"{cause}. It changed no lease. {self._see}", INTERRUPTED if self._interrupted() else NO)
         is_decided = self._wait(self._is_promotion_over, WAIT_S)
         if not is_decided and self._interrupted():
             return Result("done", f"the order had already taken effect, and {order.sentence}. {self._see}", INTERRUPTED)
@@ -211,12 +211,12 @@ class OrderWatch:
 
 
 def _streams_from_leader(status: GroupStatus, node: str) -> bool:
-    reachable = (member for member in status.members if member.problem not in UNHEARD)
+    reachable = (member for member in status.members if member.is_reachable)
     return is_streaming(status, node) and any(member.name == node and member.upstream == status.leader for member in reachable)
 
 
 def _is_settled(member: MemberStatus) -> bool:
-    return member.healthy or member.diverged is not None or member.problem in UNHEARD
+    return member.healthy or member.diverged is not None or not member.is_reachable
 
 
 def _notes(status: GroupStatus) -> Iterator[str]:
@@ -226,7 +226,7 @@ def _notes(status: GroupStatus) -> Iterator[str]:
             rewind = member.diverged.may_rewind and status.engine == "postgres"
             command = OrderRequest(OrderKind.REINIT, member.name, rewind=rewind).command_line(status.name)
             yield f"{member.name} is kept read-only, because {member.diverged.sentence}. Save what you need from it, then run: {command}"
-        elif member.problem in UNHEARD:
+        elif not member.is_reachable:
             absent = "is left out as a voter" if member.name in status.left_out else "is unreachable"
             held = "" if status.engine == "service" or member.role == "witness" else " If it has extra writes, it is then kept read-only."
             yield f"{member.name} {absent}. Start its agent when the host is available.{held}"

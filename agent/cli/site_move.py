@@ -6,7 +6,6 @@ repeated after a partial failure. If each site has its own Consul, a switchover 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -24,7 +23,7 @@ from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.site_choice import groups_for_site, nodes_named
 from agent.decision.command import IntentOutcome
-from agent.reporting.orders import ONLY_TOO_EARLY, PlanStatus
+from agent.reporting.orders import PlanStatus
 from agent.reporting.site_switchover import running_primary, switchover_plan
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
@@ -133,25 +132,36 @@ def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient,
 
 
 def _in_terms_of_sites(plan: PlanStatus, status: GroupStatus, request: SiteRequest) -> str:
-    """A refusal may suggest a recovery of its group. The same one for the site suits all groups, and is then reported once."""
-    for_site = SiteRequest("recover", request.site, None).command_line(request.group)
-    refusal = plan.refusal.replace(f"quorate recover {status.name} --to {plan.node}", for_site)
-    for site in status.sites:
-        refusal = refusal.replace(f"--assume-down {','.join(site.nodes)}`", f"--assume-down {site.name}`")
-    return refusal
+    """Return the plan's refusal with its suggested recovery, if any, written for the whole site.
+
+    That command suits all groups, so their refusals are equal and are reported once.
+    """
+    suggested = plan.suggested
+    if suggested is None:
+        return plan.refusal
+    assume_down = next(((site.name,) for site in status.sites if set(site.nodes) == set(suggested.assume_down)), suggested.assume_down)
+    for_site = SiteRequest("recover", request.site, None, assume_down)
+    return plan.refusal.replace(suggested.command_line(status.name), for_site.command_line(request.group))
 
 
 def _refusal(moves: Sequence[Move]) -> str:
-    """One message for all groups. A wait is reported only if nothing else is wrong, and then the longest."""
-    groups: dict[str, list[str]] = {}
+    """Combine the groups' refusals into one message. The longest wait is reported only if nothing else is wrong."""
+    groups_by_refusal: dict[str, list[str]] = {}
+    waits: list[tuple[int, str]] = []
     for move in moves:
-        if move.result is not None and move.result.exit_code != OK:
-            groups.setdefault(move.result.sentence, []).append(move.group)
-    waits = {sentence: int(found[1]) for sentence in groups if (found := re.search(rf"{ONLY_TOO_EARLY} (\d+)", sentence))}
-    if waits and waits.keys() == groups.keys():
-        return f"nothing was changed, because {max(waits, key=waits.__getitem__)}"
-    reasons = [f"{', '.join(names)}: {sentence}" for sentence, names in groups.items() if sentence not in waits]
-    return ". ".join(("nothing was changed", *reasons)) if reasons else ""
+        if move.result is None or move.result.exit_code == OK:
+            continue
+        if move.plan is not None and move.plan.retry_after_s is not None:
+            waits.append((move.plan.retry_after_s, move.result.sentence))
+        else:
+            groups_by_refusal.setdefault(move.result.sentence, []).append(move.group)
+    if groups_by_refusal:
+        reasons = (f"{', '.join(groups)}: {refusal}" for refusal, groups in groups_by_refusal.items())
+        return ". ".join(("nothing was changed", *reasons))
+    if waits:
+        _, longest = max(waits)
+        return f"nothing was changed, because {longest}"
+    return ""
 
 
 def _print_plans(plans: Sequence[PlanStatus], output: Output) -> None:

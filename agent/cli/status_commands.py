@@ -128,7 +128,7 @@ def explain(group: GroupArgument, *, asked: Asked) -> None:
 
 def explain_lines(explanation: Explanation) -> list[str]:
     """The explanation as a person reads it."""
-    from agent.decision.explain import NO_CANDIDATE  # noqa: PLC0415 - slow; only when a command runs
+    from agent.decision.explain import NO_CANDIDATE, Blocker  # noqa: PLC0415 - slow; only when a command runs
     from agent.decision.situation import Situation  # noqa: PLC0415 - the same
 
     meaning = next((f" ({each.sentence})" for each in Situation if each.value == explanation.situation), "")
@@ -137,12 +137,13 @@ def explain_lines(explanation: Explanation) -> list[str]:
         lines.append(f"Writes are stalled: {explanation.waiting}")
     elif explanation.writes_refused:
         lines.append(f"Writes fail on {explanation.writes_refused}")
-    listed_below = {f"{member}: {reason}" for member, reason in explanation.rejected}
+    summaries = {reason.sentence for reason in explanation.reasons if reason.blocker == Blocker.NO_HEIR}
+    listed_below = {reason.sentence for reason in explanation.reasons if reason.members} - summaries
     if explanation.failover_possible:
         first, *rest = explanation.heirs
         lines.append(f"Failover candidate: {first}" + (f" (then {', '.join(rest)})" if rest else ""))
     else:
-        blocking = (NO_CANDIDATE if reason.startswith(NO_CANDIDATE) else reason for reason in explanation.blocking)
+        blocking = (NO_CANDIDATE if reason in summaries else reason for reason in explanation.blocking)
         lines += ["Failover is NOT possible:", *(f"  {reason}" for reason in blocking if reason not in listed_below)]
     sections = {
         "Not eligible": [f"{member} ({reason})" for member, reason in explanation.rejected],

@@ -12,11 +12,11 @@ from rich.text import Text
 
 from agent.cli.traffic_view import traffic_lines
 from agent.coordination.history import LED_ANEW, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
-from agent.decision.explain import NO_CANDIDATE, PAUSED, Blocker
+from agent.decision.explain import PAUSED, Blocker
 from agent.decision.group import FenceLayer
 from agent.decision.view import ServiceState, VipState
 from agent.reporting.backup_status import BackupStatus
-from agent.reporting.group_status import DIVERGED, UNHEARD
+from agent.reporting.group_status import DIVERGED
 from agent.reporting.job_status import JobOutcome, JobsStatus
 from agent.reporting.orders import progress_text
 from agent.reporting.status import (
@@ -36,7 +36,7 @@ from agent.reporting.status import (
     lasting,
     state_label,
 )
-from agent.reporting.verdict import LAST_ERROR, error_line
+from agent.reporting.verdict import error_line
 from agent.toolkit.words import size_text
 
 COLOURS = {"healthy": "green", "degraded": "yellow", "unhealthy": "red", "unknown": "yellow"}
@@ -142,7 +142,7 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
     for member in group.members:
         if member.last_error and (line := error_line(member.name, member.last_error)) not in said:
             yield Text(f"  {line}", "red")
-        if member.problem.startswith(DIVERGED) and (line := f"{member.name}: {member.problem}") not in said:
+        if _is_kept_read_only(member) and (line := f"{member.name}: {member.problem}") not in said:
             yield Text(f"  {line}", "red")
         if member.rebuild is not None:
             yield Text(f"  {member.name} is being rebuilt: {progress_text(member.rebuild)}")
@@ -160,6 +160,10 @@ def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> It
         )
 
 
+def _is_kept_read_only(member: MemberStatus) -> bool:
+    return member.diverged is not None and member.rebuild is None
+
+
 def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:
     """The one thing that somebody who was just woken has to know, and what to do."""
     verdict = group.verdict
@@ -167,8 +171,8 @@ def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:
         yield Text(f"{group.name}: {group.sentence} (state: {group.situation})", "bold")
         return
     yield Text(verdict.sentence, LEVEL_COLOURS[verdict.level])
-    why, marker, error = verdict.why.partition(LAST_ERROR)
-    yield from (Text(f"  {line}") for line in (why.removesuffix("; "), f"{marker}{error}", pause) if line)
+    why_lines = verdict.why_lines or (verdict.why,)
+    yield from (Text(f"  {line}") for line in (*why_lines, pause) if line)
     for step in (verdict.step, verdict.alternative):
         if step.words:
             separator = ":\n    " if step.note else ": "  # an override is long, and must not be wrapped
@@ -183,27 +187,39 @@ def _problems(group: GroupStatus, said: str) -> Iterator[str]:
         yield f"{PAUSED}, so automatic failover is off"
     if group.lost_site is not None:  # the rest follows from it
         return
-    summarised = "".join(reason for reason in group.blocking if reason.startswith(NO_CANDIDATE))
+    repeated = _repeated_reasons(group)
     for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
-        member, _, why = reason.partition(": ")
-        if reason not in said and f"{member} ({why})" not in summarised and not (group.paused and reason == PAUSED):
+        if reason not in said and reason not in repeated:
             yield f"failover is blocked; {reason}"
-    yield from (problem for problem in _faults(group) if (problem.partition(": ")[2] or problem) not in said)
+    for subject, fault in _faults(group):
+        if fault not in said:
+            yield f"{subject}: {fault}" if subject else fault
 
 
-def _faults(group: GroupStatus) -> Iterator[str]:
+def _repeated_reasons(group: GroupStatus) -> set[str]:
+    """Return the blocking reasons that another line already states: the pause, and objections in the summary of all candidates."""
+    summarised = {member for reason in group.reasons if reason.blocker == Blocker.NO_HEIR for member in reason.members}
+    return {
+        reason.sentence
+        for reason in group.reasons
+        if reason.blocker == Blocker.PAUSED or (reason.blocker != Blocker.NO_HEIR and summarised.intersection(reason.members))
+    }
+
+
+def _faults(group: GroupStatus) -> Iterator[tuple[str, str]]:
+    """Yield each problem with replication, fencing or client routing, as a subject and a message."""
     if group.sync_wait is not None:
-        yield _sync_wait(group.sync_wait)
+        yield "", _sync_wait(group.sync_wait)
     missing = sorted(set(group.fences.required) - set(group.fences.standing))
     if missing and not group.paused:  # a pause removes the fences on purpose
-        yield f"required fencing is not in place: {', '.join(missing)}"
+        yield "required fencing is not in place", ", ".join(missing)
     for member in group.members:
-        yield from (f"{member.name}: {route.sentence}" for route in member.routes if route.state is VipState.CONFLICT)
-        yield from (f"{member.name}: {signpost.name}: {signpost.sentence}" for signpost in member.signposts if signpost.sentence)
+        yield from ((member.name, route.sentence) for route in member.routes if route.state is VipState.CONFLICT)
+        yield from ((member.name, f"{signpost.name}: {signpost.sentence}") for signpost in member.signposts if signpost.sentence)
     if group.fences.refused:
-        yield f"the watchdog could not be armed: {group.fences.refused}"
+        yield "the watchdog could not be armed", group.fences.refused
     if group.fences.kernel_problem and FenceLayer.KERNEL in group.fences.required:
-        yield f"the kernel fence is not armed: {group.fences.kernel_problem}"
+        yield "the kernel fence is not armed", group.fences.kernel_problem
 
 
 def _sync_wait(wait: SyncWaitStatus) -> str:
@@ -266,9 +282,7 @@ def _members(group: GroupStatus, columns: int) -> Table:
     shown = _fitting(more, columns - taken - 4 - max(map(len, roles), default=0) - READABLE)
     table = Table(f"  {titles[0]}", *titles[1:], "Role", "Health", *shown, box=None, pad_edge=False)
     for place, member in enumerate(rows):
-        health = (
-            Text("healthy", "green") if member.healthy else Text(DIVERGED if member.problem.startswith(DIVERGED) else member.problem, "red")
-        )
+        health = Text("healthy", "green") if member.healthy else Text(DIVERGED if _is_kept_read_only(member) else member.problem, "red")
         role = Text(roles[place], "bold" if member.role is Role.LEADER else "")
         table.add_row(f"  {names[place][0]}", *names[place][1:], role, health, *(more[title][place] or NONE for title in shown))
     return table
@@ -331,7 +345,7 @@ def _fitting(more: Mapping[str, Sequence[str]], left: int) -> list[str]:
 
 def _behind(member: MemberStatus) -> str:
     """The replication lag; empty if there is none, or if the member's current position is not known."""
-    if not member.lag_bytes or not _is_running(member) or member.problem in UNHEARD:
+    if not member.lag_bytes or not _is_running(member) or not member.is_reachable:
         return ""
     late = f", {member.lag_s:.0f} s" if member.lag_s is not None and member.lag_s >= 1 else ""
     return f"{size_text(member.lag_bytes)}{late}"

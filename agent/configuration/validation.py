@@ -19,7 +19,7 @@ from pydantic_core import ErrorDetails
 
 from agent.configuration.document import Path, Problem, Spot, Tree
 from agent.configuration.spelling import Meant, chosen, meant
-from agent.configuration.wording import known_keys, nearest, sentence_of
+from agent.configuration.wording import closest_key, known_keys, sentence_of
 
 ModelT = TypeVar("ModelT", bound=BaseModel)
 
@@ -190,4 +190,4 @@ def _suggested(fault: ErrorDetails, path: Path, model: type[BaseModel], section:
     """The key that an unknown one is most like: that it is missing need not be said again."""
     if fault["type"] != "extra_forbidden" or not path:
         return ""
-    return nearest(str(path[-1]), section.known(model, path)).removeprefix(" (did you mean ").removesuffix("?)")
+    return closest_key(str(path[-1]), section.known(model, path))

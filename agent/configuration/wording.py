@@ -142,11 +142,17 @@ def not_yet(written: str, choices: Iterable[str]) -> str:
     return f"{written} is not available in this version of quorate; expected {' or '.join(choices)}"
 
 
-def nearest(name: str, known: Iterable[str]) -> str:
-    """` (did you mean X?)` with the plain known name that is most like this one, or nothing (a name in the file may be anything)."""
+def closest_key(name: str, known: Iterable[str]) -> str:
+    """Return the known key that is most similar to `name`, or an empty string. Names that do not look like keys are never suggested."""
     by_form = {candidate.lower().replace("-", "_"): candidate for candidate in known if looks_like_a_key(candidate)}
-    near = difflib.get_close_matches(name.lower().replace("-", "_")[:100], tuple(by_form), n=1, cutoff=0.6)
-    return f" (did you mean {by_form[near[0]]}?)" if near else ""
+    matches = difflib.get_close_matches(name.lower().replace("-", "_")[:100], tuple(by_form), n=1, cutoff=0.6)
+    return by_form[matches[0]] if matches else ""
+
+
+def nearest(name: str, known: Iterable[str]) -> str:
+    """Return ` (did you mean KEY?)` for the closest known key, or an empty string."""
+    key = closest_key(name, known)
+    return f" (did you mean {key}?)" if key else ""
 
 
 def quoted(path: Path, written: str | None) -> str:

@@ -41,6 +41,8 @@ class ReportedCheck:
     causes: tuple[str, ...] = ()
     is_alert_only: bool = False
     """The check is unhealthy, but actions must treat it as unknown, which is then its `status`."""
+    is_missing: bool = False
+    """A gate names a component that the check does not have."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,7 +37,9 @@ async def withdraw(coordinator: Coordinator, group: str, identity: str, who: str
     """Close an order unless it has ended already, and return it as it stands then. A rebuild that has begun continues."""
     found = await _find(coordinator, group, identity, timeout_s)
     if found is not None and found[0].outcome is None:
-        await coordinator.transact((closing(group, *found, IntentOutcome.REFUSED, f"cancelled by {who}"),), timeout_s)
+        order, index = found
+        operation = closing(group, replace(order, cancelled_by=who), index, IntentOutcome.REFUSED, f"cancelled by {who}")
+        await coordinator.transact((operation,), timeout_s)
     return await read(coordinator, group, identity, timeout_s)
 
 

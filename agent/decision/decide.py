@@ -54,8 +54,12 @@ class Decision:
         """
         if self.situation is Situation.WAITING and self.sync_wait is not None:
             return self.sync_wait.sentence
-        acting = [r for r in self.rules if not r.name.endswith("-busy")]
-        return acting[0].sentence if acting else self.situation.sentence
+        return self.situation.sentence if self.acting_rule is None else self.acting_rule.sentence
+
+    @property
+    def acting_rule(self) -> Rule | None:
+        """Return the first matching rule that does more than wait for a command in progress."""
+        return next((rule for rule in self.rules if not rule.name.endswith("-busy")), None)
 
 
 def decide(memory: Memory, view: View, engine: Engine, now: Instant) -> Decision:

@@ -51,6 +51,8 @@ class Reason:
     blocker: Blocker
     sentence: str
     stops: bool = True
+    members: tuple[str, ...] = ()
+    """The members whose objection `sentence` quotes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +72,6 @@ class Outlook:
 
 NO_CANDIDATE = "no failover candidate"
 PAUSED = "the group is paused"
-"""The command line compares this with the answers of agents of any version: do not reword it."""
 MOST_CAUSES = 3
 """How many ineligible members one message lists. `rejected` has all of them."""
 BY_MEMBER = {Kind.LAG: Blocker.LAG, Kind.SYNC_SET: Blocker.SYNC_SET, Kind.TERMS: Blocker.TERMS_DIFFER}
@@ -109,11 +110,13 @@ def _no_lease(ctx: Context) -> str:
     return undecided(ctx) or "the group is being bootstrapped"
 
 
-def _nobody(ranking: Ranking) -> str:
-    """Return the message for a group without a candidate, with the reasons against the first few members."""
-    causes = [f"{name} ({each.sentence})" for name, each in sorted(ranking.objections.items()) if each.kind is not Kind.LEADS]
-    more = f" and {len(causes) - MOST_CAUSES} more" if len(causes) > MOST_CAUSES else ""
-    return f"{NO_CANDIDATE}: {', '.join(causes[:MOST_CAUSES]) or 'the group has no other member'}{more}"
+def _nobody(ranking: Ranking) -> Reason:
+    """Return the reason for a group without a candidate, which quotes the objections to the first few members."""
+    members = sorted(name for name, objection in ranking.objections.items() if objection.kind is not Kind.LEADS)
+    quoted = tuple(members[:MOST_CAUSES])
+    causes = ", ".join(f"{name} ({ranking.objections[name].sentence})" for name in quoted)
+    more = f" and {len(members) - MOST_CAUSES} more" if len(members) > MOST_CAUSES else ""
+    return Reason(Blocker.NO_HEIR, f"{NO_CANDIDATE}: {causes or 'the group has no other member'}{more}", members=quoted)
 
 
 def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Iterator[Reason]:
@@ -131,7 +134,7 @@ def _of_the_group(ctx: Context, ranking: Ranking, heirs: tuple[str, ...]) -> Ite
         (ctx.is_restored, Reason(Blocker.WENT_BACK, distrust)),
         (record.paused, Reason(Blocker.PAUSED, PAUSED)),
         (awaits_site(ctx), Reason(Blocker.AWAITING_SITE, Situation.AWAITING_SITE.sentence)),
-        (not heirs, Reason(Blocker.NO_HEIR, _nobody(ranking))),
+        (not heirs, _nobody(ranking)),
         (len(voters) < record.votes_needed, Reason(Blocker.TOO_FEW_VOTERS, few)),
         (bool(ctx.vetoes) and not ctx.is_restored, Reason(Blocker.VETO, f"risk of split brain: {seen}")),
     )
@@ -151,7 +154,7 @@ def _of_members(ranking: Ranking, heirs: tuple[str, ...]) -> Iterator[Reason]:
     """Yield the objections to members that have their own blocker name. They prevent a failover only if there is no candidate."""
     for name, objection in sorted(ranking.objections.items()):
         if objection.kind in BY_MEMBER:
-            yield Reason(BY_MEMBER[objection.kind], f"{name}: {objection.sentence}", stops=not heirs)
+            yield Reason(BY_MEMBER[objection.kind], f"{name}: {objection.sentence}", stops=not heirs, members=(name,))
 
 
 def _of_this_node(ctx: Context, heirs: tuple[str, ...]) -> Iterator[Reason]:

@@ -52,6 +52,22 @@ class OrderRequest:
 
 
 @dataclass(frozen=True, slots=True)
+class Refusal:
+    """Why an order cannot be carried out, and what the operator can do about it."""
+
+    cause: str
+    advice: str = ""
+    suggested: OrderRequest | None = None
+    """The recovery whose command line `advice` quotes."""
+    retry_after_s: int | None = None
+    """Set if the refusal ends by itself after this time."""
+
+    @property
+    def sentence(self) -> str:
+        return f"{self.cause}. {self.advice}" if self.advice else self.cause
+
+
+@dataclass(frozen=True, slots=True)
 class DataLoss:
     """The data that an order may lose. `lost_bytes` is what is known to be missing, so it is a lower bound, or None if unknown.
 
@@ -94,6 +110,7 @@ class Order:
     why: str = ""
     outcome: IntentOutcome | None = None
     sentence: str = ""
+    cancelled_by: str = ""
 
     @property
     def summary(self) -> str:

@@ -1,4 +1,4 @@
-"""The preconditions of orders. Each function returns the reason for a refusal, or an empty string. Pure.
+"""The preconditions of orders. Each function returns a Refusal, or None if it has no objection. Pure.
 
 They are evaluated twice: by the node that plans an order, and by the named member just before it writes the lease.
 """
@@ -12,7 +12,7 @@ from dataclasses import replace
 from agent.decision import candidate
 from agent.decision.context import Context
 from agent.decision.lease import LeaseState, is_of_a_newer_version
-from agent.decision.order import SILENCE_S, OrderRequest, Recollection
+from agent.decision.order import SILENCE_S, OrderKind, OrderRequest, Recollection, Refusal
 from agent.decision.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.view import MemberView, ServiceState
 from agent.decision.wording import state_text
@@ -55,83 +55,85 @@ def running_primary(ctx: Context) -> MemberView | None:
     return next((member for member in reachable(ctx).values() if member.state is ServiceState.PRIMARY), None)
 
 
-def common_refusal(ctx: Context, node: str) -> str:
-    """Return a reason that forbids any order for `node`, or an empty string."""
+def common_refusal(ctx: Context, node: str) -> Refusal | None:
+    """Return a reason that forbids any order for `node`, or None."""
     name = ctx.group.name
     entry = ctx.view.lease.entry
     nodes = reachable(ctx)
     if node not in ctx.group.members:
-        return f"{node} is not a member of {name}; members: {', '.join(sorted(ctx.group.members))}"
+        return Refusal(f"{node} is not a member of {name}; members: {', '.join(sorted(ctx.group.members))}")
     if ctx.is_blind and ctx.group.active_site is not None:
-        return f"{ctx.view.node} cannot reach the coordinator of site {ctx.group.active_site}. Restore the connection, or use another host"
+        cause = f"{ctx.view.node} cannot reach the coordinator of site {ctx.group.active_site}"
+        return Refusal(cause, "Restore the connection, or use another host")
     if ctx.is_blind:
-        return (
-            f"{ctx.view.node} cannot reach the coordinator. Restore the connection. If Consul is permanently lost, configure a new, empty"
-            " one on every host and restart the agents"
-        )
+        advice = "Restore the connection. If Consul is permanently lost, configure a new, empty one on every host and restart the agents"
+        return Refusal(f"{ctx.view.node} cannot reach the coordinator", advice)
     if ctx.record is None and entry is not None and is_of_a_newer_version(entry.value):
-        return f"a newer version of quorate wrote the lease. Upgrade the agent on {ctx.view.node}"
+        return Refusal("a newer version of quorate wrote the lease", f"Upgrade the agent on {ctx.view.node}")
     if old := [other for other, member in nodes.items() if member.recollection is None]:
-        return f"the agent on {', '.join(old)} is too old for this command. Finish the upgrade first"
+        return Refusal(f"the agent on {', '.join(old)} is too old for this command", "Finish the upgrade first")
     if node not in nodes:
-        return f"the agent on {node} is unreachable. Start it, or name another member"
+        return Refusal(f"the agent on {node} is unreachable", "Start it, or name another member")
     if doubled := [member for member in nodes.values() if member.is_double]:
-        return f"{doubled[0].name}: {doubled[0].problem}"
-    return f"{node} is shutting down" if nodes[node].is_shutting_down else ""
+        return Refusal(f"{doubled[0].name}: {doubled[0].problem}")
+    return Refusal(f"{node} is shutting down") if nodes[node].is_shutting_down else None
 
 
 # ------------------------------------------------------------------ failover
 
 
-def failover_refusal(ctx: Context, node: str) -> str:
-    """Return why a forced failover to `node` is refused, or an empty string.
+def failover_refusal(ctx: Context, node: str) -> Refusal | None:
+    """Return why a forced failover to `node` is refused, or None.
 
     A forced failover waives objections to one member. It never waives anything that prevents two primaries.
     """
     return common_refusal(ctx, node) or lease_is_not_free(ctx, node) or is_not_needed(ctx) or _cannot_be_forced(ctx, node)
 
 
-def lease_is_not_free(ctx: Context, node: str) -> str:
+def lease_is_not_free(ctx: Context, node: str) -> Refusal | None:
     record = ctx.record
     name = ctx.group.name
-    recover = f"Use `quorate recover {name} --to {node}`"
+    recovery = OrderRequest(OrderKind.RECOVER, node)
+    use_recovery = f"Use `{recovery.command_line(name)}`"
     if record is None or is_untrusted(ctx):
-        return f"the coordinator has no valid lease for {name}. {recover}"
+        return Refusal(f"the coordinator has no valid lease for {name}", use_recovery, recovery)
+    holder = record.holder
     if record.paused:
-        return (
-            f"the group is paused. Run `quorate resume {name}`; if {record.holder} is permanently lost, `quorate status` names the command"
-        )
+        advice = f"Run `quorate resume {name}`; if {holder} is permanently lost, `quorate status` names the command"
+        return Refusal("the group is paused", advice)
     if ctx.vetoes:
-        return f"{ctx.vetoes[0].node} still accepts writes. Stop it first"
+        return Refusal(f"{ctx.vetoes[0].node} still accepts writes", "Stop it first")
     if not (record.is_vacant or ctx.is_expired):
         if ctx.leader is not None and ctx.leader.state is ServiceState.PRIMARY and ctx.lease_silence_s < record.terms.ttl_s / 2:
-            return f"{record.holder} is the primary and renews its lease. Use `quorate switchover {name} --to {node}`"
-        return f"{record.holder} still holds the lease. Wait until it expires; `quorate status` then names the command"
+            return Refusal(f"{holder} is the primary and renews its lease", f"Use `quorate switchover {name} --to {node}`")
+        return Refusal(f"{holder} still holds the lease", "Wait until it expires; `quorate status` then names the command")
     if not ctx.is_vacancy:
-        votes = f"{len(ctx.votes)} of the {record.votes_needed} required voters report {record.holder} as down"
-        return f"{votes}. {recover} if the others are lost"
-    return ""
+        votes = f"{len(ctx.votes)} of the {record.votes_needed} required voters report {holder} as down"
+        return Refusal(votes, f"{use_recovery} if the others are lost", recovery)
+    return None
 
 
-def is_not_needed(ctx: Context) -> str:
+def is_not_needed(ctx: Context) -> Refusal | None:
     eligible = ctx.ranking.eligible_soon
-    return f"{eligible[0]} is eligible, and is promoted automatically" if eligible else ""
+    return Refusal(f"{eligible[0]} is eligible, and is promoted automatically") if eligible else None
 
 
-def _cannot_be_forced(ctx: Context, node: str) -> str:
+def _cannot_be_forced(ctx: Context, node: str) -> Refusal | None:
     assert ctx.record is not None
     member = ctx.view.members[node]
     objection = member.pending_restore or candidate.lasting_objection(node, ctx.group, ctx.record, ctx.view.members, ctx.engine, ctx.now)
     if not objection:
-        return ""
-    return f"{node} cannot be promoted ({objection}). Name another member, or use `quorate recover {ctx.group.name} --to {node}`"
+        return None
+    recovery = OrderRequest(OrderKind.RECOVER, node)
+    advice = f"Name another member, or use `{recovery.command_line(ctx.group.name)}`"
+    return Refusal(f"{node} cannot be promoted ({objection})", advice, recovery)
 
 
 # ------------------------------------------------------------------ recover
 
 
-def recovery_refusal(ctx: Context, request: OrderRequest) -> str:
-    """Return why a recovery is refused, or an empty string.
+def recovery_refusal(ctx: Context, request: OrderRequest) -> Refusal | None:
+    """Return why a recovery is refused, or None.
 
     Every node must either take part or be assumed down, and nothing may contradict that assumption.
     """
@@ -140,15 +142,16 @@ def recovery_refusal(ctx: Context, request: OrderRequest) -> str:
     nodes = known_nodes(ctx)
     named = ctx.view.members[request.node]
     if unknown := [name for name in request.assume_down if name not in nodes]:
-        return f"--assume-down: {unknown[0]} is not a node of {ctx.group.name}; nodes: {', '.join(nodes)}{_sites_text(ctx)}"
+        return Refusal(f"--assume-down: {unknown[0]} is not a node of {ctx.group.name}; nodes: {', '.join(nodes)}{_sites_text(ctx)}")
     silent = tuple(name for name in nodes if name not in reachable(ctx))
     if missing := [name for name in silent if name not in request.assume_down]:
-        command = replace(request, assume_down=silent).command_line(ctx.group.name)
-        return f"the agent on {', '.join(missing)} is unreachable. Start it or, if the host is powered off, run `{command}`"
+        suggested = replace(request, assume_down=silent)
+        advice = f"Start it or, if the host is powered off, run `{suggested.command_line(ctx.group.name)}`"
+        return Refusal(f"the agent on {', '.join(missing)} is unreachable", advice, suggested)
     if named.pending_restore:
-        return f"{request.node} cannot be promoted yet: {named.pending_restore}"
+        return Refusal(f"{request.node} cannot be promoted yet: {named.pending_restore}")
     if named.recollection is not None and named.recollection.is_empty:
-        return f"{request.node} has no data. Name another member, or restore a backup there and add --restored"
+        return Refusal(f"{request.node} has no data", "Name another member, or restore a backup there and add --restored")
     return _is_not_down(ctx, request.assume_down)
 
 
@@ -156,19 +159,21 @@ def _sites_text(ctx: Context) -> str:
     return "" if ctx.group.sites is None else f"; sites: {', '.join(sorted({*ctx.group.sites.of.values()}))}"
 
 
-def _is_not_down(ctx: Context, nodes: Collection[str]) -> str:
+def _is_not_down(ctx: Context, nodes: Collection[str]) -> Refusal | None:
     for node in nodes:
         if node in reachable(ctx):
-            return f"the agent on {node} is running. Leave it out of --assume-down"
+            return Refusal(f"the agent on {node} is running", "Leave it out of --assume-down")
         if is_seen_as_primary(ctx, node):
-            return f"{node} is the primary, but its agent is not seen here. Start that agent, or give all nodes its coordinator"
+            return Refusal(f"{node} is the primary, but its agent is not seen here", "Start that agent, or give all nodes its coordinator")
     left_s = max((SILENCE_S - silence_s(ctx, node) for node in nodes), default=0.0)
     if left_s > 0:
-        return f"a node can be assumed down only after {SILENCE_S:.0f} s without a sign of life. Try again in {math.ceil(left_s)} s"
+        wait_s = math.ceil(left_s)
+        cause = f"a node can be assumed down only after {SILENCE_S:.0f} s without a sign of life"
+        return Refusal(cause, f"Try again in {wait_s} s", retry_after_s=wait_s)
     for name, member in reachable(ctx).items():  # after the wait, because a standby notices a dead host only at its own timeout
         if member.receiving and member.upstream in nodes:
-            return f"{name} is still streaming from {member.upstream}. Stop the server on {member.upstream}, or start its agent"
-    return ""
+            return Refusal(f"{name} is still streaming from {member.upstream}", f"Stop the server on {member.upstream}, or start its agent")
+    return None
 
 
 def is_seen_as_primary(ctx: Context, node: str) -> bool:
@@ -197,20 +202,20 @@ def signs_of_life(ctx: Context, node: str) -> Iterator[Instant]:
 # ------------------------------------------------------------------ reinit
 
 
-def reinit_refusal(ctx: Context, node: str) -> str:
-    """Return why a rebuild of `node` is refused, or an empty string. A member's data is replaced only while another is the primary."""
+def reinit_refusal(ctx: Context, node: str) -> Refusal | None:
+    """Return why a rebuild of `node` is refused, or None. A member's data is replaced only while another is the primary."""
     if not ctx.engine.has_data:
-        return f"{ctx.group.name} is a service group, which has no data to rebuild. Use `quorate restart`"
+        return Refusal(f"{ctx.group.name} is a service group, which has no data to rebuild", "Use `quorate restart`")
     if refusal := common_refusal(ctx, node):
         return refusal
     record = ctx.record
     if record is None or ctx.is_restored or record.state is not LeaseState.HELD or record.holder not in reachable(ctx):
-        return f"{ctx.group.name} has no primary to copy from. See: quorate status {ctx.group.name}"
+        return Refusal(f"{ctx.group.name} has no primary to copy from", f"See: quorate status {ctx.group.name}")
     if record.holder == node:
-        return f"{node} is the leader. Switch over to another member first"
+        return Refusal(f"{node} is the leader", "Switch over to another member first")
     if record.paused:
-        return f"the group is paused. Run `quorate resume {ctx.group.name}` first"
+        return Refusal("the group is paused", f"Run `quorate resume {ctx.group.name}` first")
     state = ctx.view.members[record.holder].state
     if state is ServiceState.PRIMARY:
-        return ""
-    return f"there is no primary to copy from: {state_text(ctx.group.engine, state, record.holder)}"
+        return None
+    return Refusal(f"there is no primary to copy from: {state_text(ctx.group.engine, state, record.holder)}")

@@ -18,7 +18,7 @@ from agent.decision.command import RejoinMode
 from agent.decision.context import Context
 from agent.decision.divergence import extra_bytes, is_on_the_timeline_of
 from agent.decision.lease import LeaseState, Position
-from agent.decision.order import DataLoss, Order, OrderKind, OrderRequest
+from agent.decision.order import DataLoss, Order, OrderKind, OrderRequest, Refusal
 from agent.decision.order_checks import reachable, running_primary
 from agent.decision.view import MemberView, ServiceState, Storage
 from agent.toolkit.instant import observer_elapsed_s
@@ -37,7 +37,7 @@ class OrderPlan:
 
     request: OrderRequest
     order: Order | None = None
-    refusal: str = ""
+    refusal: Refusal | None = None
     steps: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     token: str = ""
@@ -279,23 +279,25 @@ def _recovery_epoch(ctx: Context, request: OrderRequest, wall_s: float) -> int:
     return epoch + (epoch + (group.active_site < ctx.view.standby_site.name)) % 2
 
 
-def _needs_no_recovery(ctx: Context, request: OrderRequest) -> str:
+def _needs_no_recovery(ctx: Context, request: OrderRequest) -> Refusal | None:
     primary = running_primary(ctx)
     record = ctx.record
     name = ctx.group.name
     if request.restored:
-        return "" if ctx.engine.has_data else f"--restored does not apply to {name}, which has no data"
+        return None if ctx.engine.has_data else Refusal(f"--restored does not apply to {name}, which has no data")
     if primary is None or record is None or order_checks.is_untrusted(ctx) or record.state is not LeaseState.HELD:
-        return ""
+        return None
     if ctx.view.standby_site is not None and primary.name not in record.voters:  # each site has a lease
-        return ""
+        return None
     if primary.name not in ctx.group.voters and not record.paused:  # a planned move
-        backlog = size_text(ctx.view.members[request.node].replay_lag_bytes or 0)
-        is_behind = has_replay_backlog(ctx.view.members[request.node])
-        return f"{request.node} still has {backlog} of WAL to replay, and clients would have to wait for it" if is_behind else ""
+        target = ctx.view.members[request.node]
+        if not has_replay_backlog(target):
+            return None
+        backlog = size_text(target.replay_lag_bytes or 0)
+        return Refusal(f"{request.node} still has {backlog} of WAL to replay, and clients would have to wait for it")
     instead = f"quorate resume {name}" if record.paused else f"quorate switchover {name} --to {request.node}"
     is_leader = primary.name == request.node and not record.paused
-    return f"{primary.name} is the primary, and the group needs no recovery" + ("" if is_leader else f". Use `{instead}`")
+    return Refusal(f"{primary.name} is the primary, and the group needs no recovery", "" if is_leader else f"Use `{instead}`")
 
 
 def _recovery_steps(ctx: Context, order: Order) -> Iterator[str]:

@@ -62,8 +62,10 @@ def may_force(ctx: Context) -> bool:
 
 
 def failover_obstacle(ctx: Context, order: Order) -> str:
-    if refusal := order_checks.failover_refusal(ctx, ctx.view.node) or next(iter(safeguards.forbids_takeover(ctx)), ""):
-        return refusal
+    if refusal := order_checks.failover_refusal(ctx, ctx.view.node):
+        return refusal.sentence
+    if reason := next(iter(safeguards.forbids_takeover(ctx)), ""):
+        return reason
     assert ctx.record is not None
     if ctx.record.is_vacant and not ctx.has_heard_the_others:
         return "too many voters are unreachable"
@@ -191,7 +193,7 @@ def _recovery_failure(ctx: Context, found: OpenOrder) -> str:
     """Why the named member gives up at once."""
     order = found.order
     if refusal := order_checks.recovery_refusal(ctx, order.request):
-        return refusal
+        return refusal.sentence
     if not {*order.nodes} >= order_checks.reachable(ctx).keys():
         return "a node has appeared since the plan was made"
     if order.keeps_primary:
@@ -300,8 +302,10 @@ def _judge_rebuild(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] 
     last = _last_attempt(ctx, found.order)
     if last is not None and _next_mode(ctx, found.order) is None:
         return IntentOutcome.DONE if last.ok else IntentOutcome.REFUSED, last.sentence
-    if refusal := why_void(ctx, found) or order_checks.reinit_refusal(ctx, ctx.view.node):
-        return IntentOutcome.REFUSED, refusal
+    if reason := why_void(ctx, found):
+        return IntentOutcome.REFUSED, reason
+    if refusal := order_checks.reinit_refusal(ctx, ctx.view.node):
+        return IntentOutcome.REFUSED, refusal.sentence
     is_late = last is None and observer_elapsed_s(found.seen, ctx.now) >= ORDER_TIMEOUT_S
     return (IntentOutcome.EXPIRED, f"{ctx.view.node} is busy with another change to its service") if is_late else None
 

@@ -43,6 +43,7 @@ def job_status(job: Job) -> JobStatus:
         outcome=None,
         sentence=_activity(job),
         step="" if step is None else step.title,
+        progress=job.progress if _is_working(job) else "",
         step_number=min(job.step + 1, len(steps)),
         step_count=len(steps),
         node=None if job.runner is None else job.runner.node,
@@ -50,6 +51,12 @@ def job_status(job: Job) -> JobStatus:
         can_abort=not rules.abort_refusal(job, is_forced=False),
         way_back=step.way_back if step is not None and job.runner is None else "",
     )
+
+
+def _is_working(job: Job) -> bool:
+    """Return whether a step is running, rather than waiting for a node or an operator."""
+    awaits_confirmation = bool(job.question) and not job.confirmed_by
+    return job.current is not None and job.runner is not None and not job.is_aborting and not awaits_confirmation
 
 
 def _activity(job: Job) -> str:

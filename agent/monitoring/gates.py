@@ -32,7 +32,7 @@ from agent.monitoring.overview_exchange import OverviewExchange
 from agent.monitoring.scheduler import CheckState, Scheduler
 from agent.policies.gates import ComponentHealth, GateDecision, GateSpec, Needs, components_of, decide_gate, reported_health
 from agent.reporting.events import EventLog
-from agent.reporting.gate_status import NO_PART, gate_status, ha_status
+from agent.reporting.gate_status import gate_status, ha_status
 from agent.reporting.other_nodes import with_report
 from agent.reporting.status import GateStatus, HaStatus, OtherNode
 from agent.toolkit.clock import Clock
@@ -304,9 +304,10 @@ def _told(need: str, state: CheckState, taken: Instant, now: Instant) -> Reporte
     known = state.parts.get(part)
     if known is not None:
         return ReportedCheck(known.status, _lasted_s(known.since, now), sentence[:MAX_SENTENCE])
-    parts = ", ".join(sorted(state.parts)) or "none"
-    missing = sentence if state.facts is None else f"{check} {NO_PART} {part} (available: {parts})"
-    return ReportedCheck(Status.UNKNOWN, _lasted_s(taken, now), missing[:MAX_SENTENCE])
+    is_missing = state.facts is not None
+    if is_missing:
+        sentence = f"{check} has no part {part} (available: {', '.join(sorted(state.parts)) or 'none'})"
+    return ReportedCheck(Status.UNKNOWN, _lasted_s(taken, now), sentence[:MAX_SENTENCE], is_missing=is_missing)
 
 
 def _lasted_s(since: Instant | None, now: Instant) -> float:

@@ -17,6 +17,8 @@ from agent.decision.transaction import Operation, Verb
 from agent.group.loop import GroupLoop
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
+from agent.policies.alert_calls import MatchedAlerts
+from agent.policies.alert_message import AlertMessage
 from agent.remediation.intake import AlertIntake
 from agent.reporting.events import EventLog
 from agent.reporting.remediation_status import remediation_statuses
@@ -61,6 +63,10 @@ class Remediations:
             self._remediator = Remediator(*self._known)
         if self._remediator is not None:
             self._remediator.take(configuration)
+
+    async def receive(self, message: AlertMessage) -> MatchedAlerts:
+        """Record the remediations that the alerts trigger, without running them yet."""
+        return await self.intake.hear(message)
 
     async def runs(self) -> tuple[RemediationStatus, ...]:
         """The newest run of each remediation on each node. Raises CoordinationError."""

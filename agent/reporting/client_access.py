@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from agent.decision.view import RefusalCause, VipState
-from agent.reporting.group_status import UNHEARD
 from agent.reporting.status import GroupStatus, Role
 from agent.reporting.verdict import REMEDIES, REMEDY_COMMANDS
 
@@ -23,7 +22,7 @@ def client_problem(group: GroupStatus, former_leader: str | None = None) -> str:
 def needs_operator(group: GroupStatus) -> bool:
     """Whether commits wait in strict mode while every standby is unreachable or diverged, so that there is nothing to wait for."""
     standbys = (member for member in group.members if member.role is Role.STANDBY)
-    return _reports_no_standby(group) and all(member.diverged is not None or member.problem in UNHEARD for member in standbys)
+    return _reports_no_standby(group) and all(member.diverged is not None or not member.is_reachable for member in standbys)
 
 
 def _reports_no_standby(group: GroupStatus) -> bool:

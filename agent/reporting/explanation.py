@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 
 from agent.decision.decide import Decision
+from agent.reporting.group_status import reason_statuses
+from agent.reporting.status import ReasonStatus
 
 NOBODY: Mapping[str, str] = MappingProxyType({})
 
@@ -44,6 +46,8 @@ class Explanation:
     """What a failover or switchover would lose or delay."""
     writes_refused: str = ""
     """Why the running primary rejects or blocks writes; empty if it does not."""
+    reasons: tuple[ReasonStatus, ...] = ()
+    """The blocking and delaying reasons with their stable names. Empty if an older agent answered."""
 
 
 def build_explanation(group: str, node: str, decision: Decision, namesakes: Mapping[str, str] = NOBODY) -> Explanation:
@@ -63,5 +67,6 @@ def build_explanation(group: str, node: str, decision: Decision, namesakes: Mapp
             *(f"{name}: {sentence}" for name, sentence in namesakes.items()),
         ),
         blockers=tuple(dict.fromkeys(reason.blocker.value for reason in outlook.reasons)),
+        reasons=reason_statuses(outlook.reasons),
         waiting="" if decision.sync_wait is None else decision.sync_wait.sentence,
     )

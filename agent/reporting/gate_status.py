@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
 from agent.policies.gates import Component, ComponentHealth, GateDecision, GateSpec, GateState, components_of
@@ -12,9 +13,6 @@ from checks.base import Status
 
 MOST_TOLD = 3
 """Of what several nodes say of one check."""
-NO_PART = "has no part"
-"""In the message of a check that lacks a component. Agents of all versions send and compare it: do not reword it."""
-RERUN = "To re-run the check"
 _WELL = {True: "well", False: "not well", None: "unknown"}
 
 
@@ -55,8 +53,8 @@ def _need(component: Component, decision: GateDecision, checks: Mapping[str, Rep
     standing = decision.components[component.name]
     blocks = component.name in decision.blocking
     said = tuple(_said(component, checks)) if standing.is_well is not True else ()
-    todo = _todo(component, standing, checks) if blocks else ""
-    return NeedStatus(component.name, _WELL[standing.is_well], blocks, wall_s - standing.for_s, "; ".join(said[:MOST_TOLD]), todo)
+    need = NeedStatus(component.name, _WELL[standing.is_well], blocks, wall_s - standing.for_s, "; ".join(said[:MOST_TOLD]))
+    return _with_advice(need, component, standing, checks) if blocks else need
 
 
 def _said(component: Component, checks: Mapping[str, ReportedCheck]) -> Iterator[str]:
@@ -68,14 +66,14 @@ def _said(component: Component, checks: Mapping[str, ReportedCheck]) -> Iterator
             yield f"{node} reports {check.status.value}: {check.sentence}"
 
 
-def _todo(component: Component, standing: ComponentHealth, checks: Mapping[str, ReportedCheck]) -> str:
+def _with_advice(need: NeedStatus, component: Component, standing: ComponentHealth, checks: Mapping[str, ReportedCheck]) -> NeedStatus:
     silent = [node for node in component.nodes if node not in checks]
     if standing.is_well is None and silent:
-        return f"Make sure that the agent on {' and '.join(silent)} is running and can reach the coordinator"
+        return replace(need, todo=f"Make sure that the agent on {' and '.join(silent)} is running and can reach the coordinator")
     node = next((node for node in component.nodes if node in checks and checks[node].status is not Status.HEALTHY), component.nodes[0])
-    if node in checks and NO_PART in checks[node].sentence:
-        return "Correct the component's name in `needs`"
-    return f"{RERUN} on {node}: quorate check {component.name.partition('/')[0]}"
+    if node in checks and checks[node].is_missing:
+        return replace(need, todo="Correct the component's name in `needs`")
+    return replace(need, todo=f"To re-run the check on {node}: quorate check {component.name.partition('/')[0]}", suggests_rerun=True)
 
 
 # ------------------------------------------------------------------ ha

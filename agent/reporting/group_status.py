@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from agent.decision.candidate import terms_differ
 from agent.decision.durability import SyncWait
+from agent.decision.explain import Reason
 from agent.decision.failsafe import count_of, is_in_force
 from agent.decision.group import Durability, FenceLayer
 from agent.decision.lease import LeaseRecord, LeaseState, Position
@@ -20,6 +23,7 @@ from agent.reporting.status import (
     GroupStatus,
     IntentStatus,
     MemberStatus,
+    ReasonStatus,
     Role,
     SyncWaitStatus,
     VipStatus,
@@ -91,6 +95,10 @@ def _site_warnings(view: View, now: Instant) -> tuple[str, ...]:
     return (f"{view.node} cannot reach the coordinator of site {view.standby_site.name}, so the group cannot move there",)
 
 
+def reason_statuses(reasons: Iterable[Reason]) -> tuple[ReasonStatus, ...]:
+    return tuple(ReasonStatus(reason.blocker.value, reason.sentence, reason.members) for reason in reasons)
+
+
 def sync_wait_status(wait: SyncWait | None, now: Instant) -> SyncWaitStatus | None:
     """For whom commits wait, since when and for how long yet."""
     if wait is None:
@@ -142,7 +150,8 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
     leader, _ = leadership(view, now)
     role = _role(view, name, leader)
     problem = _problem(view, seen, role, leader, now)
-    routes, signposts = ((), ()) if seen is None else _routing(view, seen, is_current=problem not in UNHEARD)
+    current = seen if is_fresh(seen, view.group.renew_s, now) else None
+    routes, signposts = ((), ()) if seen is None else _routing(view, seen, is_current=current is not None)
     return MemberStatus(
         name=name,
         state=ServiceState.UNKNOWN if seen is None else seen.state,
@@ -152,19 +161,20 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
         receiving=seen is not None and seen.receiving,
         upstream=None if seen is None else seen.upstream,
         healthy=not problem,
-        has_archive_gap=seen is not None and problem not in UNHEARD and bool(seen.archive_gap),
+        has_archive_gap=current is not None and bool(current.archive_gap),
         problem=problem,
         heartbeat_age_s=None if seen is None else max(0.0, observer_elapsed_s(seen.moved, now)),
         routes=tuple(VipStatus(r.name, r.state, r.present, r.rival, r.sentence) for r in routes),
         signposts=signposts,
         strangers=() if seen is None else seen.strangers,
-        last_error="" if seen is None or problem in UNHEARD or seen.last_error in problem else seen.last_error,
-        replay_lag_bytes=None if seen is None or problem in UNHEARD else seen.replay_lag_bytes,
-        diverged=None if seen is None or problem in UNHEARD else seen.diverged,
-        rebuild=None if seen is None or problem in UNHEARD else seen.rebuild,
-        pending_restart=() if seen is None or problem in UNHEARD or seen.inventory is None else seen.inventory.pending_restart,
+        last_error="" if current is None or current.last_error in problem else current.last_error,
+        replay_lag_bytes=None if current is None else current.replay_lag_bytes,
+        diverged=None if current is None else current.diverged,
+        rebuild=None if current is None else current.rebuild,
+        pending_restart=() if current is None or current.inventory is None else current.inventory.pending_restart,
         site=view.group.site_of(name) or "",
         agent_version=seen.version if seen is not None and view.standby_site is not None else "",
+        is_reachable=current is not None,
     )
 
 
@@ -183,15 +193,14 @@ def _role(view: View, name: str, leader: str | None) -> Role:
     return Role.STANDBY if name in view.group.members else Role.WITNESS
 
 
-UNHEARD = ("agent has never been seen", "agent is unreachable")
 DIVERGED = "diverged, kept read-only"
 
 
 def _problem(view: View, seen: MemberView | None, role: Role, leader: str | None, now: Instant) -> str:
     if seen is None:
-        return UNHEARD[0]
+        return "agent has never been seen"
     if not is_fresh(seen, view.group.renew_s, now):
-        return UNHEARD[1]
+        return "agent is unreachable"
     if seen.rebuild is not None:
         return "being rebuilt"
     if seen.diverged is not None:

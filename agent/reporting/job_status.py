@@ -66,6 +66,8 @@ class JobStatus:
     """The results as text."""
     events: tuple[JobEvent, ...] = ()
     has_undo_failed: bool = False
+    progress: str = ""
+    """What the running step reports; `sentence` has it after the step's title."""
 
     @property
     def activity(self) -> str:

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agent.decision.order import DataLoss, Order
+from agent.decision.order import DataLoss, Order, OrderRequest
 from agent.decision.order_advice import Advice
 from agent.decision.order_plan import OrderPlan
 from agent.decision.view import RebuildProgress
 from agent.reporting.status import OrderStatus, Step
 from agent.toolkit.words import size_text
-
-ONLY_TOO_EARLY = "Try again in"
-"""Marks a refusal that ends by itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,15 +27,28 @@ class PlanStatus:
     token: str
     """Confirms this plan, on the node that made it."""
     node: str = ""
-    """The member that it names."""
+    """The member that the plan promotes or rebuilds."""
+    retry_after_s: int | None = None
+    """Set if the refusal ends by itself after this time."""
+    suggested: OrderRequest | None = None
+    """The recovery whose command line the refusal quotes."""
 
 
 def plan_status(group: str, plan: OrderPlan) -> PlanStatus:
     loss = None if plan.order is None else plan.order.loss
     request = plan.request
-    needs_acceptance = loss is not None or bool(request.assume_down)
+    refusal = plan.refusal
     return PlanStatus(
-        request.command_line(group), plan.refusal, plan.steps, plan.warnings, loss, needs_acceptance, plan.token, request.node
+        command=request.command_line(group),
+        refusal="" if refusal is None else refusal.sentence,
+        steps=plan.steps,
+        warnings=plan.warnings,
+        loss=loss,
+        needs_acceptance=loss is not None or bool(request.assume_down),
+        token=plan.token,
+        node=request.node,
+        retry_after_s=None if refusal is None else refusal.retry_after_s,
+        suggested=None if refusal is None else refusal.suggested,
     )
 
 
@@ -56,6 +66,7 @@ def order_status(group: str, order: Order) -> OrderStatus:
         outcome=None if order.outcome is None else order.outcome.value,
         sentence=order.sentence,
         keeps_primary=order.keeps_primary,
+        cancelled_by=order.cancelled_by,
     )
 
 
@@ -66,7 +77,7 @@ def advised_step(group: str, advice: Advice) -> Step:
         return Step(plan.refusal)
     if not plan.refusal:
         return Step(advice.words, advice.command or plan.command, loss_text(plan.loss), plan.loss)
-    if ONLY_TOO_EARLY in plan.refusal:
+    if plan.retry_after_s is not None:
         return Step(advice.words, advice.command or plan.command, f"Not possible yet: {plan.refusal}")
     return Step(f"`quorate {advice.plan.request.kind.value}` would be refused now: {plan.refusal}")
 

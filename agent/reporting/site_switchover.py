@@ -6,7 +6,6 @@ from dataclasses import replace
 
 from agent.decision.explain import Blocker
 from agent.decision.view import ServiceState
-from agent.reporting.group_status import UNHEARD
 from agent.reporting.orders import PlanStatus
 from agent.reporting.status import GroupStatus
 
@@ -15,18 +14,18 @@ def running_primary(status: GroupStatus) -> str | None:
     """The leader, if it is known to run the primary under a valid lease."""
     if {Blocker.BLIND, Blocker.WENT_BACK, Blocker.NO_LEASE} & {*status.blockers}:
         return None
-    running = {member.name for member in status.members if member.state is ServiceState.PRIMARY and member.problem not in UNHEARD}
+    running = {member.name for member in status.members if member.state is ServiceState.PRIMARY and member.is_reachable}
     return status.leader if status.leader in running else None
 
 
 def switchover_plan(status: GroupStatus, recovery: PlanStatus, there: set[str], *, is_order: bool) -> PlanStatus:
     """`recovery` names the best member of the site, if there is one, even if it is refused."""
     if status.paused:
-        return replace(recovery, refusal=f"the group is paused. Run `quorate resume {status.name}` first")
+        return _refused(recovery, f"the group is paused. Run `quorate resume {status.name}` first")
     if running_primary(status) is None:
-        return replace(recovery, refusal="no primary is reachable, and a switchover needs one. See: quorate status")
+        return _refused(recovery, "no primary is reachable, and a switchover needs one. See: quorate status")
     if is_order and not recovery.refusal and recovery.loss is not None:
-        return replace(recovery, refusal=f"a switchover must lose nothing, but {recovery.loss.sentence}. See: quorate status")
+        return _refused(recovery, f"a switchover must lose nothing, but {recovery.loss.sentence}. See: quorate status")
     if is_order or not recovery.node:
         return replace(recovery, warnings=(*recovery.warnings, *status.warnings))
     node = next((heir for heir in status.heirs if heir in there), recovery.node)
@@ -34,3 +33,7 @@ def switchover_plan(status: GroupStatus, recovery: PlanStatus, there: set[str], 
     steps = (f"Stop the primary on {status.leader} cleanly. Clients are disconnected.", f"Promote {node}.")
     refusal = problem and f"{node} cannot be promoted ({problem})"
     return PlanStatus(recovery.command, refusal, steps, status.warnings, None, needs_acceptance=False, token="", node=node)
+
+
+def _refused(plan: PlanStatus, refusal: str) -> PlanStatus:
+    return replace(plan, refusal=refusal, retry_after_s=None, suggested=None)

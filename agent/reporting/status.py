@@ -11,12 +11,14 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cache
 from types import MappingProxyType
+from typing import Annotated
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import BeforeValidator, TypeAdapter, ValidationError
 
 from agent.decision.group import FenceLayer
 from agent.decision.order import DataLoss, Divergence
 from agent.decision.view import EndpointView, RebuildProgress, ServiceState, VipState
+from agent.reporting import older_agents
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus
 from agent.reporting.traffic_status import TrafficStatus
@@ -90,6 +92,8 @@ class Verdict:
     step: Step = Step()
     alternative: Step = Step()
     """The override to use if `step` does not help."""
+    why_lines: tuple[str, ...] = ()
+    """The parts of `why`, if it quotes a member's last error."""
 
     @property
     def line(self) -> str:
@@ -121,6 +125,8 @@ class NeedStatus:
     sentence: str = ""
     """What the nodes say that do not find it well."""
     todo: str = ""
+    suggests_rerun: bool = False
+    """Whether `todo` only tells how to run the check again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,6 +294,8 @@ class MemberStatus:
     """Empty if its agent has not reported since this one started."""
     site: str = ""
     """Empty unless the group has `sites`."""
+    is_reachable: bool = True
+    """Whether its agent's heartbeat is current. If not, the other fields may be outdated."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -388,6 +396,12 @@ class OrderStatus:
     sentence: str = ""
     keeps_primary: bool = False
     """A recovery that only writes the running primary's lease again."""
+    cancelled_by: str = ""
+    """The operator who withdrew the order. Its outcome is then `refused`."""
+
+    @property
+    def is_cancelled(self) -> bool:
+        return bool(self.cancelled_by) or older_agents.was_cancelled(self.sentence)
 
 
 @dataclass(frozen=True, slots=True)
@@ -421,6 +435,15 @@ class SentinelStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class ReasonStatus:
+    """One reason that blocks or delays a failover. `blocker` is its stable name, and `members` are those whose objection it quotes."""
+
+    blocker: str
+    sentence: str
+    members: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class GroupStatus:
     """One failover group as this node sees it."""
 
@@ -441,7 +464,7 @@ class GroupStatus:
     sync_set: tuple[str, ...] | None
     failover_possible: bool
     blocking: tuple[str, ...]
-    members: tuple[MemberStatus, ...]
+    members: tuple[Annotated[MemberStatus, BeforeValidator(older_agents.with_reachability)], ...]
     votes: tuple[VoteStatus, ...]
     votes_needed: int | None
     fences: FenceStatus
@@ -479,6 +502,8 @@ class GroupStatus:
     """Only for a Sentinel group; a warning gives the cause. None if an agent of an older version reports."""
     is_strict: bool = False
     """`durability` is sync and `sync_timeout` is never, so no commit completes without a standby."""
+    reasons: tuple[ReasonStatus, ...] = ()
+    """Everything that blocks or delays a failover. Empty if an older agent answered."""
 
     @property
     def lost_site(self) -> SiteStatus | None:

@@ -15,11 +15,9 @@ from agent.decision.order_advice import Advice
 from agent.decision.situation import Situation
 from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
-from agent.reporting.group_status import UNHEARD
 from agent.reporting.orders import advised_step, plan_status
 from agent.reporting.status import GroupStatus, Level, MemberStatus, SiteStatus, Step, Verdict, WritesStatus, lasting
 
-LAST_ERROR = "last error on"
 EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
 START_AGENTS = Step("{unreachable}", "systemctl start quorate-agent")
 STEPS: Mapping[str, Step] = MappingProxyType(
@@ -67,8 +65,11 @@ def judged(group: GroupStatus, asked: str, advice: Advice | None = None) -> Grou
     verdict = _verdict(group, group.writes, asked)
     verdict = _with_orders(verdict, group) if advice is None else _with_advice(verdict, group, asked, advice)
     failing = None if verdict.level is Level.GOOD else _first_with_error(group, asked)
-    error = "" if failing is None else error_line(failing.name, failing.last_error)
-    return replace(group, verdict=replace(verdict, why="; ".join(filter(None, (verdict.why, error)))))
+    if failing is not None:
+        error = error_line(failing.name, failing.last_error)
+        lines = (verdict.why, error) if verdict.why else (error,)
+        verdict = replace(verdict, why="; ".join(lines), why_lines=lines)
+    return replace(group, verdict=verdict)
 
 
 def _site_lost(group: GroupStatus, lost: SiteStatus, advice: Advice | None) -> Verdict:
@@ -77,8 +78,9 @@ def _site_lost(group: GroupStatus, lost: SiteStatus, advice: Advice | None) -> V
     words = f"If site {lost.name} is lost, and not only the link to it, recover in site {survivor}"
     step = Step(words, f"quorate recover --site {survivor} --assume-down {lost.name}")
     if advice is not None and advice.plan.request.assume_down:
-        note = advised_step(group.name, advice).note or f"Not possible yet: {advice.plan.refusal}"
-        step = Step(words, advice.command or advice.plan.request.command_line(group.name), note, plan_status(group.name, advice.plan).loss)
+        plan = plan_status(group.name, advice.plan)
+        note = advised_step(group.name, advice).note or f"Not possible yet: {plan.refusal}"
+        step = Step(words, advice.command or plan.command, note, plan.loss)
     sentence = f"{group.name}: ACTIVE SITE {lost.name} UNREACHABLE for {lasting(lost.lost_s or 0.0)}"
     return Verdict(Level.BAD, sentence, "the group is probably down, and two sites do not fail over automatically", step)
 
@@ -103,7 +105,7 @@ def _with_advice(verdict: Verdict, group: GroupStatus, asked: str, advice: Advic
     fix = _fix_error(group, asked)
     if fix is not None and failing is not None and failing.name == group.leader and not group.paused and not request.assume_down:
         return replace(verdict, step=fix, alternative=step)
-    if unreachable := [member.name for member in group.members if member.problem in UNHEARD]:
+    if unreachable := [member.name for member in group.members if not member.is_reachable]:
         first = f"First try to bring back {', '.join(unreachable)} (check the host, then: {START_AGENTS.command})"
         step = replace(step, words=f"{first}. {step.words}")
     return replace(verdict, step=step)
@@ -119,7 +121,7 @@ def _no_failover(group: GroupStatus, writes: WritesStatus) -> str:
 
 def error_line(node: str, error: str) -> str:
     """A member's last error, worded the same wherever it appears."""
-    return f"{LAST_ERROR} {node}: {error}"
+    return f"last error on {node}: {error}"
 
 
 def _first_with_error(group: GroupStatus, asked: str) -> MemberStatus | None:
@@ -188,7 +190,7 @@ def _fix_error(group: GroupStatus, asked: str) -> Step | None:
 
 def _unreachable(group: GroupStatus) -> str:
     """The words before the command that starts the agents; empty if all of them are reachable."""
-    names = [member.name for member in group.members if member.problem in UNHEARD]
+    names = [member.name for member in group.members if not member.is_reachable]
     if len(names) > 1:
         return f"The agents on {', '.join(names[:-1])} and {names[-1]} are unreachable. Check the hosts, then run on each"
     return f"The agent on {names[0]} is unreachable. Check the host, then run on {names[0]}" if names else ""

@@ -113,12 +113,12 @@ class Operator:
         world = self._world
         assert life is not None
         shown = _plan(life, request)
-        world.say(host.name, "OPERATOR", f"{request.command_line(GROUP)}: {shown.refusal or 'planned'}")
+        world.say(host.name, "OPERATOR", f"{request.command_line(GROUP)}: {shown.refusal.sentence if shown.refusal else 'planned'}")
 
         async def confirm() -> None:
             current = _plan(life, request)
             if current.order is None or current.token != shown.token:
-                world.say(host.name, "OPERATOR", f"the plan is stale {current.refusal}")
+                world.say(host.name, "OPERATOR", f"the plan is stale {current.refusal.sentence if current.refusal else ''}")
                 return
             if len(world.consuls) > 1 and is_truthful and not self._is_true(request):
                 return

@@ -13,7 +13,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from agent.policies.alert_message import MAX_BYTES, TOO_LONG, BadMessage, parse_message
 from agent.toolkit.errors import CoordinationError
 from agent.web.api import ASK_S, MAX_WHO, OperatorRequest, answer, body_as, one_line, who_asks
-from agent.web.source import StatusSource
+from agent.web.source import RemediationSource
 
 AT_ONCE = 2
 WAIT_S = 8.0
@@ -30,11 +30,11 @@ class Approval(BaseModel):
     who: str = Field(default="", max_length=MAX_WHO)
 
 
-async def alerts(source: StatusSource, turns: asyncio.Semaphore, request: web.Request) -> web.Response:
+async def alerts(remediations: RemediationSource, turns: asyncio.Semaphore, request: web.Request) -> web.Response:
     """Hear the message, and say what it calls for. In `turns` of AT_ONCE: a hundred of 1 MiB must not cost 100 MiB."""
     try:
         async with asyncio.timeout(WAIT_S), turns:
-            calls = await source.hear_alerts(parse_message(await request.clone(client_max_size=MAX_BYTES).read()))
+            calls = await remediations.receive(parse_message(await request.clone(client_max_size=MAX_BYTES).read()))
     except TimeoutError:
         raise CoordinationError("the agent is busy; retry later") from None
     except web.HTTPRequestEntityTooLarge:
@@ -45,23 +45,23 @@ async def alerts(source: StatusSource, turns: asyncio.Semaphore, request: web.Re
     return answer({"called_for": called, "ignored": calls.lost[:MOST_IGNORED]})
 
 
-async def pause(source: StatusSource, request: web.Request, *, is_on: bool) -> web.Response:
+async def pause(remediations: RemediationSource, request: web.Request, *, is_on: bool) -> web.Response:
     """Nothing is done about alerts until somebody ends the pause; or that is now."""
     wish = body_as(OperatorRequest, await request.read())
     async with asyncio.timeout(ASK_S):
-        await source.pause_remediations(who_asks(request, wish.who), one_line(wish.why), is_on=is_on)
+        await remediations.pause(who_asks(request, wish.who), one_line(wish.why), is_on=is_on)
     return answer({"paused": is_on}, 202)
 
 
-async def runs(source: StatusSource, _request: web.Request) -> web.Response:
+async def runs(remediations: RemediationSource, _request: web.Request) -> web.Response:
     """What was done about alerts, and what waits for a person."""
     async with asyncio.timeout(ASK_S):
-        return answer(await source.remediation_runs())
+        return answer(await remediations.runs())
 
 
-async def approve(source: StatusSource, request: web.Request) -> web.Response:
+async def approve(remediations: RemediationSource, request: web.Request) -> web.Response:
     """A person agrees; never by GET: preview and mail scanners open links."""
     identity = request.match_info["identity"]
     async with asyncio.timeout(ASK_S):
-        await source.approve(identity, who_asks(request, body_as(Approval, await request.read()).who))
+        await remediations.approve(identity, who_asks(request, body_as(Approval, await request.read()).who))
     return answer({"identity": identity}, 202)

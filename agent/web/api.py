@@ -22,7 +22,7 @@ from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.words import without_controls
 from agent.web.single_flight import CachedResponse, SingleFlight
-from agent.web.source import StatusSource
+from agent.web.source import GroupSource, StatusSource
 from agent.web.streams import WRITE_S, Streams
 
 W = TypeVar("W", bound=BaseModel)
@@ -87,8 +87,9 @@ def written(value: object, status: int = 200) -> CachedResponse:
 class ApiHandlers:
     """The handlers, and the streams of events that are open."""
 
-    def __init__(self, source: StatusSource, metrics: Metrics) -> None:
+    def __init__(self, source: StatusSource, groups: GroupSource, metrics: Metrics) -> None:
         self._source = source
+        self._groups = groups
         self._metrics = metrics
         self.streams = Streams()
         self.together = SingleFlight()
@@ -140,7 +141,7 @@ class ApiHandlers:
 
         async def write() -> CachedResponse:
             async with asyncio.timeout(ASK_S):
-                return written(await self._source.history(group))
+                return written(await self._groups.history(group))
 
         return await self.together.answer(request, f"history {group}", write)
 
@@ -150,7 +151,7 @@ class ApiHandlers:
         if not INTENT_ID.fullmatch(identity):
             raise web.HTTPNotFound(text="unknown request; expected a hexadecimal ID")
         async with asyncio.timeout(ASK_S):
-            found = await self._source.intent(group, identity)
+            found = await self._groups.intent(group, identity)
         if found is None:
             raise web.HTTPNotFound(text="unknown or expired request")
         return answer(found)
@@ -174,7 +175,7 @@ class ApiHandlers:
         who = who_asks(request, wish.who)
         try:
             async with asyncio.timeout(ASK_S):
-                identity = await self._source.submit_intent(wish.kind, wish.group, wish.node, who, one_line(wish.why))
+                identity = await self._groups.submit(wish.kind, wish.group, wish.node, who, one_line(wish.why))
         except CoordinationRefused:
             raise
         except (CoordinationError, TimeoutError) as error:
@@ -186,7 +187,7 @@ class ApiHandlers:
         """Have this node's own service started anew. 202: it is stopped and started by the rules."""
         wish = await json_body(OperatorRequest, request)
         group = self._group(request).name
-        self._source.restart(group, who_asks(request, wish.who), one_line(wish.why))
+        self._groups.restart(group, who_asks(request, wish.who), one_line(wish.why))
         return answer({"group": group}, 202)
 
     async def sentinel_event(self, request: web.Request) -> web.Response:
@@ -195,7 +196,7 @@ class ApiHandlers:
             event = SentinelEvent.model_validate_json(await request.read())
         except ValidationError:
             raise web.HTTPBadRequest(text="expected master and sentence") from None
-        groups = self._source.sentinel_event(event.master, one_line(event.sentence))
+        groups = self._groups.sentinel_event(event.master, one_line(event.sentence))
         if not groups:
             raise web.HTTPNotFound(text=f"no group on this node has the Sentinel master {one_line(event.master)}")
         return answer({"groups": groups})

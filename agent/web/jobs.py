@@ -11,7 +11,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from agent.configuration.section import Name
 from agent.reporting.job_status import JobRequest, JobStatus
 from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, json_body, one_line, who_asks
-from agent.web.source import StatusSource
+from agent.web.source import Sources
 
 START_S = 7.5
 """Less than the command line waits for an answer."""
@@ -46,68 +46,68 @@ class AbortBody(OperatorRequest):
     force: bool = False
 
 
-async def listing(source: StatusSource, request: web.Request) -> web.Response:
+async def listing(sources: Sources, request: web.Request) -> web.Response:
     limit = request.query.get("limit", str(DEFAULT_LIMIT))
     if not (limit.isascii() and limit.isdecimal() and len(limit) < 5 and int(limit) <= MAX_LIMIT):
         raise web.HTTPBadRequest(text=f"limit: expected a number from 0 to {MAX_LIMIT}")
     subject = request.query.get("subject", "")
     if subject:
-        _refuse_unknown(source, subject)
+        _refuse_unknown(sources, subject)
     async with asyncio.timeout(ASK_S):
-        return answer(await (await source.jobs()).listing(subject, request.query.get("kind", ""), int(limit)))
+        return answer(await (await sources.status.jobs()).listing(subject, request.query.get("kind", ""), int(limit)))
 
 
-async def read(source: StatusSource, request: web.Request) -> web.Response:
+async def read(sources: Sources, request: web.Request) -> web.Response:
     async with asyncio.timeout(ASK_S):
-        return _found(await (await source.jobs()).find(request.match_info["identity"]))
+        return _found(await (await sources.status.jobs()).find(request.match_info["identity"]))
 
 
-async def plan(source: StatusSource, request: web.Request) -> web.Response:
+async def plan(sources: Sources, request: web.Request) -> web.Response:
     """Changes nothing. A refusal is part of the plan, so the status is 200."""
     body = await json_body(PlanBody, request)
-    _refuse_unknown(source, body.subject)
+    _refuse_unknown(sources, body.subject)
     async with asyncio.timeout(START_S):
-        return answer(await (await source.jobs()).plan(body.subject, body.kind, body.parameters))
+        return answer(await (await sources.status.jobs()).plan(body.subject, body.kind, body.parameters))
 
 
-async def start(source: StatusSource, request: web.Request) -> web.Response:
+async def start(sources: Sources, request: web.Request) -> web.Response:
     body = await json_body(StartBody, request)
-    _refuse_unknown(source, body.subject)
+    _refuse_unknown(sources, body.subject)
     asked = JobRequest(
         body.identity, body.subject, body.kind, body.parameters, who_asks(request, body.who), one_line(body.why), body.confirmed
     )
     async with asyncio.timeout(START_S):
-        return answer(await (await source.jobs()).start(asked), 202)
+        return answer(await (await sources.status.jobs()).start(asked), 202)
 
 
-async def abort(source: StatusSource, request: web.Request) -> web.Response:
+async def abort(sources: Sources, request: web.Request) -> web.Response:
     body = await json_body(AbortBody, request)
     identity = request.match_info["identity"]
     who = who_asks(request, body.who)
     async with asyncio.timeout(ASK_S):
-        return _found(await (await source.jobs()).abort(identity, who, one_line(body.why), is_forced=body.force))
+        return _found(await (await sources.status.jobs()).abort(identity, who, one_line(body.why), is_forced=body.force))
 
 
-async def confirm(source: StatusSource, request: web.Request) -> web.Response:
+async def confirm(sources: Sources, request: web.Request) -> web.Response:
     who = who_asks(request, (await json_body(OperatorRequest, request)).who)
     async with asyncio.timeout(ASK_S):
-        return _found(await (await source.jobs()).confirm(request.match_info["identity"], who))
+        return _found(await (await sources.status.jobs()).confirm(request.match_info["identity"], who))
 
 
-async def download(source: StatusSource, request: web.Request) -> web.Response:
+async def download(sources: Sources, request: web.Request) -> web.Response:
     """The next part of the job's file. An empty one is its end."""
     offset = request.query.get("offset", "0")
     if not (offset.isascii() and offset.isdecimal() and len(offset) < 16):
         raise web.HTTPBadRequest(text="offset: expected a number of bytes")
     async with asyncio.timeout(ASK_S):
-        part = await (await source.jobs()).read_file(request.match_info["identity"], int(offset), PART_BYTES)
+        part = await (await sources.status.jobs()).read_file(request.match_info["identity"], int(offset), PART_BYTES)
     if part is None:
         raise web.HTTPNotFound(text="the job offers no file on this node")
     return web.Response(body=part, content_type="application/octet-stream")
 
 
-def _refuse_unknown(source: StatusSource, subject: str) -> None:
-    if not source.has_group(subject) and source.split(subject) is None:
+def _refuse_unknown(sources: Sources, subject: str) -> None:
+    if not sources.groups.has(subject) and sources.status.split(subject) is None:
         raise web.HTTPNotFound(text="unknown group")
 
 

@@ -10,11 +10,11 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from agent.configuration.model import Text
 from agent.configuration.section import Name
-from agent.decision.order import OrderKind, OrderRequest
-from agent.reporting.status import OrderStatus
+from agent.decision.order import Order, OrderKind, OrderRequest
+from agent.reporting.orders import order_status, plan_status
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, json_body, one_line, who_asks
-from agent.web.source import StatusSource
+from agent.web.source import GroupSource
 
 MAX_ASSUMED_DOWN = 64
 NodeOrSite = Annotated[Text, Field(pattern=r"^[^,]+$")]
@@ -48,46 +48,49 @@ class OrderBody(Arguments):
     why: str = Field(default="", max_length=MAX_WHY)
 
 
-async def plan(source: StatusSource, request: web.Request) -> web.Response:
+async def plan(groups: GroupSource, request: web.Request) -> web.Response:
     """Changes nothing. A refusal is part of the plan, so the status is 200."""
     body = await json_body(PlanBody, request)
     if (body.node is None) == (body.site is None) or (body.site is not None and body.kind is OrderKind.REINIT):
         raise web.HTTPBadRequest(text="node: expected a member, or for failover and recover a site in its place")
-    return answer(source.plan_order(_group(source, request), _arguments(body), body.site or ""))
+    group = _group(groups, request)
+    return answer(plan_status(group, groups.plan(group, _arguments(body), body.site or "")))
 
 
-async def submit(source: StatusSource, request: web.Request) -> web.Response:
+async def submit(groups: GroupSource, request: web.Request) -> web.Response:
     """202: the order is stored, and the member that it names carries it out."""
     body = await json_body(OrderBody, request)
-    group = _group(source, request)
+    group = _group(groups, request)
     who = who_asks(request, body.who)
     why = one_line(body.why)
     try:
         async with asyncio.timeout(ASK_S):
-            order = await source.submit_order(group, _arguments(body), body.token, who, why, accepts_loss=body.accept_data_loss)
+            order = await groups.submit_order(group, _arguments(body), body.token, who, why, accepts_loss=body.accept_data_loss)
     except CoordinationRefused:
         raise
     except (CoordinationError, TimeoutError) as error:
         doubt = f"The order may still have been recorded; check `quorate status {group}` before you retry"
         raise web.HTTPServiceUnavailable(text=f"{str(error) or 'the coordinator timed out'}. {doubt}") from None
-    return answer(order, 202)
+    return answer(order_status(group, order), 202)
 
 
-async def read(source: StatusSource, request: web.Request) -> web.Response:
+async def read(groups: GroupSource, request: web.Request) -> web.Response:
+    group = _group(groups, request)
     async with asyncio.timeout(ASK_S):
-        return _found(await source.order(_group(source, request), request.match_info["identity"]))
+        return _found(group, await groups.order(group, request.match_info["identity"]))
 
 
-async def withdraw(source: StatusSource, request: web.Request) -> web.Response:
+async def withdraw(groups: GroupSource, request: web.Request) -> web.Response:
     """Returns the order as it is afterwards. Its outcome is `done` if it had already taken effect."""
     who = who_asks(request, (await json_body(OperatorRequest, request)).who)
+    group = _group(groups, request)
     async with asyncio.timeout(ASK_S):
-        return _found(await source.withdraw_order(_group(source, request), request.match_info["identity"], who))
+        return _found(group, await groups.withdraw_order(group, request.match_info["identity"], who))
 
 
-def _group(source: StatusSource, request: web.Request) -> str:
+def _group(groups: GroupSource, request: web.Request) -> str:
     name = request.match_info["group"]
-    if not source.has_group(name):
+    if not groups.has(name):
         raise web.HTTPNotFound(text="unknown group")
     return name
 
@@ -99,7 +102,7 @@ def _arguments(body: PlanBody | OrderBody) -> OrderRequest:
     return OrderRequest(body.kind, body.node or "", body.assume_down, body.restored, body.rewind)
 
 
-def _found(order: OrderStatus | None) -> web.Response:
+def _found(group: str, order: Order | None) -> web.Response:
     if order is None:
         raise web.HTTPNotFound(text="unknown order, or a later one has replaced it")
-    return answer(order)
+    return answer(order_status(group, order))

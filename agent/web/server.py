@@ -29,7 +29,7 @@ from agent.web.access import Access, Need
 from agent.web.connections import Connection
 from agent.web.live import Live
 from agent.web.peers import PeerEdge
-from agent.web.source import StatusSource
+from agent.web.source import Sources
 
 log = structlog.get_logger()
 
@@ -51,10 +51,11 @@ RouteHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 Route = tuple[str, str, Need, RouteHandler]
 
 
-def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: PeerEdge | None = None) -> web.Application:
+def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerEdge | None = None) -> web.Application:
     """The application with all its paths. `tests` and the agent start it with `serve`."""
     app = web.Application(middlewares=[_in_time, _say_errors], client_max_size=MAX_BODY_BYTES)
-    edge = api.ApiHandlers(source, metrics)
+    source = sources.status
+    edge = api.ApiHandlers(source, sources.groups, metrics)
     live = Live(source, edge.streams)
     peers = PeerEdge(None, {}) if peers is None else peers
     health = partial(probes.health, source, edge.together)
@@ -81,20 +82,20 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
         ("GET", "/api/v1/intents/{group}/{identity}", Need.READ, edge.intent),
         ("POST", "/api/v1/intents", Need.WRITE, edge.submit),
         ("POST", "/api/v1/groups/{group}/restart", Need.WRITE, edge.restart),
-        ("POST", "/api/v1/groups/{group}/orders/plan", Need.WRITE, partial(orders.plan, source)),
-        ("POST", "/api/v1/groups/{group}/orders", Need.WRITE, partial(orders.submit, source)),
-        ("GET", "/api/v1/groups/{group}/orders/{identity}", Need.READ, partial(orders.read, source)),
-        ("POST", "/api/v1/groups/{group}/orders/{identity}/withdraw", Need.WRITE, partial(orders.withdraw, source)),
-        *_job_routes(source),
+        ("POST", "/api/v1/groups/{group}/orders/plan", Need.WRITE, partial(orders.plan, sources.groups)),
+        ("POST", "/api/v1/groups/{group}/orders", Need.WRITE, partial(orders.submit, sources.groups)),
+        ("GET", "/api/v1/groups/{group}/orders/{identity}", Need.READ, partial(orders.read, sources.groups)),
+        ("POST", "/api/v1/groups/{group}/orders/{identity}/withdraw", Need.WRITE, partial(orders.withdraw, sources.groups)),
+        *_job_routes(sources),
         ("GET", "/api/v1/traffic", Need.READ, partial(edge.status, name="traffic")),
         ("GET", "/api/v1/traffic/{name}", Need.READ, partial(traffic.read, source)),
         ("POST", "/api/v1/traffic/{name}", Need.WRITE, partial(traffic.set_weights, source)),
         ("POST", "/api/v1/traffic/{name}/release", Need.WRITE, partial(traffic.release, source)),
-        ("POST", "/api/v1/alerts", Need.ALERT, partial(alerts.alerts, source, asyncio.Semaphore(alerts.AT_ONCE))),
-        ("GET", "/api/v1/remediations", Need.READ, partial(alerts.runs, source)),
-        ("POST", "/api/v1/remediations/{identity}/approve", Need.WRITE, partial(alerts.approve, source)),
-        ("POST", "/api/v1/remediations/pause", Need.WRITE, partial(alerts.pause, source, is_on=True)),
-        ("POST", "/api/v1/remediations/resume", Need.WRITE, partial(alerts.pause, source, is_on=False)),
+        ("POST", "/api/v1/alerts", Need.ALERT, partial(alerts.alerts, sources.remediations, asyncio.Semaphore(alerts.AT_ONCE))),
+        ("GET", "/api/v1/remediations", Need.READ, partial(alerts.runs, sources.remediations)),
+        ("POST", "/api/v1/remediations/{identity}/approve", Need.WRITE, partial(alerts.approve, sources.remediations)),
+        ("POST", "/api/v1/remediations/pause", Need.WRITE, partial(alerts.pause, sources.remediations, is_on=True)),
+        ("POST", "/api/v1/remediations/resume", Need.WRITE, partial(alerts.pause, sources.remediations, is_on=False)),
         ("POST", "/api/v1/sentinel-event", Need.READ, edge.sentinel_event),
         ("POST", "/api/v1/peers/{group}/promise", Need.PEER, peers.promise),
         ("GET", "/", Need.READ, page.asset),
@@ -109,15 +110,15 @@ def make_app(source: StatusSource, metrics: Metrics, access: Access, peers: Peer
     return app
 
 
-def _job_routes(source: StatusSource) -> tuple[Route, ...]:
+def _job_routes(sources: Sources) -> tuple[Route, ...]:
     return (
-        ("GET", "/api/v1/jobs", Need.READ, partial(jobs.listing, source)),
-        ("POST", "/api/v1/jobs", Need.WRITE, partial(jobs.start, source)),
-        ("POST", "/api/v1/jobs/plan", Need.WRITE, partial(jobs.plan, source)),
-        ("GET", "/api/v1/jobs/{identity}", Need.READ, partial(jobs.read, source)),
-        ("GET", "/api/v1/jobs/{identity}/file", Need.WRITE, partial(jobs.download, source)),
-        ("POST", "/api/v1/jobs/{identity}/abort", Need.WRITE, partial(jobs.abort, source)),
-        ("POST", "/api/v1/jobs/{identity}/confirm", Need.WRITE, partial(jobs.confirm, source)),
+        ("GET", "/api/v1/jobs", Need.READ, partial(jobs.listing, sources)),
+        ("POST", "/api/v1/jobs", Need.WRITE, partial(jobs.start, sources)),
+        ("POST", "/api/v1/jobs/plan", Need.WRITE, partial(jobs.plan, sources)),
+        ("GET", "/api/v1/jobs/{identity}", Need.READ, partial(jobs.read, sources)),
+        ("GET", "/api/v1/jobs/{identity}/file", Need.WRITE, partial(jobs.download, sources)),
+        ("POST", "/api/v1/jobs/{identity}/abort", Need.WRITE, partial(jobs.abort, sources)),
+        ("POST", "/api/v1/jobs/{identity}/confirm", Need.WRITE, partial(jobs.confirm, sources)),
     )
 
 

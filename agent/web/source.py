@@ -1,13 +1,15 @@
-"""The protocol between the HTTP server and the agent. The server makes no decisions and keeps no state."""
+"""The protocols between the HTTP server and the agent. The server makes no decisions and keeps no state."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Protocol
 
 from agent.coordination.history import HistoryEntry
 from agent.coordination.intents import StoredIntent
-from agent.decision.order import OrderRequest
+from agent.decision.order import Order, OrderRequest
+from agent.decision.order_plan import OrderPlan
 from agent.decision.view import IntentKind
 from agent.monitoring.check_report import CheckReport
 from agent.monitoring.overview import Overview
@@ -16,9 +18,8 @@ from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
 from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobStatus
-from agent.reporting.orders import PlanStatus
 from agent.reporting.serving import ServesAs
-from agent.reporting.status import GateStatus, GroupStatus, HaStatus, OrderStatus, RemediationStatus, StatusDocument
+from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
 from agent.reporting.traffic_status import TrafficStatus
 
 
@@ -51,7 +52,7 @@ class SplitSource(Protocol):
 
 
 class StatusSource(Protocol):
-    """Plain methods answer from memory at once. Async ones query the coordinator with a timeout, and raise `CoordinationError`."""
+    """This node's status. Plain methods answer from memory at once."""
 
     def status(self) -> StatusDocument:
         """This node's current status document."""
@@ -86,47 +87,50 @@ class StatusSource(Protocol):
     def audit(self) -> EventLog:
         """The agent's events."""
 
-    def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
-        """Report a Sentinel event about `master` (empty: about the Sentinel). Returns the groups that now poll again."""
-
-    def restart(self, group: str, who: str, why: str) -> None:
-        """Request a restart of this node's standby. Raises `CoordinationRefused` with the reason if that is not allowed."""
-
     async def jobs(self) -> JobSource:
         """The jobs, whose code is loaded on first use."""
 
-    async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
-        """Record the remediations that the alerts trigger, without running them yet."""
 
-    async def remediation_runs(self) -> tuple[RemediationStatus, ...]:
-        """The newest run of each remediation on each node."""
+class GroupSource(Protocol):
+    """Operators' requests to groups; see agent/groups.py. The methods raise `CoordinationRefused` or `CoordinationError`."""
 
-    async def pause_remediations(self, who: str, why: str, *, is_on: bool) -> None:
-        """Pause remediations on all nodes, so that no new step starts, or resume them."""
+    def has(self, group: str) -> bool: ...
 
-    async def approve(self, identity: str, who: str) -> None:
-        """Approve a run. Raises `CoordinationRefused` if it is not waiting for approval."""
+    async def history(self, group: str) -> tuple[HistoryEntry, ...]: ...
 
-    async def history(self, group: str) -> tuple[HistoryEntry, ...]:
-        """The group's epochs, oldest first."""
+    def restart(self, group: str, who: str, why: str) -> None: ...
 
-    async def intent(self, group: str, identity: str) -> StoredIntent | None:
-        """An operator's request, pending or finished; None if it is unknown or was removed."""
+    def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]: ...
 
-    async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
-        """Store an operator's request and return its ID. Raises `CoordinationRefused` if it is refused."""
+    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str: ...
 
-    def has_group(self, name: str) -> bool:
-        """Whether this node takes part in the group."""
+    async def intent(self, group: str, identity: str) -> StoredIntent | None: ...
 
-    def plan_order(self, group: str, request: OrderRequest, site: str = "") -> PlanStatus:
-        """What an override would do now. Raises `CoordinationRefused` if this node cannot plan for the group."""
+    def plan(self, group: str, request: OrderRequest, site: str = "") -> OrderPlan: ...
 
-    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:
-        """Plan again and store the order. Raises `CoordinationRefused` unless that plan is the one that the operator confirmed."""
+    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> Order: ...
 
-    async def order(self, group: str, identity: str) -> OrderStatus | None:
-        """An order, open or closed; None if it is unknown or a later one has replaced it."""
+    async def order(self, group: str, identity: str) -> Order | None: ...
 
-    async def withdraw_order(self, group: str, identity: str, who: str) -> OrderStatus | None:
-        """Close an order unless it has ended, and return it as it is then."""
+    async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None: ...
+
+
+class RemediationSource(Protocol):
+    """Alerts and their remediations; see agent/remediation/remediations.py. The methods raise like those of GroupSource."""
+
+    async def receive(self, message: AlertMessage) -> MatchedAlerts: ...
+
+    async def runs(self) -> tuple[RemediationStatus, ...]: ...
+
+    async def pause(self, who: str, why: str, *, is_on: bool) -> None: ...
+
+    async def approve(self, identity: str, who: str) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """The parts of the agent that the routes use."""
+
+    status: StatusSource
+    groups: GroupSource
+    remediations: RemediationSource

@@ -90,7 +90,7 @@ async def voter(stack: AsyncExitStack, name: str) -> Voter:
     stage = await stack.enter_async_context(staged(GROUP, clock=RunningClock()))
     stage.knowledge.node = name
     desk = FailsafeVoter(stage.knowledge, stage.tools.remembered, stage.clock)
-    app = make_app(Face(), Metrics(), Access(None), PeerEdge(PeerVerifier(name, KEYS, stage.clock), {GROUP.name: desk}))
+    app = make_app(Face().sources, Metrics(), Access(None), PeerEdge(PeerVerifier(name, KEYS, stage.clock), {GROUP.name: desk}))
     serving = await serve(app, "127.0.0.1", 0)
     stack.push_async_callback(serving.close)
     return Voter(stage, serving)

@@ -28,7 +28,7 @@ GONE = WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="its service i
 
 @pytest.fixture
 async def face() -> Face:
-    return Face(runs=())
+    return Face(remediation_runs=())
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ async def test_an_order_is_asked_twice_and_recorded_with_its_reason(page: Page, 
 
 
 async def test_a_remediation_that_asks_is_the_next_step(browser: Browser) -> None:
-    face = Face(runs=(ASKS,))
+    face = Face(remediation_runs=(ASKS,))
     page = Page(browser)
     async with serving(face) as port:
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")

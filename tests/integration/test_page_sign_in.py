@@ -20,7 +20,7 @@ ADDRESS = "192.0.2.11"
 
 async def sign_in(browser: Browser) -> None:
     """Chromium sends the credentials in a URL only where it would otherwise show its login dialog."""
-    server = await serve(make_app(Face(), Metrics(), WITH_TOKENS), ADDRESS, 8480)
+    server = await serve(make_app(Face().sources, Metrics(), WITH_TOKENS), ADDRESS, 8480)
     page = Page(browser)
     try:
         await asyncio.to_thread(browser.open, f"http://{ADDRESS}:8480/livez")

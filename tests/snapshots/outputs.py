@@ -42,7 +42,7 @@ from agent.engines.rules import decide
 from agent.notifications.notices import Stage, message_of, text_of, title_of
 from agent.notifications.troubles import standings_of
 from agent.reporting.explanation import build_explanation
-from agent.reporting.group_status import build_group_status, sync_wait_status
+from agent.reporting.group_status import build_group_status, reason_statuses, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.state_report import state_report
 from agent.reporting.status import GroupStatus, StatusDocument
@@ -213,7 +213,7 @@ def _document(view: View, decision: Decision) -> StatusDocument:
     earlier = healthy()
     group = build_group_status(view, decision.situation.value, state_report(view, decision), "", outlook.blocking, NOW)
     blockers = tuple(reason.blocker.value for reason in outlook.reasons)
-    group = replace(group, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, NOW))
+    group = replace(group, blockers=blockers, reasons=reason_statuses(outlook.reasons), sync_wait=sync_wait_status(decision.sync_wait, NOW))
     watch.look(replace(earlier, service=replace(earlier.service, seen=NOW.after(-2.0))), None, NOW.after(-2.0), WALL_S - 2)
     watch.look(view, decision.sync_wait, NOW, WALL_S)
     base = samples.document()

@@ -158,7 +158,7 @@ class PostgresBackups(BackupTool):
         if has_config and archive_relay.bypasses_lock(settings["archive_command"]) and len(await self.repository_numbers()) > 1:
             settings = {**settings, "archive_command": ""}
         rpo_s = self.configuration.groups[self.group].objectives.restore.rpo
-        lines = {line.partition(" ")[0]: line for line in missing_settings(settings, archive_command, self._stanza.name, rpo_s)}
+        lines = {name: f"{name} = {value}" for name, value in missing_settings(settings, archive_command, self._stanza.name, rpo_s)}
         if not lines:
             return []
         try:
@@ -315,20 +315,20 @@ class PostgresBackups(BackupTool):
         return len(found)
 
 
-def missing_settings(settings: Mapping[str, str], archive_command: str, stanza: str, rpo_s: float) -> Iterator[str]:
-    """The lines that postgresql.conf needs. `archive_command` may be a script of the user's, so only an obvious mistake counts."""
+def missing_settings(settings: Mapping[str, str], archive_command: str, stanza: str, rpo_s: float) -> Iterator[tuple[str, str]]:
+    """Yield the names and values that postgresql.conf needs. `archive_command` may be a script, so only an obvious mistake counts."""
     if settings["archive_mode"] != "on":
-        yield "archive_mode = on"
+        yield "archive_mode", "on"
     words = settings["archive_command"].replace("--stanza=", "--stanza ").split()
     named = [name.strip("'\"") for word, name in pairwise(words) if word == "--stanza"]
     if "pgbackrest" not in settings["archive_command"] or named not in ([], [stanza]):
-        yield "archive_command = '" + archive_command.replace("\\", "\\\\").replace("'", "''") + "'"
+        yield "archive_command", "'" + archive_command.replace("\\", "\\\\").replace("'", "''") + "'"
     if settings.get("archive_library"):
-        yield "archive_library = ''"
+        yield "archive_library", "''"
     if not 0 < int(settings["archive_timeout"]) <= max(1.0, rpo_s):
-        yield f"archive_timeout = {max(1, min(60, int(rpo_s / 2)))}"
+        yield "archive_timeout", str(max(1, min(60, int(rpo_s / 2))))
     if int(settings["wal_keep_size"]) == 0:
-        yield "wal_keep_size = 1GB"
+        yield "wal_keep_size", "1GB"
 
 
 def _status(

@@ -40,7 +40,7 @@ def record_of(memory: Memory, view: View, now: Instant, decision: Decision, wall
         now=now,
         memory=memory,
         view=view,
-        rule=next((r.name for r in decision.rules if r.sentence == decision.reason), ""),
+        rule="" if decision.acting_rule is None else decision.acting_rule.name,
         sentence=decision.reason,
         commands=decision.commands,
         version=agent.__version__,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from dataclasses import replace
 
 from pydantic import Field
@@ -19,7 +18,7 @@ from agent.jobs.record import Step
 from agent.reporting.orders import PlanStatus, plan_status
 from agent.reporting.site_switchover import switchover_plan
 from agent.reporting.status import GroupStatus
-from agent.toolkit.errors import CoordinationError, UsageError
+from agent.toolkit.errors import UsageError
 
 MOVE_S = 180.0
 """Longer than the agents leave an order or a switchover request open."""
@@ -170,12 +169,9 @@ class SiteDrill(FailoverDrill):
         why = job.why or f"site drill {job.identity}"
         order = await groups.submit_order(self.subject, request, plan.token, job.who, why, accepts_loss=False)
         context.progress(f"waiting for {plan.node} to take the lease")
-        while order.outcome is None:
-            await asyncio.sleep(POLL_S)
-            with contextlib.suppress(CoordinationError):
-                order = await groups.order(self.subject, order.identity) or order
+        order = await groups.outcome_of_order(self.subject, order)
         if order.outcome is not IntentOutcome.DONE:
-            raise JobFailed(f"the move to site {site} was {order.outcome.value}: {order.sentence}")
+            raise JobFailed(f"the move to site {site} was {order.outcome}: {order.sentence}")
 
 
 def _visit(results: Results) -> Visit:

@@ -133,7 +133,10 @@ class GroupRestore(Kind[P, R]):
 
     def _obstacle(self, request: OrderRequest) -> str:
         """Why the recovery would be refused now, without the command that applies only to `quorate recover`."""
-        return self.host.groups.plan(self.subject, request).refusal.partition(". Start it or")[0]
+        refusal = self.host.groups.plan(self.subject, request).refusal
+        if refusal is None:
+            return ""
+        return refusal.sentence if refusal.suggested is None else refusal.cause
 
     def _recovery(self, results: R) -> OrderRequest:
         """A node that was assumed down takes part if it has returned."""
@@ -357,7 +360,8 @@ class GroupRestore(Kind[P, R]):
                 self._report_rebuild(context)
                 await asyncio.sleep(POLL_S)
                 continue
-            order = await self._outcome(context, order)
+            context.progress(f"running `{request.command_line(self.subject)}`")
+            order = await self.host.groups.outcome_of_order(self.subject, order, lambda: self._report_rebuild(context))
             if order.outcome is IntentOutcome.DONE:
                 return
             failures += 1
@@ -374,24 +378,12 @@ class GroupRestore(Kind[P, R]):
                 why = f"restore {context.job.identity}"
                 kept = f"{request.node} keeps its present data in another directory" if request.kind is OrderKind.REINIT else ""
                 return await groups.submit_order(self.subject, request, planned.token, context.job.who, why, accepts_loss=True, loss=kept)
-            obstacle = planned.refusal or f"{request.node} has no room for a second copy of the data"
+            obstacle = planned.refusal.sentence if planned.refusal else f"{request.node} has no room for a second copy of the data"
         except CoordinationError as error:
             obstacle = str(error)
         if self.view.service.rebuild is None:
             context.progress(f"waiting: {obstacle}")
         return None
-
-    async def _outcome(self, context: JobContext[R], order: Order) -> Order:
-        context.progress(f"running `{order.request.command_line(self.subject)}`")
-        while order.outcome is None:
-            await asyncio.sleep(POLL_S)
-            self._report_rebuild(context)
-            try:
-                found = await self.host.groups.order(self.subject, order.identity)
-            except CoordinationError:
-                continue
-            order = found or replace(order, outcome=IntentOutcome.EXPIRED, sentence="another order has replaced it")
-        return order
 
     def _report_rebuild(self, context: JobContext[R]) -> None:
         if (rebuild := self.view.service.rebuild) is not None:

@@ -235,7 +235,7 @@ class WorkerPool:
             return
         if not suspects:
             slot.backoff.record(now)
-            if slot.backoff.failures > 2 and not failure.reason.startswith("could not be started"):
+            if slot.backoff.failures > 2 and failure.was_started:
                 suspects = [each for each in slot.members.values() if each.check.is_plugin]  # native threads and signals leave no trace
         is_proven = len(failure.suspects) == len(suspects) == 1 and failure.suspects == {suspects[0].request.check_id}
         for member in suspects:

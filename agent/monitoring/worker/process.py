@@ -48,6 +48,7 @@ class Failure:
     suspects: frozenset[int] = frozenset()
     was_loading: bool = False
     stacks: str = ""
+    was_started: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +145,7 @@ class WorkerProcess:
                 self._is_admitted = True
                 await self._start_and_supervise(resources)
         except (OSError, LateAnswer, RuntimeError) as error:
-            self._end(Failure(f"could not be started ({getattr(error, 'strerror', None) or error})"))
+            self._end(Failure(f"could not be started ({getattr(error, 'strerror', None) or error})", was_started=False))
         finally:
             self._end(None)
 

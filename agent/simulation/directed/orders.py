@@ -24,7 +24,8 @@ PROGRESS = "progress-after-heal"
 def _type(stage: Stage, kind: OrderKind, host: Host, *down: Host, restored: bool = False, then: Callable[[], None] | None = None) -> str:
     """Run the command on the host that it names. Returns its refusal."""
     request = OrderRequest(kind, host.name, tuple(other.name for other in down), restored=restored)
-    return stage.world.operator.type(host, request, then=then).refusal
+    refusal = stage.world.operator.type(host, request, then=then).refusal
+    return "" if refusal is None else refusal.sentence
 
 
 def _leads(stage: Stage, host: Host, within_s: float = 20.0) -> Moves:

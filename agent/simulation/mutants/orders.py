@@ -95,13 +95,13 @@ def ignores_the_lease() -> Patch:
     def obstacle(ctx: Context, _: Order) -> str:
         return "" if ctx.has_quorum else "no quorum"
 
-    return together(returns(order_checks.lease_is_not_free, ""), everywhere(order_rules.failover_obstacle, obstacle))
+    return together(returns(order_checks.lease_is_not_free, None), everywhere(order_rules.failover_obstacle, obstacle))
 
 
 @mutant("failover-despite-a-candidate", family="orders", violates=SILENT_LOSS, schedule="eligible-after-all")
 def failover_despite_a_candidate() -> Patch:
     """A forced failover acts although a member is eligible."""
-    return returns(order_checks.is_not_needed, "")
+    return returns(order_checks.is_not_needed, None)
 
 
 @mutant("takeover-without-its-order", family="orders", violates=SILENT_LOSS, schedule="failover-cancelled")

@@ -18,7 +18,7 @@ function siteLagOf({ is_active, lag_s, lag_bytes }) {
 }
 
 function memberOf(one, group) {
-  const isCurrent = one.state !== "down" && !one.problem.startsWith("agent "); // otherwise the position is stale, or only a checkpoint
+  const isCurrent = one.state !== "down" && one.is_reachable; // otherwise the position is stale, or only a checkpoint
   const replicates = isCurrent && group.engine !== "service" && one.role !== "witness";
   const isSync = Boolean(group.sync_set?.includes(one.name));
   const pointing = [...one.routes.filter((route) => route.present), ...one.signposts.filter((signpost) => signpost.here)];

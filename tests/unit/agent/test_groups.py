@@ -154,7 +154,7 @@ async def test_an_order_is_stored_only_as_it_was_confirmed_and_only_once(tmp_pat
             await seeing(store, view).submit_order("pg-main", FAILOVER, token, "ben", "", accepts_loss=True)
         withdrawn = await seeing(store, view).withdraw_order("pg-main", order.identity, "anna")
         assert withdrawn is not None
-        assert (withdrawn.outcome, withdrawn.sentence) == (IntentOutcome.REFUSED, "cancelled by anna")
+        assert (withdrawn.outcome, withdrawn.cancelled_by) == (IntentOutcome.REFUSED, "anna")
     finally:
         await store.close()
 

@@ -21,6 +21,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.disk.state_folder import StateFolder
 from agent.group.fences.watchdog_client import WatchdogClient
+from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
 from agent.reporting.events import EventLog
@@ -49,6 +50,7 @@ class Faced:
         self.scheduler = Scheduler(self.clock)
         self.audit = EventLog(self.clock, structlog.get_logger())
         self.face = StatusService(NODE, self.clock, group.stage.wires, {SPEC.name: group.loop}, self.scheduler, self.audit)
+        self.groups = Groups(self.clock, group.stage.wires, self.audit, {SPEC.name: group.loop}, {})
 
     async def led_by_pg2(self) -> None:
         await self.group.write(first_record(holder="pg2"))
@@ -227,29 +229,29 @@ async def test_of_an_unknown_group_nothing_is_said(faced: Faced, ask: Callable[[
 async def test_the_history_is_read_from_the_coordinator(faced: Faced) -> None:
     entry = HistoryEntry(1, "pg2", None, HistoryReason.FORMED, 1.0, 1.0, 0.0, 1, None, "formed")
     await append(faced.group.stage.wires.real, SPEC.name, entry)
-    assert await faced.face.history(SPEC.name) == (entry,)
-    assert await faced.face.history("other") == ()
+    assert await faced.groups.history(SPEC.name) == (entry,)
+    assert await faced.groups.history("other") == ()
 
 
 async def test_an_intent_is_stored_noted_and_found_again(faced: Faced) -> None:
     await faced.led_by_pg2()
-    identity = await faced.face.submit_intent(IntentKind.SWITCHOVER, SPEC.name, "pg2", "ann", "a test")
+    identity = await faced.groups.submit(IntentKind.SWITCHOVER, SPEC.name, "pg2", "ann", "a test")
     value = await faced.group.stage.stored(intent_key(SPEC.name, identity))
     assert value is not None
-    stored = await faced.face.intent(SPEC.name, identity)
+    stored = await faced.groups.intent(SPEC.name, identity)
     assert isinstance(stored, StoredIntent)
     assert stored == decode(StoredIntent, value)
     assert (stored.kind, stored.node, stored.epoch, stored.who, stored.why) == (IntentKind.SWITCHOVER, "pg2", 1, "ann", "a test")
     event = faced.audit.recent()[-1]
     assert (event.kind, event.group, event.epoch, event.fields) == (EventKind.INTENT_SUBMITTED, SPEC.name, 1, {"identity": identity})
     assert event.sentence == "switchover requested by ann: a test"
-    assert await faced.face.intent(SPEC.name, identity[:-1]) is None, "a name that begins alike is another one"
+    assert await faced.groups.intent(SPEC.name, identity[:-1]) is None, "a name that begins alike is another one"
 
 
 async def test_nothing_is_wanted_of_a_group_without_a_lease(faced: Faced) -> None:
     for group in (SPEC.name, "other"):
         with pytest.raises(CoordinationRefused, match=f"lease of group {group}"):
-            await faced.face.submit_intent(IntentKind.PAUSE, group, None, "ann", "x")
+            await faced.groups.submit(IntentKind.PAUSE, group, None, "ann", "x")
     assert faced.audit.recent() == ()
 
 
@@ -258,14 +260,14 @@ async def test_nothing_is_wanted_of_a_group_without_a_lease(faced: Faced) -> Non
     [
         lambda f: f.history(SPEC.name),
         lambda f: f.intent(SPEC.name, "i"),
-        lambda f: f.submit_intent(IntentKind.PAUSE, SPEC.name, None, "a", "b"),
+        lambda f: f.submit(IntentKind.PAUSE, SPEC.name, None, "a", "b"),
     ],
 )
-async def test_a_coordinator_that_is_away_is_told(faced: Faced, ask: Callable[[StatusService], Awaitable[object]]) -> None:
+async def test_a_coordinator_that_is_away_is_told(faced: Faced, ask: Callable[[Groups], Awaitable[object]]) -> None:
     await faced.led_by_pg2()
     faced.group.stage.wires.away = CoordinationError("nobody is there")
     with pytest.raises(CoordinationError, match="nobody is there"):
-        await ask(faced.face)
+        await ask(faced.groups)
 
 
 # ---------------------------------------------------------------------------------------------------- the watchdog
@@ -302,16 +304,17 @@ async def test_such_a_group_has_the_same_face(tmp_path: Path) -> None:
     scheduler = Scheduler(played.clock)
     coordinator = await LocalCoordinator.open(tmp_path / "coordination.sqlite", played.clock)
     face = StatusService("r1", played.clock, coordinator, {}, scheduler, played.audit, sentinel_groups={"cache": played.loop})
+    groups = Groups(played.clock, coordinator, played.audit, {}, {"cache": played.loop})
     served = face.serves("cache")
     explained = face.explain("cache")
     assert served is not None
     assert explained is not None
     assert (served.leader, explained.situation) == (True, "agreed")
-    assert face.sentinel_event("other", "x") == ()
-    assert (face.sentinel_event("mymaster", "x"), face.sentinel_event("", "tilt")) == (("cache",), ("cache",))
-    assert await face.intent("cache", "none") is None
+    assert groups.sentinel_event("other", "x") == ()
+    assert (groups.sentinel_event("mymaster", "x"), groups.sentinel_event("", "tilt")) == (("cache",), ("cache",))
+    assert await groups.intent("cache", "none") is None
     with pytest.raises(CoordinationRefused, match="Sentinel manages"):
-        await face.submit_intent(IntentKind.PAUSE, "cache", None, "ann", "x")
+        await groups.submit(IntentKind.PAUSE, "cache", None, "ann", "x")
     assert [group.name for group in face.status().groups] == ["cache"]
     assert face.readiness() == (True, "running")
     await scheduler.close()

@@ -39,7 +39,11 @@ def test_its_exit_code_is_the_answer(state: str, code: int, quorate: Run, gated:
 
 def test_the_hint_to_run_a_check_again_is_given_once() -> None:
     gate = gate_closed()
-    needs = (*gate.needs, replace(gate.needs[0], name="north"), replace(gate.needs[0], name="south", todo="Start the agent"))
+    needs = (
+        *gate.needs,
+        replace(gate.needs[0], name="north"),
+        replace(gate.needs[0], name="south", todo="Start the agent", suggests_rerun=False),
+    )
     text = "\n".join(gate_lines(replace(gate, needs=needs), WALL_S))
     assert (text.count("quorate check"), text.count("Start the agent"), "east" in text) == (1, 1, False)
 

@@ -12,7 +12,7 @@ import pytest
 from aiohttp import web
 
 from agent.cli import override_progress
-from agent.decision.order import DataLoss, Divergence, OrderKind, OrderRequest
+from agent.decision.order import Divergence, OrderKind, OrderRequest, Refusal
 from agent.decision.view import EndpointView, RebuildProgress
 from agent.reporting import client_access
 from agent.reporting.status import GroupStatus, WritesStatus
@@ -20,7 +20,7 @@ from agent.toolkit.errors import CoordinationError
 from agent.web import orders
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.cli.test_operator_commands import Terminal
-from tests.unit.agent.web.face import Face
+from tests.unit.agent.web.face import LOSSY_PLAN, Face
 
 FAILOVER = ("failover", "pg-main", "--to", "pg1")
 REINIT = ("reinit", "pg-main", "pg2")
@@ -69,12 +69,12 @@ def test_only_a_confirmed_plan_is_submitted(
     outcome: str,
 ) -> None:
     if is_lossy:
-        face.plan = replace(face.plan, loss=DataLoss("pg1 lacks 1 KiB", 1024), needs_acceptance=True)
+        face.planned = LOSSY_PLAN
     if typed is not None:
         monkeypatch.setattr(sys, "stdin", Terminal(typed))
     code, result = ended(quorate, config, *FAILOVER, *options)
     assert (code, result["outcome"]) == (int(outcome == "refused"), outcome)
-    assert face.submitted == [(OrderRequest(OrderKind.FAILOVER, "pg1"), face.plan.token, is_lossy)] * (outcome == "done")
+    assert face.submitted == [(OrderRequest(OrderKind.FAILOVER, "pg1"), face.planned.token, is_lossy)] * (outcome == "done")
 
 
 @pytest.mark.parametrize(
@@ -92,7 +92,7 @@ def test_bad_arguments_are_usage_errors(quorate: Run, dead_config: Path, words: 
 
 
 def test_a_refused_plan_is_not_submitted(quorate: Run, config: Path, face: Face) -> None:
-    face.plan = replace(face.plan, refusal="pg2 is the primary")
+    face.planned = replace(face.planned, order=None, refusal=Refusal("pg2 is the primary"))
     code, result = ended(quorate, config, *FAILOVER, *BOTH)
     assert (code, result["sentence"], face.submitted) == (1, "pg2 is the primary", [])
 
@@ -188,7 +188,7 @@ def test_strict_mode_fails_at_once_if_no_standby_can_stream(quorate: Run, config
     assert "quorate reinit pg-main pg2" in ran.out
 
 
-@pytest.mark.parametrize("changes", [{"upstream": "pg3"}, {"problem": "agent is unreachable"}])
+@pytest.mark.parametrize("changes", [{"upstream": "pg3"}, {"is_reachable": False}])
 def test_a_rebuilt_member_must_be_known_to_stream_from_the_leader(
     quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any]
 ) -> None:

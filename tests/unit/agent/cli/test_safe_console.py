@@ -18,8 +18,8 @@ TEXT = "work\x1b]0;title\x07\x9b2J\r\x7f\u202e"
 
 @pytest.mark.parametrize("command", ["status", "status -o json", "remediation list", "remediation list -o json", "remediation pause"])
 def test_no_control_character_is_printed(quorate: Run, config: Path, face: Face, command: str) -> None:
-    face.runs = (replace(face.runs[0], alert=TEXT),)
-    face.document = replace(face.document, remediations=RemediationsStatus(TEXT, face.runs))
+    face.remediation_runs = (replace(face.remediation_runs[0], alert=TEXT),)
+    face.document = replace(face.document, remediations=RemediationsStatus(TEXT, face.remediation_runs))
     face.error = CoordinationRefused(TEXT) if "pause" in command else None
     ran = quorate(*command.split(), "--config", config, "--node", "pg1")
     printed = ran.out + ran.err

@@ -13,22 +13,26 @@ import pytest
 import yaml
 
 from agent.cli import site_move
-from agent.decision.order import DataLoss, OrderRequest
+from agent.decision.command import IntentOutcome
+from agent.decision.order import Order, OrderKind, OrderRequest, Refusal
+from agent.decision.order_plan import OrderPlan
 from agent.decision.view import IntentKind, ServiceState
 from agent.reporting import client_access
-from agent.reporting.orders import PlanStatus
-from agent.reporting.status import GroupStatus, OrderStatus, SiteStatus, WritesStatus
+from agent.reporting.status import GroupStatus, SiteStatus, WritesStatus
 from agent.toolkit.errors import CoordinationRefused
 from tests.polling import PATIENCE_S
 from tests.unit.agent.cli.conftest import Run, running
 from tests.unit.agent.cli.test_operator_commands import Terminal
-from tests.unit.agent.web.face import PLAN, Face
+from tests.unit.agent.web.face import LOSSY_PLAN, PLAN, Face
 
 RECOVER = ("recover", "--site", "west", "--assume-down", "east")
 SWITCHOVER = ("switchover", "--site", "west", "--yes")
 BOTH = ("--yes", "--accept-data-loss")
-LOSSY = replace(PLAN, loss=DataLoss("pg2 lacks 1 KiB", 1024), needs_acceptance=True)
 Configure = Callable[..., Path]
+
+
+def refused(cause, **details):
+    return replace(PLAN, order=None, refusal=Refusal(cause, **details))
 
 
 @dataclass
@@ -36,7 +40,7 @@ class West(Face):
     """The agent on pg2, with two groups. A group without a leader has lost it."""
 
     leaders: dict[str, str | None] = field(default_factory=lambda: {"one": "pg1", "two": "pg1"})
-    plans: dict[str, PlanStatus] = field(default_factory=dict)
+    plans: dict[str, OrderPlan] = field(default_factory=dict)
     orders: dict[str, tuple[str, ...]] = field(default_factory=dict)
     refuses: str = ""
     strict: str = ""
@@ -49,22 +53,22 @@ class West(Face):
         writes = WritesStatus(taken=bool(leader), node=leader, for_s=1.0)
         return replace(sample, name=name, leader=leader, members=members, writes=writes, sync_set=(), is_strict=name == self.strict)
 
-    async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
+    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
         self.leaders[group] = node
-        return await super().submit_intent(kind, group, node, who, why)
+        return await super().submit(kind, group, node, who, why)
 
-    def plan_order(self, group: str, *_: object) -> PlanStatus:
-        return replace(self.plans.get(group, PLAN), node="pg2")
+    def plan(self, group: str, request: OrderRequest, *_: str) -> OrderPlan:
+        return replace(self.plans.get(group, PLAN), request=replace(request, node="pg2"))
 
-    async def submit_order(self, group: str, request: OrderRequest, *_: str, **__: bool) -> OrderStatus:
+    async def submit_order(self, group: str, request: OrderRequest, *_: str, **__: bool) -> Order:
         if group == self.refuses:
             raise CoordinationRefused("no")
         self.orders[group] = request.assume_down
         self.leaders[group] = request.node
-        return OrderStatus("o1", request.kind, request.node, "", "", "", 3)
+        return Order(request, 3, identity="o1")
 
-    async def order(self, _: str, identity: str) -> OrderStatus | None:
-        return OrderStatus(identity, "recover", "pg2", "", "", "", 3, outcome="done")
+    async def order(self, _: str, identity: str) -> Order | None:
+        return Order(OrderRequest(OrderKind.RECOVER, "pg2"), 3, identity=identity, outcome=IntentOutcome.DONE)
 
 
 @pytest.fixture
@@ -128,16 +132,16 @@ def test_a_loss_in_one_group_is_confirmed_with_the_name_of_the_site(
     outcome: str,
 ) -> None:
     west.leaders = {"one": None, "two": None}
-    west.plans = {"two": LOSSY}
+    west.plans = {"two": LOSSY_PLAN}
     if typed is not None:
         monkeypatch.setattr(sys, "stdin", Terminal(typed))
     assert ended(quorate, configure(), *RECOVER, *options)[:2] == (int(outcome == "refused"), {"one": outcome, "two": outcome})
     assert west.orders == ({"one": ("pg1", "pg3"), "two": ("pg1", "pg3")} if outcome == "done" else {})
 
 
-@pytest.mark.parametrize(("words", "plan"), [((*RECOVER, *BOTH), replace(PLAN, refusal="no")), (SWITCHOVER, LOSSY)])
+@pytest.mark.parametrize(("words", "plan"), [((*RECOVER, *BOTH), refused("no")), (SWITCHOVER, LOSSY_PLAN)])
 def test_one_unacceptable_plan_stops_all_groups(
-    quorate: Run, configure: Configure, west: West, words: tuple[str, ...], plan: PlanStatus
+    quorate: Run, configure: Configure, west: West, words: tuple[str, ...], plan: OrderPlan
 ) -> None:
     west.plans = {"two": plan}
     assert (ended(quorate, configure(), *words)[:2], west.orders) == ((1, {"one": "refused", "two": "refused"}), {})
@@ -156,8 +160,8 @@ def test_a_plan_that_changes_during_the_prompt_stops_all_groups(
 
 
 def test_the_longest_wait_is_reported(quorate: Run, configure: Configure, west: West) -> None:
-    west.plans = {"one": replace(PLAN, refusal="Try again in 9 s"), "two": replace(PLAN, refusal="Try again in 10 s")}
-    assert ended(quorate, configure(), *RECOVER, *BOTH)[2]["sentence"].endswith(" 10 s")
+    west.plans = {"one": refused("nine", retry_after_s=9), "two": refused("ten", retry_after_s=10)}
+    assert ended(quorate, configure(), *RECOVER, *BOTH)[2]["sentence"] == "nothing was changed, because ten"
 
 
 def test_refusals_suggest_the_command_for_the_site(quorate: Run, configure: Configure, west: West) -> None:
@@ -166,7 +170,8 @@ def test_refusals_suggest_the_command_for_the_site(quorate: Run, configure: Conf
         SiteStatus("west", ("pg2",), is_active=False, is_reachable=True, coordinator_up=True),
     )
     west.document = replace(west.document, groups=(replace(west.document.groups[0], sites=sites),))
-    west.plans = {name: replace(PLAN, refusal=f"run `quorate recover {name} --to pg2 --assume-down pg1,pg3`") for name in west.leaders}
+    recovery = OrderRequest(OrderKind.RECOVER, "pg2", ("pg1", "pg3"))
+    west.plans = {name: refused(f"run `{recovery.command_line(name)}`", suggested=recovery) for name in west.leaders}
     for words, command in ((RECOVER[:3], RECOVER), (("switchover", "one", "--to", "pg2"), ("switchover", "one", "--site", "west"))):
         ran = quorate(*words, "--yes", "--config", configure())
         assert (ran.code, ran.err.split("`")[1::2], west.intents) == (1, [f"quorate {' '.join(command)}"], {})
@@ -187,7 +192,7 @@ def test_a_move_fails_until_clients_can_use_every_group(
     config = configure(consuls=consuls)
     west.strict = "two"
     assert ended(quorate, config, *words)[:2] == (1, {"one": "done", "two": "failed"})
-    west.plans = dict.fromkeys(west.leaders, replace(PLAN, refusal="the group needs no recovery"))
+    west.plans = dict.fromkeys(west.leaders, refused("the group needs no recovery"))
     assert ended(quorate, config, *words)[:2] == (1, {"one": "skipped", "two": "failed"})
     west.strict = ""
     assert ended(quorate, config, *words)[:2] == (0, {"one": "skipped", "two": "skipped"})
@@ -198,7 +203,7 @@ def test_a_named_group_moves_alone(quorate: Run, configure: Configure, west: Wes
 
 
 def test_with_one_consul_a_switchover_is_an_ordinary_request(quorate: Run, configure: Configure, west: West) -> None:
-    west.plans = dict.fromkeys(west.leaders, replace(PLAN, refusal="the group needs no recovery"))
+    west.plans = dict.fromkeys(west.leaders, refused("the group needs no recovery"))
     assert ended(quorate, configure(consuls=1), *SWITCHOVER)[:2] == (0, {"one": "done", "two": "done"})
     assert (sorted((key[:3], each.node) for key, each in west.intents.items()), west.orders) == ([("one", "pg2"), ("two", "pg2")], {})
 

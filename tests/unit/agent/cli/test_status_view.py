@@ -14,6 +14,7 @@ from agent.reporting.status import (
     IntentStatus,
     OtherCheck,
     OtherNode,
+    ReasonStatus,
     RemediationsStatus,
     RemediationStatus,
     SentinelStatus,
@@ -65,7 +66,9 @@ def test_only_one_group_without_the_checks() -> None:
 
 
 def test_what_is_wrong_stands_out() -> None:
-    paused = text(changed(paused=True, blocking=("the group is paused", "no member could take over"), failover_possible=False))
+    reasons = (ReasonStatus("paused", "the group is paused"), ReasonStatus("no_heir", "no member could take over"))
+    blocking = tuple(reason.sentence for reason in reasons)
+    paused = text(changed(paused=True, blocking=blocking, reasons=reasons, failover_possible=False))
     assert "PAUSED" in paused
     assert "no member could take over" in paused
     assert paused.lower().count("paused") == 1, "said once"

@@ -94,7 +94,7 @@ def test_the_advice_is_a_command_that_is_accepted(given: dict[str, Any], expecte
 def test_a_refusal_names_the_obstacle(given: dict[str, Any], request_: OrderRequest, names: str) -> None:
     planned = plan(context(given), request_, WALL_S)
     assert planned.order is None
-    assert names in planned.refusal
+    assert names in planned.refusal.sentence
 
 
 def test_a_lease_of_a_newer_version_is_never_replaced() -> None:
@@ -240,3 +240,9 @@ def test_a_plan_warns_if_commits_will_wait(is_strict: bool, pg3: dict[str, Any],
 def test_a_plan_warns_before_it_promotes_a_delayed_standby() -> None:
     planned = plan(context(dead_leader(pg3={"replays_late": True})), replace(FAILOVER, node="pg3"), WALL_S)
     assert ["delayed" in warning for warning in planned.warnings] == [True]
+
+
+def test_refusal_carries_the_wait_and_the_suggested_recovery_as_data():
+    assert plan(context(dead_leader(50)), WITHOUT_PG1, WALL_S).refusal.retry_after_s == 10
+    refusal = plan(context(dead_leader()), RECOVER, WALL_S).refusal
+    assert (refusal.suggested, refusal.retry_after_s) == (WITHOUT_PG1, None)

@@ -6,7 +6,6 @@ from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, O
 from agent.decision.lease import LeaseRecord, LeaseState, ObservedLease, Position, Tenure, Terms
 from agent.decision.transaction import Entry
 from agent.decision.view import CoordinationView, FenceView, LeaseView, MemberView, ServiceState, ServiceView, View
-from agent.reporting.gate_status import RERUN
 from agent.reporting.group_status import build_group_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.status import (
@@ -140,7 +139,8 @@ def gate_closed() -> GateStatus:
         blocks=True,
         since_wall_s=WALL_S - 90,
         sentence="pg2 reports unhealthy: no answer",
-        todo=f"{RERUN} on pg2: quorate check west",
+        todo="To re-run the check on pg2: quorate check west",
+        suggests_rerun=True,
     )
     needs = (blocking, NeedStatus("east", "well", blocks=False, since_wall_s=WALL_S - 900))
     return GateStatus("ha", "closed", WALL_S - 90, "west is unhealthy", needs=needs)

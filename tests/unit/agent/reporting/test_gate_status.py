@@ -35,6 +35,7 @@ def test_what_blocks_stands_first_with_since_when_and_what_to_do() -> None:
             since_wall_s=WALL_S - 30,
             sentence="n1 reports unhealthy: nobody answers; n2 reports unhealthy: nobody answers",
             todo="To re-run the check on n1: quorate check west",
+            suggests_rerun=True,
         ),
         NeedStatus("east", "well", blocks=False, since_wall_s=WALL_S - 90),
     )

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from agent.decision.explain import Blocker
 from agent.decision.view import ServiceState
-from agent.reporting.group_status import UNHEARD
 from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
 from agent.reporting.verdict import STEPS, WAIT_FOR_FAILOVER, judged
 from tests.unit.agent.reporting.samples import group_status
@@ -17,6 +16,11 @@ def verdict_of(group: GroupStatus, asked: str) -> Verdict:
     verdict = judged(group, asked).verdict
     assert verdict is not None
     return verdict
+
+
+def with_unreachable(group, *names):
+    members = (replace(each, healthy=False, problem="down", is_reachable=False) if each.name in names else each for each in group.members)
+    return replace(group, members=tuple(members))
 
 
 def with_problems(group: GroupStatus, **problems: str) -> GroupStatus:
@@ -38,7 +42,7 @@ def test_one_that_would_not_outlive_its_leader_needs_a_look_by_day() -> None:
     assert lone.step.command == "quorate explain main"
     ill = verdict_of(with_problems(WELL, pg2="it stands still", edge1="so does it"), "pg2")
     assert (ill.level, ill.why, ill.step.command) == (Level.FAIR, "pg2: it stands still (and 1 more)", "quorate explain main")
-    assert verdict_of(with_problems(WELL, pg2=UNHEARD[1]), "pg1").step.command == "systemctl start quorate-agent"
+    assert verdict_of(with_unreachable(WELL, "pg2"), "pg1").step.command == "systemctl start quorate-agent"
 
 
 def test_without_writes_it_says_for_how_long_why_and_who_is_next() -> None:
@@ -47,7 +51,7 @@ def test_without_writes_it_says_for_how_long_why_and_who_is_next() -> None:
     assert all(part in passing.line for part in ("42 s", "pg1: its service is crashed", "candidate is pg2"))
     assert passing.step == WAIT_FOR_FAILOVER
     few = replace(DEAD, blocking=("only 1 voter besides the leader is heard",), blockers=(Blocker.TOO_FEW_VOTERS,))
-    step = verdict_of(with_problems(few, pg2=UNHEARD[0], edge1=UNHEARD[1]), "pg2").step
+    step = verdict_of(with_unreachable(few, "pg2", "edge1"), "pg2").step
     assert ("pg2 and edge1 " in step.words, step.command) == (True, "systemctl start quorate-agent")
     assert verdict_of(few, "pg2").step.command == "quorate explain main", "the missing voter is not in this node's configuration"
     assert verdict_of(replace(DEAD, engine="service"), "pg2").sentence == "main: OUTAGE for 42 s"

@@ -15,7 +15,8 @@ from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.coordination.intents import StoredIntent
 from agent.decision.command import IntentOutcome
 from agent.decision.memory import Memory
-from agent.decision.order import OrderRequest
+from agent.decision.order import DataLoss, Order, OrderKind, OrderRequest
+from agent.decision.order_plan import OrderPlan
 from agent.decision.view import IntentKind
 from agent.engines.rules import decide
 from agent.monitoring.check_report import CheckReport, RunStatus
@@ -25,12 +26,12 @@ from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.metrics import CheckKey, Metrics
-from agent.reporting.orders import PlanStatus
 from agent.reporting.serving import ServesAs
-from agent.reporting.status import GateStatus, GroupStatus, HaStatus, OrderStatus, RemediationStatus, StatusDocument
+from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
 from agent.toolkit.errors import QuorateError
 from agent.web.access import Access
 from agent.web.server import make_app, serve
+from agent.web.source import Sources
 from tests.polling import PATIENCE_S
 from tests.unit.agent.reporting.samples import NOW, StillClock, document, leading_view
 
@@ -41,7 +42,9 @@ ASKS = RemediationStatus("r1", "shop-hangs", "edge1", "ShopDown", "asks", "a per
 RUNS = (RunStatus("healthy", 0.002), RunStatus("unhealthy", 1.0))
 FORMED = HistoryEntry(1, "pg1", None, HistoryReason.FORMED, 10.0, 11.0, 1.0, 2, None, "the group was formed")
 CRASHED = HistoryEntry(2, "pg2", "pg1", HistoryReason.CRASHED, 50.0, 50.4, 0.4, 3, 0, "pg1 crashed")
-PLAN = PlanStatus("quorate failover", "", ("Promote it.",), (), None, needs_acceptance=False, token="t1")
+REQUEST = OrderRequest(OrderKind.FAILOVER, "pg1")
+PLAN = OrderPlan(REQUEST, Order(REQUEST, 3), steps=("Promote it.",), token="t1")
+LOSSY_PLAN = replace(PLAN, order=Order(REQUEST, 3, DataLoss("the member lacks 1 KiB", 1024)))
 
 
 @dataclass
@@ -59,15 +62,19 @@ class Face:
     ends_as: tuple[IntentOutcome, str] | None = (IntentOutcome.DONE, "pg2 leads")
     error: QuorateError | None = None
     hangs: bool = False
-    runs: tuple[RemediationStatus, ...] = (ASKS,)
+    remediation_runs: tuple[RemediationStatus, ...] = (ASKS,)
     heard: list[str] = field(default_factory=list)
     events: EventLog = field(default_factory=lambda: EventLog(StillClock(), structlog.get_logger()))
-    plan: PlanStatus = PLAN
+    planned: OrderPlan = PLAN
     submitted: list[tuple[OrderRequest, str, bool]] = field(default_factory=list)
     """Each order's request and token, and whether it accepts a loss."""
-    stored: OrderStatus | None = None
+    stored: Order | None = None
     on_submit: Callable[[], None] | None = None
     withdrawn_as: tuple[str, str] | None = None
+
+    @property
+    def sources(self) -> Sources:
+        return Sources(self, self, self)
 
     def status(self) -> StatusDocument:
         return self.document
@@ -114,7 +121,7 @@ class Face:
         await self._trouble()
         return self.intents.get(f"{group}/{identity}")
 
-    async def submit_intent(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
+    async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
         await self._trouble()
         identity = f"a{len(self.intents) + 1}"
         outcome, sentence = self.ends_as or (None, "")
@@ -131,41 +138,41 @@ class Face:
         group = replace(group, leader=leader, sync_set=(), writes=replace(group.writes, node=leader))
         self.document = replace(self.document, groups=(group, *others))
 
-    def has_group(self, name: str) -> bool:
+    def has(self, name: str) -> bool:
         return self.group(name) is not None
 
-    def plan_order(self, group: str, request: OrderRequest, site: str = "") -> PlanStatus:
-        return replace(self.plan, command=request.command_line(group), node=request.node or f"best in {site}")
+    def plan(self, _group: str, request: OrderRequest, site: str = "") -> OrderPlan:
+        return replace(self.planned, request=replace(request, node=request.node or f"best in {site}"))
 
-    async def submit_order(self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> OrderStatus:
+    async def submit_order(self, _group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool) -> Order:
         await self._trouble()
         self.submitted.append((request, token, accepts_loss))
-        order = OrderStatus("o1", request.kind, request.node, request.command_line(group), who, why, 3)
+        order = Order(request, 3, identity="o1", who=who, why=why)
         self.stored = order if self.ends_as is None else replace(order, outcome=self.ends_as[0], sentence=self.ends_as[1])
         if self.on_submit is not None:
             self.on_submit()
         return order
 
-    async def order(self, group: str, identity: str) -> OrderStatus | None:
+    async def order(self, group: str, identity: str) -> Order | None:
         await self._trouble()
         return self.stored if (group, identity) == ("pg-main", "o1") else None
 
-    async def withdraw_order(self, group: str, identity: str, who: str) -> OrderStatus | None:
+    async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None:
         self.heard.append(f"{who} withdraws {identity}")
         if self.stored is not None and self.withdrawn_as is not None:
-            self.stored = replace(self.stored, outcome=self.withdrawn_as[0], sentence=self.withdrawn_as[1])
+            self.stored = replace(self.stored, outcome=IntentOutcome(self.withdrawn_as[0]), sentence=self.withdrawn_as[1])
         return await self.order(group, identity)
 
-    async def hear_alerts(self, message: AlertMessage) -> MatchedAlerts:
+    async def receive(self, message: AlertMessage) -> MatchedAlerts:
         await self._trouble()
         self.heard += [alert.name for alert in message.alerts]
         return MatchedAlerts({("shop-hangs", "edge1"): "ShopDown"}, ("DiskFull names no node",))
 
-    async def remediation_runs(self) -> tuple[RemediationStatus, ...]:
+    async def runs(self) -> tuple[RemediationStatus, ...]:
         await self._trouble()
-        return self.runs
+        return self.remediation_runs
 
-    async def pause_remediations(self, who: str, why: str, *, is_on: bool) -> None:
+    async def pause(self, who: str, why: str, *, is_on: bool) -> None:
         await self._trouble()
         self.heard.append(f"{who}: {why}, {is_on}")
 
@@ -189,7 +196,7 @@ async def serving(face: Face, access: Access | None = None, tls: ApiTls | None =
     """The real server on a loopback port, as the agent starts it; its port."""
     metrics = Metrics()
     metrics.keep([CheckKey("pg-alive", "postgres", "liveness")], ["pg-main"])
-    running = await serve(make_app(face, metrics, access or Access()), "127.0.0.1", 0, tls)
+    running = await serve(make_app(face.sources, metrics, access or Access()), "127.0.0.1", 0, tls)
     try:
         yield running.port
     finally:

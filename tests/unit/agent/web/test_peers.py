@@ -56,7 +56,7 @@ class Peer:
 @pytest.fixture
 async def peer() -> AsyncIterator[Peer]:
     desk = Desk()
-    app = make_app(Face(), Metrics(), Access(None), PeerEdge(PeerVerifier("pg2", KEYS, ShiftedClock()), {"pg": desk}))
+    app = make_app(Face().sources, Metrics(), Access(None), PeerEdge(PeerVerifier("pg2", KEYS, ShiftedClock()), {"pg": desk}))
     serving = await serve(app, "127.0.0.1", 0)
     yield Peer(serving, desk)
     await serving.close()
@@ -123,7 +123,7 @@ async def test_a_group_that_this_node_does_not_vote_in(peer: Peer) -> None:
 
 
 async def test_without_a_key_nobody_comes_in() -> None:
-    serving = await serve(make_app(Face(), Metrics(), Access(None)), "127.0.0.1", 0)
+    serving = await serve(make_app(Face().sources, Metrics(), Access(None)), "127.0.0.1", 0)
     try:
         assert (await Peer(serving, Desk()).ask(dumps(QUESTION)))[0] == 404
     finally:

@@ -99,7 +99,7 @@ async def admitted_clients(port: int, route: str) -> set[str]:
 
 async def test_every_route_admits_exactly_its_roles() -> None:
     expected = {route: ADMITTED[role] for role, routes in ROUTES.items() for route in routes}
-    app = make_app(Face(), Metrics(), WITH_TOKENS, PeerEdge(PeerVerifier("pg1", KEYS, ShiftedClock()), {}))
+    app = make_app(Face().sources, Metrics(), WITH_TOKENS, PeerEdge(PeerVerifier("pg1", KEYS, ShiftedClock()), {}))
     routes = [f"{route.method} {route.resource.canonical}" for route in app.router.routes()]
     assert {route.replace("HEAD ", "GET ") for route in routes} == expected.keys()
     async with TestServer(app) as server:

@@ -59,7 +59,7 @@ async def test_a_mistake_of_ours_is_no_traceback_for_the_asker() -> None:
 async def test_a_port_that_is_taken_is_one_line() -> None:
     async with serving(Face()) as port:
         with pytest.raises(QuorateError, match=rf"^cannot listen on 127.0.0.1 port {port}: .*already in use"):
-            await serve(make_app(Face(), Metrics(), Access()), "127.0.0.1", port)
+            await serve(make_app(Face().sources, Metrics(), Access()), "127.0.0.1", port)
 
 
 async def test_a_name_that_means_this_host_alone_is_told() -> None:
@@ -73,7 +73,7 @@ async def test_a_name_that_means_this_host_alone_is_told() -> None:
 
 async def test_an_address_that_is_not_ours_is_one_line() -> None:
     with pytest.raises(QuorateError, match="not assigned"):
-        await serve(make_app(Face(), Metrics(), Access()), "203.0.113.1", 0)
+        await serve(make_app(Face().sources, Metrics(), Access()), "203.0.113.1", 0)
 
 
 # ------------------------------------------------------------------ clients that are slow

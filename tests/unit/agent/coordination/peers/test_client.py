@@ -47,7 +47,7 @@ class Desk:
 @asynccontextmanager
 async def agent(desk: Desk, keys: KnownKeys = KEYS, node: str = "pg2", tls: ApiTls | None = None) -> AsyncIterator[str]:
     """A real agent's edge; its HOST:PORT."""
-    app = make_app(Face(), Metrics(), Access(None), PeerEdge(PeerVerifier(node, keys, ShiftedClock()), {"pg": desk}))
+    app = make_app(Face().sources, Metrics(), Access(None), PeerEdge(PeerVerifier(node, keys, ShiftedClock()), {"pg": desk}))
     serving = await serve(app, "127.0.0.1", 0, tls)
     try:
         yield f"127.0.0.1:{serving.port}"

@@ -22,4 +22,4 @@ COMMAND_LINE = "archive_command = 'pgbackrest ''--config=/a b'' --stanza=main ar
     ],
 )
 def test_the_lines_that_postgresql_conf_needs(settings, rpo_s, lines):
-    assert list(missing_settings(RIGHT | settings, COMMAND, "main", rpo_s)) == lines
+    assert [" = ".join(setting) for setting in missing_settings(RIGHT | settings, COMMAND, "main", rpo_s)] == lines

@@ -13,7 +13,10 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
 Lifetime = Callable[[], float | None]
-"""Seconds that what is raised may stand from now on; None: for good. Asked at the last moment. Raises ActionTooLate when none are left."""
+"""Returns how many more seconds a VIP may stay assigned, or None for no limit.
+
+It is called at the last possible moment, and raises ActionTooLate if no time is left.
+"""
 
 
 class ActionError(Exception):
@@ -21,7 +24,7 @@ class ActionError(Exception):
 
 
 class ActionTimeout(ActionError):
-    """The deadline passed, and any programs that were started were killed. The message says what the service itself is still doing."""
+    """The deadline passed, and any programs that were started were killed. The message states what the service is still doing."""
 
 
 class ActionTooLate(ActionError):
@@ -37,23 +40,23 @@ class ActionAbandoned(ActionError):
 
 
 class CancellableWait:
-    """A cancellable wait for another host, after the action's own part is done. It lasts until `end` or the action's deadline."""
+    """A cancellable wait for another host, after the action's own part is done. It lasts until `cancel` or the action's deadline."""
 
     def __init__(self) -> None:
         self._why = ""
         self._waiting: asyncio.Timeout | None = None
 
     def end(self, why: str) -> None:
-        """Have it leave off, now or as soon as it begins to wait. Nothing that changes the system is cut short."""
+        """Cancel the wait, now or as soon as it begins. Steps that change the system are never interrupted."""
         if self._why:
             return
         self._why = why
         if self._waiting is not None:
-            self._waiting.reschedule(0.0)  # a time that is over: at once
+            self._waiting.reschedule(0.0)  # a deadline in the past expires immediately
 
     @asynccontextmanager
     async def lasts(self) -> AsyncIterator[None]:
-        """Around what only waits, and may be cancelled at any await. Raises ActionAbandoned."""
+        """Enclose code that only waits and can safely be cancelled at any await. Raises ActionAbandoned if the wait is cancelled."""
         if self._why:
             raise ActionAbandoned(self._why)
         try:
@@ -68,7 +71,7 @@ class CancellableWait:
 
 
 async def _no_step(_: str) -> None:
-    """Nobody notes it."""
+    """Do not record the step. This is the default of `Guard.step`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +79,7 @@ class Guard:
     """The context that the caller gives an action: permission for irreversible steps, a journal for its steps, and a cancellable wait.
 
     `permit` raises ActionTooLate once the permission has expired; an action calls it immediately before and after an irreversible step.
-    `step` makes a step's name durable BEFORE the step is performed; a crash between any two steps must be harmless. By default, everything
+    `step` makes a step's name durable before the step is performed; a crash between any two steps must be harmless. By default, everything
     is permitted and nothing is recorded.
     """
 

@@ -20,25 +20,28 @@ KEPT_ENVIRONMENT = ("PATH", "LANG", "LC_ALL", "TZ")
 
 
 class Ended(NamedTuple):
-    """The outcome of a command. `code` is negative for a signal; `last_words` is its last line of output, truncated and printable."""
+    """The outcome of a command. `code` is negative for a signal; `last_line` is its last line of output, truncated and printable."""
 
     code: int
     last_words: str
 
 
 def kept_environment() -> dict[str, str]:
-    """What a command gets of the agent's own environment."""
+    """Return the variables that a command inherits from the agent's environment."""
     return {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ}
 
 
 async def run_command(
     known_as: str, command: tuple[str, ...], environment: Mapping[str, str], timeout_s: float, **rights: Unpack[Rights]
 ) -> Ended:
-    """Run it, whatever its exit code means. Raises ActionTimeout (its process group was killed) and ActionError (it cannot be run)."""
+    """Run a command and return its result, whatever the exit code. `label` names the command in messages.
+
+    Raises ActionTimeout after killing its process group, and ActionError if it cannot be started.
+    """
     said = Tail(KEPT_BYTES)
     try:
         code = await run_to_end(command, environment, timeout_s, said, **rights)
-    except TimeoutError:  # an OSError, too: it goes first
+    except TimeoutError:  # a subclass of OSError, so it must be caught first
         raise ActionTimeout(f"{known_as} was killed after the timeout of {timeout_s:g} s{_after(_last_words(said))}") from None
     except OSError as error:
         raise ActionError(f"cannot run {known_as}: {error.strerror}") from None
@@ -48,7 +51,7 @@ async def run_command(
 async def run_well(
     known_as: str, command: tuple[str, ...], environment: Mapping[str, str], timeout_s: float, **rights: Unpack[Rights]
 ) -> str:
-    """Run one whose exit code has to be 0: its last words. Raises as `run_command` does, and ActionError for any other code."""
+    """Run a command and return its last line of output. Raises like `run_command`, and ActionError if the exit code is not 0."""
     ended = await run_command(known_as, command, environment, timeout_s, **rights)
     if ended.code != 0:
         raise ended_badly(known_as, ended)
@@ -56,20 +59,22 @@ async def run_well(
 
 
 async def run_program(command: tuple[str, ...], timeout_s: float) -> str:
-    """The same of one that is known by its own name; a sentence."""
+    """Run a command like `run_checked`, labelled with its program name, and return a success message."""
     said = await run_well(command[0], command, kept_environment(), timeout_s)
     return f"{command[0]} succeeded{_after(said)}"
 
 
 def ended_badly(known_as: str, ended: Ended) -> ActionError:
-    """An exit code that it should not have had, as a sentence."""
+    """Return the error for a command that was killed or exited with an unexpected code."""
     how = f"was killed by signal {-ended.code}" if ended.code < 0 else f"exited with code {ended.code}"
     return ActionError(f"{known_as} {how}{_after(ended.last_words)}")
 
 
 def _last_words(said: Tail) -> str:
     lines = [line.strip() for line in said.text.splitlines() if line.strip()]
-    return "".join(c if c.isprintable() else "?" for c in lines[-1])[:LAST_WORDS] if lines else ""
+    if not lines:
+        return ""
+    return "".join(c if c.isprintable() else "?" for c in lines[-1])[:LAST_WORDS]
 
 
 def _after(last_words: str) -> str:

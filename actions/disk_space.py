@@ -16,7 +16,7 @@ class OutOfSpace(ActionError):
 
 
 def require_space(directory: Path, needed_bytes: int, purpose: str) -> None:
-    """Raises OutOfSpace. Blocks."""
+    """Raise OutOfSpace if the file system of `directory` has less than `needed_bytes` free. Blocks."""
     free = shutil.disk_usage(directory).free
     if free < needed_bytes:
         sizes = f"{size_text(free)} free, {size_text(needed_bytes)} needed"

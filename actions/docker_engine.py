@@ -20,13 +20,13 @@ from agent.toolkit.tls import Tls
 from agent.toolkit.words import quoted
 
 NOT_MODIFIED = 304
-"""It was started, or stopped, already."""
+"""The container was already started or stopped."""
 OTHER_VERSION = 400
-"""With a text that says so: the path is of a version that it does not speak."""
+"""The engine does not support the API version in the path. The response body confirms this cause."""
 NO_SUCH_CONTAINER = 404
 NOT_RUNNING = 409
 NOT_RUNNING_TEXTS = ("is not running", "can only kill running containers")
-"""Docker's and Podman's."""
+"""The error messages of Docker and Podman."""
 
 
 class ContainerState(StrEnum):
@@ -36,13 +36,13 @@ class ContainerState(StrEnum):
     RUNNING = "running"
     PAUSED = "paused"
     RESTARTING = "restarting"
-    """It ended and the engine is about to start it again."""
+    """The container has exited, and the engine is about to restart it."""
     REMOVING = "removing"
     EXITED = "exited"
     DEAD = "dead"
-    """The engine could not remove it whole; it starts no more."""
+    """The engine failed to remove the container completely. It cannot be started again."""
     MISSING = "missing"
-    """There is none of this name."""
+    """There is no container with this name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,23 +51,23 @@ class Container:
 
     state: ContainerState
     identity: str = ""
-    """Another one for each container that is made, whatever its name."""
+    """The container ID. It changes when the container is recreated under the same name."""
     pid: int = 0
-    """Its first process, as the engine's host counts; 0: none."""
+    """The pid of its main process on the engine's host, or 0 if there is none."""
     restart_policy: str = "no"
-    """`always`, `unless-stopped` and `on-failure` have the engine start it again after a kill."""
+    """With `always`, `unless-stopped` and `on-failure`, the engine restarts the container after it is killed."""
     is_removed_at_end: bool = False
     cgroup_parent: str = ""
     health: str = ""
-    """What its own health check says: `starting`, `healthy`, `unhealthy`; empty: it has none."""
+    """The result of its health check: `starting`, `healthy` or `unhealthy`. Empty if it has no health check."""
     restarts: int = 0
-    """How often the engine started it anew."""
+    """How many times the engine has restarted it."""
     exit_code: int = 0
-    """Of its last end."""
+    """The exit code of its last run."""
     is_out_of_memory: bool = False
-    """It was killed for want of it."""
+    """It was killed by the OOM killer."""
     image: str = ""
-    """As it was named when it was made."""
+    """The image name with which it was created."""
 
     @property
     def has_processes(self) -> bool:
@@ -84,10 +84,10 @@ class DockerEngine:
         self._base = "http://docker" if scheme == "unix" else f"{'http' if self._tls == Tls() else 'https'}://{rest}"
         self._timeout_s = timeout_s
         self._version: str | None = None
-        """What each path begins with; None: the engine was not asked yet."""
+        """The version prefix of each path, or None until it has been queried."""
 
     async def look(self, name: str) -> Container:
-        """How a container is. Raises ActionError when the engine does not say."""
+        """Return the state of a container. Raises ActionError if the engine does not report it."""
         answer = await self._ask("GET", f"{_path(name)}/json")
         if answer.status == NO_SUCH_CONTAINER:
             return Container(ContainerState.MISSING)
@@ -99,7 +99,7 @@ class DockerEngine:
             ) from None
 
     async def has_systemd_cgroups(self) -> bool:
-        """Whether systemd keeps the containers' control groups. Raises ActionError."""
+        """Return whether the engine uses the systemd cgroup driver. Raises ActionError."""
         answer = await self._ask("GET", "/info")
         try:
             return bool(json.loads(answer.text)["CgroupDriver"] == "systemd")
@@ -107,21 +107,24 @@ class DockerEngine:
             raise ActionError(f"cannot read the cgroup driver: Docker sent an invalid response (HTTP {answer.status})") from None
 
     async def start(self, name: str, timeout_s: float) -> None:
-        """Have it run; it may already. Raises ActionError."""
+        """Start a container, unless it is already running. Raises ActionError."""
         _want(await self._ask("POST", f"{_path(name)}/start", timeout_s), "start", name)
 
     async def stop(self, name: str, grace_s: float) -> None:
-        """Its own stop signal, and SIGKILL after `grace_s`; returns when it has ended. Raises ActionError."""
+        """Send the container's stop signal, then SIGKILL after `grace_s`, and wait until it has exited. Raises ActionError."""
         path = f"{_path(name)}/stop?t={math.ceil(grace_s)}"
         _want(await self._ask("POST", path, grace_s + self._timeout_s), "stop", name)
 
     async def restart(self, name: str, grace_s: float) -> None:
-        """Stop it as `stop` does, and have it run again. Raises ActionError."""
+        """Stop a container like `stop`, and start it again. Raises ActionError."""
         path = f"{_path(name)}/restart?t={math.ceil(grace_s)}"
         _want(await self._ask("POST", path, grace_s + self._timeout_s), "restart", name)
 
     async def kill(self, name: str) -> str:
-        """SIGKILL, also to a paused one; a sentence. One that does not run, or is not there, is no failure. Raises ActionError."""
+        """Send SIGKILL to a container, even a paused one, and return a message.
+
+        A stopped or missing container is not an error. Raises ActionError.
+        """
         answer = await self._ask("POST", f"{_path(name)}/kill")
         if answer.status in GOOD:
             return f"Docker killed {name}"
@@ -132,7 +135,7 @@ class DockerEngine:
         raise _refused(answer, "kill", name)
 
     async def _ask(self, method: str, path: str, timeout_s: float | None = None) -> HttpResponse:
-        """By the API's version that the engine speaks; another engine may answer there by now, and refuses that of the last one."""
+        """Send a request with the engine's API version. If the engine has been replaced and rejects that version, detect it and retry."""
         if self._version is None:
             self._version = await self._speaks()
         answer = await self._send(method, f"{self._version}{path}", timeout_s)

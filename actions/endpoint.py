@@ -29,22 +29,22 @@ class Leader:
     epoch: int
     node: str
     address: str
-    """IP address or host name by which clients reach the node's service."""
+    """The IP address or host name at which clients reach the node's service."""
     port: int | None = None
-    """The service's port; None: it has none of its own."""
+    """The service's port, or None if it has none."""
     site: str | None = None
     """The node's site, if the group has `sites`."""
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointState:
-    """The current target of a route. `here` is True only if ALL of it (every authoritative server and record) points to the leader."""
+    """The current target of a route. `is_current` is True only if every authoritative server and record points to the leader."""
 
     here: bool
     epoch: int | None = None
-    """The epoch of whoever turned it last, where that can be read."""
+    """The epoch of the last update, if the system stores it."""
     sentence: str = ""
-    """For people: where it points, and what is half done."""
+    """A message for the operator: where the route points, and which part of an update is incomplete."""
 
 
 class Overtaken(Exception):
@@ -93,7 +93,7 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
         """Point the route to `leader`. Idempotent; completes a partial update.
 
         Call `guard.permit()` immediately before each write. If the system supports compare-and-set, the write carries the leader's epoch
-        and raises `Overtaken` if a newer epoch is stored there.
+        and raises `Superseded` if a newer epoch is stored there.
         """
 
     async def close(self) -> None:
@@ -107,15 +107,15 @@ class EndpointEventKind(StrEnum):
     """The kinds of events of a route."""
 
     TURNED = "turned"
-    """All of it points here, for the first time in this epoch or again."""
+    """The route now points entirely to this node, for the first time in this epoch or after a correction."""
     DRIFTED = "drifted"
-    """It pointed here, and somebody else turned it."""
+    """The route pointed to this node, and another client has changed it."""
     FAILED = "failed"
-    """It cannot be looked at or turned."""
+    """The route cannot be read or updated."""
     OVERTAKEN = "overtaken"
-    """A newer epoch stands there."""
+    """A newer epoch has updated the route."""
     CIRCUIT = "circuit"
-    """How its provider is dealt with has changed."""
+    """The state of the provider's circuit breaker has changed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,15 +32,15 @@ class Occasion:
 
     @property
     def environment(self) -> Mapping[str, str]:
-        """All that a hook gets."""
+        """The complete environment of the hook."""
         told = {"QUORATE_GROUP": self.group, "QUORATE_EPOCH": str(self.epoch), "QUORATE_ROLE": self.role.value, "QUORATE_NODE": self.node}
         return {**kept_environment(), **told}
 
 
 async def run_hook(command: tuple[str, ...], timeout_s: float, occasion: Occasion, guard: Guard) -> str:
-    """Run one, and end it when the permission ends; its last words. What undoes it is the place of `on_defeated`.
+    """Run a hook and return its last line of output. The hook is killed if the permission expires.
 
-    Raises ActionTimeout and ActionError as `run_well` does, and ActionTooLate.
+    Undoing its effects is left to `on_defeated`. Raises ActionTimeout and ActionError like `run_checked`, and ActionTooLate.
     """
     guard.permit()
     running = asyncio.create_task(run_well(f"hook {command[0]}", command, occasion.environment, timeout_s))

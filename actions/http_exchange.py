@@ -23,7 +23,7 @@ from agent.toolkit.tls import Tls, TlsError
 from agent.toolkit.words import quoted, reason_of
 
 ANSWER_LIMIT_BYTES = 4 << 20
-"""So much of an answer is read."""
+"""At most this much of a response is read."""
 GOOD = range(200, 300)
 HEADERS_LIMIT_BYTES = 16384
 HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
@@ -37,7 +37,7 @@ class HttpResponse:
     text: str
     headers: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
     is_truncated: bool = False
-    """The body is longer than ANSWER_LIMIT_BYTES."""
+    """The body is longer than RESPONSE_LIMIT_BYTES."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +53,10 @@ class Request:
 
 
 async def send(whom: str, request: Request, timeout_s: float) -> str:
-    """Send it with the headers of its file, and want a status of 2xx; a sentence. Raises ActionError."""
+    """Send a request with the headers from its file, and return a message. Raises ActionError unless the status is 2xx."""
     answer = await exchange(whom, request, headers_of(request.headers_file), timeout_s)
     if answer.status not in GOOD:
-        words = quoted(answer.text) if request.headers_file is None else ""  # an answer may quote what it was sent
+        words = quoted(answer.text) if request.headers_file is None else ""  # a response may echo the secret headers
         raise ActionError(f"{whom} returned HTTP {answer.status}{words}")
     return f"{whom} returned HTTP {answer.status}"
 
@@ -64,13 +64,13 @@ async def send(whom: str, request: Request, timeout_s: float) -> str:
 async def exchange(
     whom: str, request: Request, headers: Mapping[str, str], timeout_s: float, unix_socket: str | None = None
 ) -> HttpResponse:
-    """The response, whatever its status. Raises ActionError or ActionTimeout with a message about `whom`."""
+    """Send a request and return the response, whatever its status. Raises ActionError or ActionTimeout; `label` names the server."""
     async with open_session(unix_socket=unix_socket) as session:
         return await ask(session, whom, request, headers, timeout_s)
 
 
 async def ask(session: aiohttp.ClientSession, whom: str, request: Request, headers: Mapping[str, str], timeout_s: float) -> HttpResponse:
-    """The same over a session that keeps its connections."""
+    """Like `exchange`, but in an existing session, which reuses its connections."""
     async with _failures_named(whom, timeout_s):
         context = await in_thread(request.tls.context, "tls") if request.url.lower().startswith("https:") else None
         async with session.request(
@@ -88,7 +88,7 @@ async def ask(session: aiohttp.ClientSession, whom: str, request: Request, heade
 
 @contextlib.asynccontextmanager
 async def _failures_named(whom: str, timeout_s: float) -> AsyncIterator[None]:
-    """The deadline of one exchange, and its failures as sentences for a person."""
+    """Enforce the deadline of one exchange, and convert its failures to ActionError with a message for the operator."""
     try:
         async with asyncio.timeout(timeout_s):
             yield
@@ -105,18 +105,18 @@ async def _failures_named(whom: str, timeout_s: float) -> AsyncIterator[None]:
         raise ActionError(f"the proxy for {whom} is unreachable: {reason_of(error.os_error)}") from None
     except aiohttp.ClientConnectorError as error:
         raise ActionError(f"{whom} is unreachable: {reason_of(error.os_error)}") from None
-    except (aiohttp.ClientError, ValueError) as error:  # a ValueError: what stands in a headers file is no header
+    except (aiohttp.ClientError, ValueError) as error:  # ValueError means an invalid header in the headers file
         raise ActionError(f"the request to {whom} failed ({type(error).__name__})") from None
 
 
 async def read_headers(path: Path | None, timeout_s: float) -> Mapping[str, str]:
-    """Like `headers_of`, without blocking the event loop."""
+    """Like `load_headers`, without blocking the event loop."""
     async with _failures_named(f"the disk of {path}", timeout_s):
         return {} if path is None else await in_thread(lambda: headers_of(path), "file")
 
 
 def headers_of(path: Path | None) -> Mapping[str, str]:
-    """The headers that a file names. Raises ActionError without a word of what it holds."""
+    """Return the headers in a file. Raises ActionError, whose message never includes the file's content."""
     if path is None:
         return {}
     try:

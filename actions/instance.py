@@ -15,11 +15,11 @@ class Login:
 
     user: str
     secret: str | Callable[[], str | None] | None = field(default=None, repr=False)
-    """The password, or who knows it at each moment."""
+    """The password, or a function that returns the current password."""
 
     @property
     def password(self) -> str | None:
-        """The password of this moment."""
+        """The current password."""
         return self.secret() if callable(self.secret) else self.secret
 
 
@@ -29,9 +29,9 @@ class Instance:
 
     node: str
     data_dir: Path
-    """Its processes stand there, and so the watchdog finds them."""
+    """This is also the working directory of the server's processes, by which the watchdog finds them."""
     log_file: Path
-    """Where goes what the server says before its own logging begins."""
+    """The file that receives the server's output until its own logging starts."""
     os_user: str | None = None
     query_timeout_s: float = 2.0
     start_timeout_s: float = 60.0

@@ -30,14 +30,15 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
 
     @property
     def name(self) -> str:
-        """As its sentences call it: `stop_receiving`."""
+        """The action's name in messages, such as `stop_receiving`."""
         return re.sub(r"(?<!^)(?=[A-Z])", "_", type(self).__name__).lower()
 
     def goes_on(self) -> None:
-        """What it waits for has come nearer: its time counts anew from here."""
+        """Restart the timeout, because the action has made progress."""
         if self._limit is not None:
             self._stop_counting()
-            self._end = asyncio.get_running_loop().call_later(self.timeout_s, self._limit.reschedule, 0.0)  # a time that is over: at once
+            # A deadline in the past expires immediately.
+            self._end = asyncio.get_running_loop().call_later(self.timeout_s, self._limit.reschedule, 0.0)
 
     def _stop_counting(self) -> None:
         if self._end is not None:
@@ -49,28 +50,28 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
 
     @abc.abstractmethod
     def _processes(self) -> tuple[int, ...]:
-        """Every process of the instance. Blocks."""
+        """Return the pids of all processes of the instance. Blocks."""
 
     def _strike(self, budget_s: float) -> None:
-        """Kill every process of the instance, as the watchdog does: no question, no program. Blocks."""
+        """Kill every process of the instance as the watchdog does, without querying the server or running a program. Blocks."""
         kill_tree(str(self.instance.data_dir), self.instance.owner_uid, budget_s)
 
     async def _is_over(self) -> bool:
-        """Whether nothing of the instance runs any more."""
+        """Return whether no process of the instance is left."""
         return not await asyncio.to_thread(self._processes)
 
     async def _kill(self, budget_s: float) -> None:
-        """Kill it and see that nothing is left. Raises ActionError when something is after the budget."""
+        """Kill the instance and verify that no process is left. Raises ActionError if any remains after `budget_s`."""
         await asyncio.to_thread(self._strike, budget_s)
         if left := await asyncio.to_thread(self._processes):
             raise ActionError(f"processes are still running after SIGKILL: {', '.join(map(str, left))}")
 
     def lateness(self) -> str:
-        """Why it may have taken too long, if something is known; empty: nothing."""
+        """Return the likely reason for a timeout, or an empty string if it is unknown."""
         return ""
 
     async def apply(self, guard: Guard) -> ResultT:
-        """Bring the wanted state about within `timeout_s`. Raises ActionError."""
+        """Reach the desired state within `timeout_s`. Raises ActionError."""
         try:
             async with asyncio.timeout(None) as self._limit:
                 self.goes_on()

@@ -20,7 +20,7 @@ from agent.watchdog.process import age_s
 POLL_S = 0.005
 LOG_TAIL_BYTES = 16 * 1024
 ENDED = (b"Z", b"X")
-"""States of a process that is over, and that nobody has taken note of yet."""
+"""The states of a process that has exited but has not been reaped yet."""
 
 
 class Process(NamedTuple):
@@ -31,7 +31,7 @@ class Process(NamedTuple):
 
 
 def life_of(pid: int) -> Process | None:
-    """The living process of this number; None when there is none."""
+    """Return the running process with this pid, or None if there is none."""
     with contextlib.suppress(OSError, ValueError, IndexError):
         fields = stat_fields(pid)
         return None if fields[0] in ENDED else Process(pid, int(fields[STARTED]))
@@ -39,14 +39,14 @@ def life_of(pid: int) -> Process | None:
 
 
 def parent_of(pid: int) -> int | None:
-    """The parent's pid; None when the process is gone."""
+    """Return the parent's pid, or None if the process is gone."""
     with contextlib.suppress(OSError, ValueError, IndexError):
         return int(stat_fields(pid)[1])
     return None
 
 
 def any_is_runnable(pids: Iterable[int]) -> bool:
-    """Whether one of these is using a CPU or waiting for one. A process that is stopped, deadlocked or blocked on its disk is not."""
+    """Return whether any of the processes is using a CPU or waiting for one. A stopped, deadlocked or I/O-blocked process is not."""
     for pid in pids:
         with contextlib.suppress(OSError, IndexError):
             if stat_fields(pid)[0] == b"R":
@@ -55,7 +55,7 @@ def any_is_runnable(pids: Iterable[int]) -> bool:
 
 
 def oldest_s(pids: Iterable[int]) -> float | None:
-    """The age of the oldest of these; None: none lives."""
+    """Return the age of the oldest of the processes, or None if none of them exists."""
     ages = []
     for pid in pids:
         with contextlib.suppress(OSError):
@@ -64,11 +64,14 @@ def oldest_s(pids: Iterable[int]) -> float | None:
 
 
 def all_pids() -> Iterator[int]:
-    return (int(name) for name in os.listdir("/proc") if name.isdigit())  # noqa: PTH208 (hundreds of names, often)
+    return (int(name) for name in os.listdir("/proc") if name.isdigit())  # noqa: PTH208 - called often, for hundreds of names
 
 
 def works_in(pid: int, folder: Path) -> bool:
-    """Any of its threads does: the first may be over while another still holds the port."""
+    """Return whether `directory` is the working directory of any thread of the process.
+
+    The main thread may have exited while another thread still holds the port.
+    """
     with contextlib.suppress(OSError):
         return _is_at(f"/proc/{pid}/cwd", folder)
     with contextlib.suppress(OSError):
@@ -77,18 +80,18 @@ def works_in(pid: int, folder: Path) -> bool:
 
 
 def _is_at(place: str, folder: Path) -> bool:
-    return os.path.samefile(place, folder)  # noqa: PTH121 (by inode: links and mounts do not matter)
+    return os.path.samefile(place, folder)  # noqa: PTH121 - compares inodes, so links and mounts do not matter
 
 
 def is_owners(pid: int, folder: Path) -> bool:
-    """Whether it runs as the folder's owner."""
+    """Return whether the process runs as the owner of `directory`."""
     with contextlib.suppress(OSError):
         return Path(f"/proc/{pid}").stat().st_uid == folder.stat().st_uid
     return False
 
 
 def signal_process(process: Process, number: signal.Signals) -> bool:
-    """Send `number` to this very life; False when it is over. PermissionError when it is not ours to signal."""
+    """Send a signal to exactly this process, and return False if it has exited. Raises PermissionError if that is not allowed."""
     with contextlib.suppress(ProcessLookupError):
         handle = pidfd_open(process.pid)
         try:
@@ -101,13 +104,13 @@ def signal_process(process: Process, number: signal.Signals) -> bool:
 
 
 async def until(condition: Callable[[], Awaitable[bool]]) -> None:
-    """Return when `condition` holds. The caller keeps the deadline."""
-    while not await condition():  # noqa: ASYNC110 (another process changes it: nothing here could set an event)
+    """Return once `condition` is true. The caller enforces the deadline."""
+    while not await condition():  # noqa: ASYNC110 - another process changes it, so there is no event to wait for
         await asyncio.sleep(POLL_S)
 
 
 def last_lines(log: Path, since: int = 0) -> list[str]:
-    """The end of a log, of what was written after byte `since`; none when it cannot be read."""
+    """Return the last lines written to a log after byte `offset`, or an empty list if it cannot be read."""
     try:
         with log.open("rb") as file:
             file.seek(max(since, log.stat().st_size - LOG_TAIL_BYTES))

@@ -27,14 +27,14 @@ class Folder(StrEnum):
 
 @functools.cache
 def known_kinds(folder: Folder) -> Mapping[str, str]:
-    """The kinds of a folder in the order of their names, each with its module; found without importing any of them."""
+    """Return the module name of each kind in a package, sorted by kind. No module is imported."""
     files = sorted((Path(__file__).parent / folder).glob("*.py"))
     found = {kind: f"actions.{folder}.{path.stem}" for path in files for kind in _NAMES_ITSELF.findall(path.read_text(encoding="utf-8"))}
     return dict(sorted(found.items()))
 
 
 def load_kind(folder: Folder, kind: str) -> type[Any]:
-    """The class of one of the known kinds: a `LeaderEndpoint`, or a `WeightedProxy`. Imports its file only."""
+    """Return the class of a known kind, a `LeaderEndpoint` or a `WeightedProxy`. Only its module is imported."""
     for value in vars(importlib.import_module(known_kinds(folder)[kind])).values():
         if isinstance(value, type) and vars(value).get("kind") == kind:
             return value

@@ -15,7 +15,7 @@ class OutOfMemory(ActionError):
 
 
 def require_memory(needed_bytes: int, purpose: str) -> None:
-    """Raises OutOfMemory. Blocks."""
+    """Raise OutOfMemory if less than `needed_bytes` of memory is available. Blocks."""
     available = min(available_bytes(), default=needed_bytes)
     if available < needed_bytes:
         sizes = f"{size_text(max(0, available))} available, {size_text(needed_bytes)} needed"
@@ -23,7 +23,7 @@ def require_memory(needed_bytes: int, purpose: str) -> None:
 
 
 def available_bytes(proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cgroup")) -> Iterator[int]:
-    """What the host has left, and each control group (version 2) with a limit that contains this process."""
+    """Yield the available memory of the host, and of each cgroup (version 2) that contains this process and has a limit."""
     with contextlib.suppress(OSError, KeyError, ValueError):
         yield _numbers(proc / "meminfo")["MemAvailable:"] * 1024
     with contextlib.suppress(OSError):

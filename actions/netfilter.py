@@ -82,7 +82,7 @@ class Message:
 
 @dataclass(frozen=True, slots=True)
 class Element:
-    """A set element that has not expired. `left_ms` is the time until it expires, or None if it never does."""
+    """A set element that has not expired. `remaining_ms` is the time until it expires, or None if it never does."""
 
     left_ms: int | None
 
@@ -108,7 +108,7 @@ def _u32(kind: int, value: int) -> bytes:
 
 
 def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """The attributes of an answer, their flags taken off."""
+    """Yield the type (without flags) and value of each attribute in a reply."""
     at = 0
     while at + 4 <= len(data):
         size, kind = struct.unpack_from("=HH", data, at)
@@ -122,23 +122,23 @@ def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def new_table(table: str) -> Message:
-    """Make the table unless it is there."""
+    """Create the table unless it exists."""
     return Message(Kind.NEW_TABLE, CREATE, _text(1, table))
 
 
 def delete_table(table: str) -> Message:
-    """Remove the table with all that is in it."""
+    """Delete the table and everything in it."""
     return Message(Kind.DELETE_TABLE, 0, _text(1, table))
 
 
 def new_chain(table: str, chain: str, hook: Hook, priority: int) -> Message:
-    """Make a filter chain that accepts what none of its rules decides, unless it is there."""
+    """Create a filter chain with the default policy `accept`, unless it exists."""
     where = _nested(4, _u32(1, hook), _u32(2, priority))
     return Message(Kind.NEW_CHAIN, CREATE, _text(1, table) + _text(3, chain) + where + _u32(5, 1) + _text(7, "filter"))
 
 
 def delete_chain(table: str, chain: str) -> Message:
-    """Remove a chain; its rules have to be gone."""
+    """Delete a chain, which must have no rules."""
     return Message(Kind.DELETE_CHAIN, 0, _text(1, table) + _text(3, chain))
 
 
@@ -148,7 +148,7 @@ def flush_chain(table: str, chain: str) -> Message:
 
 
 def new_port_set(table: str, name: str) -> Message:
-    """Make a set of ports whose elements may expire, unless it is there."""
+    """Create a set of ports whose elements can expire, unless it exists."""
     timeouts = 0x10
     port_type = 13
     port_size = 2
@@ -167,13 +167,13 @@ def flush_set(table: str, name: str) -> Message:
 
 
 def add_port(table: str, name: str, port: int, left_ms: int | None) -> Message:
-    """Add an element that must not be there, to expire by itself after `left_ms`; None: never."""
+    """Add an element, which must not exist yet. It expires after `remaining_ms`, or never if that is None."""
     timeout = b"" if left_ms is None else _attribute(4, struct.pack(">Q", left_ms))
     return Message(Kind.NEW_ELEMENT, CREATE | EXCLUSIVE, _element(table, name, port, timeout))
 
 
 def delete_port(table: str, name: str, port: int) -> Message:
-    """Remove an element that must be there and alive."""
+    """Delete an element, which must exist and must not have expired."""
     return Message(Kind.DELETE_ELEMENT, 0, _element(table, name, port, b""))
 
 
@@ -207,22 +207,22 @@ def _payload(base: int, offset: int, size: int) -> bytes:
 
 
 def tcp_port(port: int, hook: Hook) -> bytes:
-    """TCP to that port (input), or from it (output)."""
+    """Match TCP packets to the port (input) or from it (output)."""
     return _meta(16) + _compare(bytes([TCP])) + _payload(2, 2 if hook is Hook.INPUT else 0, 2) + _compare(struct.pack(">H", port))
 
 
 def port_in_set(name: str, hook: Hook) -> bytes:
-    """That port is an element of the set and alive. Stands behind `tcp_port`."""
+    """Match if the port is an unexpired element of the set. Must follow `tcp_port` in a rule."""
     return _payload(2, 2 if hook is Hook.INPUT else 0, 2) + _expression("lookup", _text(1, name), _u32(2, 1))
 
 
 def loopback(hook: Hook) -> bytes:
-    """The packet came, or goes, over the loopback interface."""
+    """Match packets on the loopback interface."""
     return _meta(6 if hook is Hook.INPUT else 7) + _compare(b"lo".ljust(16, b"\0"))
 
 
 def between(peer: Address, but_not: Iterable[Address], hook: Hook) -> bytes:
-    """The packet comes from `peer` (input) or goes to it (output), and its end on this host is none of `but_not`."""
+    """Match packets from `peer` (input) or to it (output) whose local address is not in `excluded_addresses`."""
     size = len(peer.packed)
     source, destination = (12, 16) if size == 4 else (8, 24)
     theirs, ours = (source, destination) if hook is Hook.INPUT else (destination, source)
@@ -232,23 +232,23 @@ def between(peer: Address, but_not: Iterable[Address], hook: Hook) -> bytes:
 
 
 def tcp_reset() -> bytes:
-    """The packet says RST."""
+    """Match packets with the RST flag."""
     mask = _nested(4, _attribute(1, bytes([RST]))) + _nested(5, _attribute(1, bytes(1)))
     return _payload(2, 13, 1) + _expression("bitwise", _u32(1, 1), _u32(2, 1), _u32(3, 1), mask) + _compare(bytes([RST]))
 
 
 def accept() -> bytes:
-    """The packet may pass."""
+    """Accept the packet."""
     return _verdict(1)
 
 
 def drop() -> bytes:
-    """The packet is lost."""
+    """Drop the packet."""
     return _verdict(0)
 
 
 def reject_with_reset() -> bytes:
-    """The packet is lost, and its sender is told at once that the connection is no more."""
+    """Drop the packet and send a TCP reset to its sender."""
     return _expression("reject", _u32(1, 1))
 
 
@@ -256,7 +256,7 @@ def _verdict(code: int) -> bytes:
     return _expression("immediate", _u32(1, 0), _nested(2, _nested(2, _u32(1, code))))
 
 
-# ------------------------------------------------------------------ asking the kernel
+# ------------------------------------------------------------------ the netlink connection
 
 
 class Netfilter:
@@ -270,7 +270,7 @@ class Netfilter:
         self._sequence = 0
 
     def change(self, messages: Sequence[Message]) -> None:
-        """Do all of it at once, or nothing: NetfilterError."""
+        """Apply the messages atomically. Raises NetfilterError."""
         first = self._sequence + 1
         parts = [_packed(BATCH_BEGIN, 0, first, b"", SUBSYSTEM)]
         parts += [_packed(SUBSYSTEM << 8 | m.kind, m.flags | ACK, first + n, m.body, 0) for n, m in enumerate(messages, 1)]
@@ -285,7 +285,7 @@ class Netfilter:
             raise NetfilterError(errno.EIO, "the kernel acknowledged only a part of the batch")
 
     def find_element(self, table: str, name: str, port: int) -> Element | None:
-        """The element, if it is there and alive. NetfilterError when it cannot be told."""
+        """Return the element, or None if it is missing or has expired. Raises NetfilterError if the query fails."""
         answer = self._ask(Message(Kind.GET_ELEMENT, 0, _element(table, name, port, b"")))
         if answer is None:
             return None
@@ -295,17 +295,17 @@ class Netfilter:
         return Element(None if left is None else int.from_bytes(left, "big"))
 
     def count_in_table(self, table: str) -> int | None:
-        """How many chains, sets and the like the table holds; None: there is no such table. NetfilterError when it cannot be told."""
+        """Return the number of chains, sets and other objects in the table, or None if it does not exist. Raises NetfilterError."""
         answer = self._ask(Message(Kind.GET_TABLE, 0, _text(1, table)))
         return None if answer is None else int.from_bytes(dict(_attributes(answer)).get(3, b""), "big")
 
     def count_rules(self, table: str, chain: str) -> int | None:
-        """How many rules the chain has; None: there is no such chain. NetfilterError when it cannot be told."""
+        """Return the number of rules in the chain, or None if it does not exist. Raises NetfilterError."""
         answer = self._ask(Message(Kind.GET_CHAIN, 0, _text(1, table) + _text(3, chain)))
         return None if answer is None else int.from_bytes(dict(_attributes(answer)).get(6, b""), "big")
 
     def close(self) -> None:
-        """End the line. What was changed stays."""
+        """Close the socket. The changes to the packet filter remain."""
         link = self._link
         self._link = None
         if link is not None:
@@ -323,7 +323,10 @@ class Netfilter:
         raise NetfilterError(errno.EIO, "the kernel did not reply")
 
     def _exchange(self, request: bytes, first: int) -> list[tuple[int, int, bytes]]:
-        """Send; then each answer since sequence `first`: its kind, its sequence, what it says. Older ones were for somebody who left."""
+        """Send a request and return the type, sequence number and payload of each reply.
+
+        Replies before `first_sequence` belong to abandoned requests and are dropped.
+        """
         if self._link is None:
             self._link = _open()
         try:
@@ -338,7 +341,7 @@ def _open() -> socket.socket:
     link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, NETLINK_NETFILTER)
     try:
         link.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
-        link.setblocking(False)  # noqa: FBT003 - the library's own way
+        link.setblocking(False)  # noqa: FBT003 - the standard library's signature
         link.bind((0, 0))
     except OSError:
         link.close()

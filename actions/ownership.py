@@ -18,11 +18,14 @@ from actions.base import ActionError
 from agent.toolkit.files import sync_folder
 
 NO_RENAME = frozenset({errno.EBUSY, errno.EACCES, errno.EPERM, errno.EROFS})
-"""Why no file can be renamed over another: that one is a mount of its own (a container's redis.conf), or its folder is somebody else's."""
+"""The errors that prevent a rename over a file: it is a mount point (a container's redis.conf), or its directory is not writable."""
 
 
 def give(handle: int, uid: int, gid: int, mode: int | None = None) -> None:
-    """Give an open file or folder away, and set its mode, if one is named. -1: it stays as it is. Raises ActionError for anything else."""
+    """Set the owner of an open file or directory, and its mode if one is given. An ID of -1 is left unchanged.
+
+    Raises ActionError for any other type of file.
+    """
     kind = os.fstat(handle).st_mode
     if not (stat.S_ISREG(kind) or stat.S_ISDIR(kind)):
         raise ActionError(f"cannot change the owner of {os.readlink(f'/proc/self/fd/{handle}')}: not a regular file or directory")  # noqa: PTH115
@@ -32,13 +35,16 @@ def give(handle: int, uid: int, gid: int, mode: int | None = None) -> None:
 
 
 def give_as(handle: int, like: os.stat_result, mode: int | None = None) -> None:
-    """Root's new files belong to whoever has `like`."""
+    """Give an open file the owner and group in `owner_stat` if running as root, and set its mode if one is given."""
     give(handle, *((like.st_uid, like.st_gid) if os.geteuid() == 0 else (-1, -1)), mode=mode)
 
 
 @contextlib.contextmanager
 def created(path: Path, like: os.stat_result, *, anew: bool = True) -> Iterator[BinaryIO]:
-    """A file for the owner of `like`, mode 0600, to be written. `anew`: raises FileExistsError where there is one already."""
+    """Create a file with mode 0600 and the owner in `owner_stat`, and open it for writing.
+
+    With `exclusive`, raises FileExistsError if it already exists.
+    """
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | (os.O_EXCL if anew else 0), 0o600)
     with os.fdopen(handle, "wb") as file:
         give_as(handle, like)
@@ -46,7 +52,7 @@ def created(path: Path, like: os.stat_result, *, anew: bool = True) -> Iterator[
 
 
 def replace_file(path: Path, content: bytes, like: os.stat_result, mode: int, *, durable: bool = True) -> None:
-    """Whole or not at all; in place where nothing can be renamed over the file. Never through a link at the end of the path. Blocks."""
+    """Replace a file atomically, or overwrite it in place if a rename is impossible. Never follows a final symbolic link. Blocks."""
     draft = path.with_name(f".{path.name}.quorate")
     try:
         draft.unlink(missing_ok=True)
@@ -66,7 +72,7 @@ def replace_file(path: Path, content: bytes, like: os.stat_result, mode: int, *,
 
 
 def _write_in_place(path: Path, content: bytes, *, durable: bool) -> None:
-    """Only from where it changes on: in redis.conf that is its last lines."""
+    """Overwrite a file from the first byte that differs. In redis.conf, that is only the last lines."""
     old = path.read_bytes()
     same = next((at for at, (one, other) in enumerate(zip(content, old, strict=False)) if one != other), min(len(content), len(old)))
     with os.fdopen(os.open(path, os.O_WRONLY | os.O_NOFOLLOW), "wb") as file:
@@ -83,7 +89,10 @@ def _finish(file: BinaryIO, *, durable: bool) -> None:
 
 
 def give_path(path: Path, uid: int, gid: int = -1, mode: int | None = None) -> None:
-    """The same of a path. Raises OSError for a link. Nothing is opened that does not seem plain: to open a device may do something."""
+    """Like `set_owner`, but for a path. Raises OSError for a symbolic link.
+
+    The file type is checked before the file is opened, because opening a device can have side effects.
+    """
     if not (path.is_file() or path.is_dir()):
         raise ActionError(f"cannot change the owner of {path}: not a regular file or directory")
     handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)

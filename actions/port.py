@@ -24,33 +24,33 @@ from actions.base import ActionError, ActionTooLate
 from actions.netfilter import Address, Hook, Message, Netfilter
 
 PRIORITY = -10
-"""Before the host's own filter, whose chains stand at 0: what is shut here is shut."""
+"""Runs before the host's own filter chains, which have priority 0. They cannot reopen a port that is closed here."""
 SHORTEST_MS = 20
-"""Nothing shorter is armed: kernels have taken a timeout below one of their ticks (10 ms at most) for none at all."""
+"""The shortest lease. Some kernels treat a timeout below one tick (at most 10 ms) as no timeout."""
 
 
 class PortFilterState(StrEnum):
     """The state of the port filter."""
 
     MISSING = "missing"
-    """The filter is not, or not wholly, in place: nothing keeps clients out."""
+    """The filter is missing or incomplete, so clients are not blocked."""
     CLOSED = "closed"
     LEASED = "leased"
     """Open until the lease expires."""
     STANDING = "standing"
-    """Open without an end."""
+    """Open permanently."""
 
 
 @dataclass(frozen=True, slots=True)
 class PortFilter:
-    """The port filter as the kernel has it. `left_ms` is the remaining time of a lease, otherwise None."""
+    """The port filter as the kernel has it. `remaining_ms` is the remaining time of a lease, otherwise None."""
 
     state: PortFilterState
     left_ms: int | None = None
 
     @property
     def is_open(self) -> bool:
-        """Whether clients come through by this door's leave."""
+        """Whether the filter is installed and lets clients through."""
         return self.state in (PortFilterState.LEASED, PortFilterState.STANDING)
 
 
@@ -62,7 +62,7 @@ class Port:
     """The filter for one service's port in one network namespace. Nothing waits or retries; each call takes well under a millisecond."""
 
     def __init__(self, group: str, node: str, port: int, peers: tuple[Address, ...], client_addresses: tuple[Address, ...] = ()) -> None:
-        """`peers`: the group's other nodes. `client_addresses`: addresses of this host at which peers are clients like any other."""
+        """`peers` are the group's other nodes. At the local `client_addresses`, they are filtered like any other client."""
         self.table = f"quorate_{group}"
         self.port = port
         self._filter = Netfilter()
@@ -75,7 +75,7 @@ class Port:
         self._install = tuple(frame)
 
     def _rules_of(self, hook: Hook, peers: tuple[Address, ...], client_addresses: tuple[Address, ...]) -> tuple[Message, ...]:
-        """In order: open to all, or one of those that are never shut out, or shut."""
+        """Return the rules in order: accept all while the port is open, accept the traffic that is never blocked, and block the rest."""
         ours = netfilter.tcp_port(self.port, hook)
         passing = [netfilter.port_in_set(self._set, hook), netfilter.loopback(hook)]
         passing += [netfilter.between(peer, client_addresses, hook) for peer in peers]
@@ -85,10 +85,10 @@ class Port:
         expressions = [*(ours + condition + netfilter.accept() for condition in passing), ours + shut]
         return tuple(netfilter.new_rule(self.table, self._chains[hook], e) for e in expressions)
 
-    # ------------------------------------------------------------------ what stands
+    # ------------------------------------------------------------------ reading
 
     def read(self) -> PortFilter:
-        """The door as it stands. Raises ActionError when the kernel does not tell."""
+        """Return the current state of the filter. Raises ActionError if the kernel cannot be queried."""
         try:
             if any(self._filter.count_rules(self.table, self._chains[hook]) != len(rules) for hook, rules in self._rules.items()):
                 return PortFilter(PortFilterState.MISSING)
@@ -99,23 +99,26 @@ class Port:
             return PortFilter(PortFilterState.CLOSED)
         return PortFilter(PortFilterState.STANDING) if element.left_ms is None else PortFilter(PortFilterState.LEASED, element.left_ms)
 
-    # ------------------------------------------------------------------ changes, each of them one batch
+    # ------------------------------------------------------------------ changes, each in one atomic batch
 
     def close(self) -> None:
-        """Shut clients out now; established connections end with their next packet."""
+        """Block clients immediately. Established connections end with their next packet."""
         self._change(*self._install, self._empty())
 
     def open_for(self, left_ms: int) -> None:
-        """Open anew, for so long. Whatever stood before is replaced between two packets. Raises ActionTooLate when that is too short."""
+        """Open the port for `remaining_ms`, atomically replacing any previous lease. Raises ActionTooLate if that time is too short."""
         _refuse_too_short(left_ms)
         self._change(*self._install, self._empty(), self._add(left_ms))
 
     def open_standing(self) -> None:
-        """Open without an end: for a service behind which nothing takes writes."""
+        """Open the port without a timeout. This is for a service that accepts no writes."""
         self._change(*self._install, self._empty(), self._add(None))
 
     def renew(self, left_ms: int) -> None:
-        """Have what stands open end in `left_ms` from now instead. PortExpired (it is open no more), ActionTooLate: nothing changed."""
+        """Make the open port close in `remaining_ms` from now.
+
+        Raises PortExpired if it is no longer open, and ActionTooLate if the time is too short. Nothing is changed in either case.
+        """
         _refuse_too_short(left_ms)
         try:
             self._filter.change((netfilter.delete_port(self.table, self._set, self.port), self._add(left_ms)))
@@ -125,7 +128,7 @@ class Port:
             raise _refused(error) from error
 
     def undo(self) -> None:
-        """Take the door out of its frame: this node's part of the filter goes, and the group's table when nothing else is in it."""
+        """Remove this node's chains and set, and the group's table if it is then empty."""
         ours = [
             *(step(self.table, chain) for chain in self._chains.values() for step in (netfilter.flush_chain, netfilter.delete_chain)),
             netfilter.delete_set(self.table, self._set),
@@ -140,7 +143,7 @@ class Port:
                 raise _refused(error) from error
 
     def hang_up(self) -> None:
-        """Free the line to the kernel; the door stays as it is."""
+        """Close the netlink socket. The filter stays as it is."""
         self._filter.close()
 
     def _empty(self) -> Message:
@@ -162,7 +165,7 @@ def _refuse_too_short(left_ms: int) -> None:
 
 
 def _refused(error: OSError) -> ActionError:
-    """Why the packet filter is not at our command, for a person."""
+    """Convert a packet filter error to an ActionError with a message for the operator."""
     if error.errno in (errno.EPERM, errno.EACCES):
         return ActionError("no permission to change the packet filter (CAP_NET_ADMIN is required)")
     if error.errno in (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EAFNOSUPPORT, errno.ENOENT, errno.EINVAL):

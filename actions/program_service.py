@@ -17,7 +17,7 @@ from actions.program import Rights, rights_of_user
 
 
 def rights_of(os_user: str | None) -> Rights:
-    """As whom it runs; None: as this process. Raises ActionError for a user that is not there."""
+    """Return the arguments for running a program as `os_user`, or as this process if None. Raises ActionError for an unknown user."""
     if os_user is None:
         return {}
     try:
@@ -28,7 +28,7 @@ def rights_of(os_user: str | None) -> Rights:
 
 
 def begin(program: tuple[str, ...], folder: Path, log_file: Path, rights: Rights) -> subprocess.Popen[bytes]:
-    """Begin it and leave it running. Whoever gets the process reaps it. Raises ActionError when it cannot be run."""
+    """Start a program and leave it running. The caller must reap it. Raises ActionError if it cannot be started."""
     try:
         with log_file.open("ab") as log:
             return subprocess.Popen(
@@ -46,12 +46,12 @@ def begin(program: tuple[str, ...], folder: Path, log_file: Path, rights: Rights
 
 
 async def tell(command: tuple[str, ...], timeout_s: float, rights: Rights) -> None:
-    """Run a command that starts or stops it, to its end. Raises ActionError with its last words."""
+    """Run a start or stop command to completion. Raises ActionError with its last line of output if it fails."""
     await run_well(command[0], command, kept_environment(), timeout_s, **rights)
 
 
 async def until_open(host: str, port: int, timeout_s: float) -> None:
-    """Wait until something answers on the port. Raises ActionTimeout."""
+    """Wait until the port accepts connections. Raises ActionTimeout."""
     try:
         async with asyncio.timeout(timeout_s):
             while True:

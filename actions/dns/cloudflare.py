@@ -84,7 +84,11 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
         return {place: records for place, records in grouped(single).items() if place in places}
 
     def _ttl_meant(self, place: Place, record: Mapping[str, object]) -> int:
-        """A name that is proxied as it should be has the wanted TTL; one that should be and is not, or the other way round, has none."""
+        """Return the TTL to compare with the configured one.
+
+        A proxied record has no TTL of its own, so it counts as having the configured one. A record with the wrong `proxied` flag gets 0, so
+        that it is replaced.
+        """
         if place.type is RecordType.TXT:
             return int(str(record["ttl"]))
         if bool(record.get("proxied")) is not self._options.proxied:
@@ -92,7 +96,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
         return self._options.ttl if self._options.proxied else int(str(record["ttl"]))
 
     async def write(self, changes: tuple[Change, ...]) -> None:
-        """Old records are deleted and new ones made in one batch: so it does not matter how many there were."""
+        """Delete the old records and create the new ones in one batch, so that their numbers need not match."""
         deletes = [{"id": identity} for change in changes if change.before is not None for identity in change.before.identities]
         posts = [self._record(change.place, value, change.after) for change in changes if change.after for value in change.after.values]
         await self._api.want("POST", f"{self._records}/batch", {"deletes": deletes, "posts": posts})

@@ -23,12 +23,12 @@ from actions.proxies.options import ConsulAccess
 
 NODE = "quorate"
 NODE_ADDRESS = "127.0.0.1"
-"""Nobody is sent there: each service has an address of its own."""
+"""A placeholder that clients never receive, because each service has its own address."""
 TAG = "quorate"
-"""Tells its instances from others of a service with the same name: the prepared query sends clients to these alone."""
+"""Distinguishes quorate's instances from others of the same service. The prepared query returns only instances with this tag."""
 EPOCH = "quorate-epoch"
 LEADER = "quorate-node"
-"""Keys of the meta data."""
+"""The keys in the service's metadata."""
 CONFLICT = 409
 
 
@@ -42,7 +42,7 @@ class ConsulOptions(DnsOptions, ConsulAccess):
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """One address of a service. The first one (identity = name) carries the epoch that a change compares."""
+    """One address of a service. The first instance, whose ID is the service name, holds the epoch that an update compares."""
 
     identity: str
     address: str
@@ -126,7 +126,7 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
         )
 
     def _moves(self, name: str, found: tuple[Instance, ...], leader: Leader) -> list[dict[str, object]]:
-        """The operations that make the instances of one name what they should be; none: they are."""
+        """Return the transaction operations that reconcile the instances of one name; empty if they are already correct."""
         wanted = self._wanted(name, leader)
         if _places(found) == _places(wanted):
             return []

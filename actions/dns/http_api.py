@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from agent.toolkit.tls import Tls
 
 ASK_WITHIN_S = 10.0
-"""Whoever looks or turns gives up sooner."""
+"""An upper limit. The callers that poll or update a record have shorter deadlines."""
 WAIT_S = 30.0
-"""When a rate limit does not say for how long."""
+"""The delay after a rate limit response that has no usable Retry-After header."""
 GOOD = range(200, 300)
 DENIED = frozenset({401, 403})
 TOO_MANY = 429
@@ -49,9 +49,12 @@ class HttpApi:
         self._session: aiohttp.ClientSession | None = None
 
     async def ask(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> JsonResponse:
-        """The answer, whatever its status; but raises ActionError without an answer, or where access is denied, and AskedToWait."""
+        """Send a request and return the response, whatever its status.
+
+        Raises ActionError if there is no response or access is denied, and RateLimited on HTTP 429.
+        """
         from actions.http_exchange import Request, ask  # noqa: PLC0415 - validating a configuration must not import aiohttp
-        from agent.toolkit.http_session import open_session  # noqa: PLC0415 - the same
+        from agent.toolkit.http_session import open_session  # noqa: PLC0415 - likewise
 
         headers = {**self._headers(), **({} if body is None else {"Content-Type": "application/json"})}
         target = f"{path}{'?' if query else ''}{urlencode(query or {})}"
@@ -70,7 +73,7 @@ class HttpApi:
         return JsonResponse(status, _parsed(answer.text))
 
     async def want(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> Any:
-        """The JSON of a good answer. Raises ActionError for any other."""
+        """Send a request and return the JSON body of a 2xx response. Raises ActionError for any other status."""
         said = await self.ask(method, path, body, query)
         if said.status not in GOOD:
             raise ActionError(f"{self.name} returned HTTP {said.status}{first_words(said.body)}")
@@ -91,7 +94,10 @@ def _parsed(text: str) -> Any:
 
 
 def first_words(body: Any) -> str:
-    """What an API says is wrong, bounded and printable: `{"error": ...}` and `{"errors": [{"message": ...}]}`; empty: nothing."""
+    """Return the API's error message, truncated and printable, or an empty string if there is none.
+
+    It is taken from `{"error": ...}` or `{"errors": [{"message": ...}]}`.
+    """
     said = body.get("error") or body.get("errors") if isinstance(body, dict) else None
     if isinstance(said, list):
         said = "; ".join(str(each.get("message", "")) for each in said if isinstance(each, dict))

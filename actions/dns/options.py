@@ -17,7 +17,7 @@ from agent.toolkit.option_types import parsed
 
 LABEL = r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"
 APEX = "@"
-"""As zone files write the zone's own name."""
+"""The name of the zone itself, as in zone files."""
 
 
 def _domain(text: str) -> str:
@@ -35,7 +35,7 @@ def _address(text: str) -> str:
 
 
 def is_alias(targets: tuple[str, ...]) -> bool:
-    """Whether these targets contain a host name, which makes a CNAME record. No top-level domain is a number."""
+    """Return whether the targets contain a host name, which requires a CNAME record. This relies on no top-level domain being numeric."""
     return any(":" not in each and not each.rpartition(".")[2].isdigit() for each in targets)
 
 
@@ -55,7 +55,7 @@ def _one_alias(targets: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _seconds(written: object) -> object:
-    """`5s` and `1m`, as durations are written elsewhere: to resolvers it is a plain number."""
+    """Convert a duration such as `5s` or `1m` to the number of seconds that DNS uses. Other values are returned unchanged."""
     matched = re.fullmatch(r"([0-9]{1,6})([smh])", written, re.ASCII) if isinstance(written, str) else None
     return written if matched is None else int(matched[1]) * {"s": 1, "m": 60, "h": 3600}[matched[2]]
 
@@ -66,7 +66,7 @@ def _server(text: str) -> str:
 
 
 def endpoint(text: str, default_port: int = 53) -> tuple[str, int]:
-    """Host and port of `HOST`, `HOST:PORT`, an IPv6 address or `[IPV6]:PORT`. Raises ValueError with a sentence."""
+    """Return the host and port of `HOST`, `HOST:PORT`, an IPv6 address or `[IPV6]:PORT`. Raises ValueError for anything else."""
     bare = text.count(":") > 1 and not text.startswith("[")
     matched = None if bare else re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([^\s:\[\]/@]+))(?::([0-9]{1,5}))?", text, re.ASCII)
     if bare:
@@ -98,7 +98,7 @@ class DnsOptions(BaseModel):
 
     @property
     def names(self) -> tuple[str, ...]:
-        """The names as they stand in the file."""
+        """The names as they are written in the configuration."""
         return (self.name,) if isinstance(self.name, str) else self.name
 
 
@@ -110,7 +110,7 @@ class ZonedOptions(DnsOptions):
 
     @model_validator(mode="after")
     def _names_below_the_zone(self) -> Self:
-        """A whole name would become db.example.test.example.test, and nobody would see why the real one never moves."""
+        """Reject a fully qualified name. It would become db.example.test.example.test, and the real record would never be updated."""
         for name in self.names:
             if f".{name}".endswith(f".{self.zone}"):
                 below = name.removesuffix(self.zone).removesuffix(".") or APEX
@@ -119,5 +119,5 @@ class ZonedOptions(DnsOptions):
 
     @property
     def full_names(self) -> tuple[str, ...]:
-        """The whole names, without a dot at the end."""
+        """The fully qualified names, without the final dot."""
         return tuple(self.zone if name == APEX else f"{name}.{self.zone}" for name in self.names)

@@ -1,6 +1,6 @@
 """Update records on a PowerDNS Authoritative Server through its HTTP API. A request is atomic, but has no compare-and-set.
 
-Concurrent leaders are told apart by the record that holds the epoch, which is read immediately before a change. If the older leader still
+The record that holds the epoch is read immediately before a change, to detect a concurrent leader. If the older leader still
 writes in between, the newer one detects that at its next poll and corrects it.
 """
 
@@ -22,9 +22,9 @@ from agent.toolkit.tls_options import TlsOptions
 
 NOT_FOUND = 404
 PRIMARY = frozenset({"Master", "Primary"})
-"""Kinds of a zone that has secondaries which ask for it."""
+"""The kinds of zone that secondaries transfer."""
 BY_HAND = frozenset({None, "", "OFF"})
-"""Values of SOA-EDIT-API with which the server leaves the serial as it is."""
+"""The values of SOA-EDIT-API with which the server does not increment the serial."""
 
 
 class PowerDnsOptions(ZonedOptions, TlsOptions):
@@ -86,14 +86,15 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
         zone = await self._api.want("GET", path, query={"rrset_name": f"{self._options.zone}."})
         await self._api.want("PATCH", path, {"rrsets": [*(_rrset(change) for change in changes), *_next_serial(zone)]})
         if zone.get("kind") in PRIMARY:
-            await self._api.ask("PUT", f"{path}/notify")  # else it looks for new serials once a minute; it may be told to notify nobody
+            # Otherwise the server checks for new serials only once a minute. Notifications may be disabled, so the status is ignored.
+            await self._api.ask("PUT", f"{path}/notify")
 
     async def close(self) -> None:
         await self._api.close()
 
 
 def _next_serial(zone: Mapping[str, Any]) -> Iterator[dict[str, object]]:
-    """The zone's SOA with the next serial, where the server does not count by itself: secondaries take only what is newer."""
+    """Yield the SOA record with the next serial, unless the server increments it itself. Secondaries transfer only a newer zone."""
     if zone.get("soa_edit_api") not in BY_HAND:
         return
     for rrset in zone["rrsets"]:

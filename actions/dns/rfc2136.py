@@ -34,7 +34,7 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
 """
 
     def __init__(self, options: Rfc2136Options) -> None:
-        from actions.dns.rfc2136_servers import ZoneServers  # noqa: PLC0415 - whoever judges a file needs no dnspython
+        from actions.dns.rfc2136_servers import ZoneServers  # noqa: PLC0415 - validating a configuration must not import dnspython
 
         super().__init__(options)
         self._servers = ZoneServers(options)

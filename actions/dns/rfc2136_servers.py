@@ -30,7 +30,7 @@ UPDATE_WITHIN_S = 5.0
 KEY_LIMIT_BYTES = 64 << 10
 KEY_FILE = re.compile(r'key\s+"?([^\s"{]+)"?\s*\{(.*?)\}', re.DOTALL)
 LONG_NAMES = {"hmac-md5": "hmac-md5.sig-alg.reg.int"}
-"""What servers call an algorithm whose key file has a shorter name."""
+"""The names that servers use for algorithms that have a shorter name in the key file."""
 CHANGED_MEANWHILE = frozenset({dns.rcode.NXRRSET, dns.rcode.YXRRSET, dns.rcode.NXDOMAIN, dns.rcode.YXDOMAIN})
 NOT_BESIDE_A_CNAME = ("TXT", "MX", "SRV", "CAA", "HTTPS", "SSHFP")
 """If a name has one of these, a server ignores a new CNAME record, but still deletes the addresses. So their absence is a prerequisite."""
@@ -50,11 +50,14 @@ class ZoneServers:
         self._primary = endpoint(options.server)
 
     async def read(self, places: tuple[Place, ...]) -> Found:
-        """What the primary says."""
+        """Read the records from the primary."""
         return await self._read_at(self._primary, places)
 
     async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[ServerRecords, ...]:
-        """The primary first, and it must answer. What is wrong with another server is that one's problem."""
+        """Read the records from every server, the primary first.
+
+        The primary must respond. An error of another server is returned in its `problem`.
+        """
         at_primary = ServerRecords(self._options.server, await self.read(places))
         given = self._options.secondaries
         asked = [self._ask_other(*endpoint(server), places) for server in given or ()]
@@ -70,7 +73,7 @@ class ZoneServers:
             return ServerRecords(host, {}, str(error))
 
     async def _ask_named(self, name: str, places: tuple[Place, ...]) -> ServerRecords | None:
-        """Ask a server of the NS records at the primary's port; None: it is the primary."""
+        """Read from a server named in the NS records, at the primary's port. Return None if it is the primary itself."""
         host, port = self._primary
         try:
             address = await self._address_of(name)
@@ -83,7 +86,7 @@ class ZoneServers:
         return [str(record.target).rstrip(".") for records in answer.answer if records.rdtype == dns.rdatatype.NS for record in records]
 
     async def _address_of(self, name: str) -> str:
-        """The primary may know it itself; else the system does."""
+        """Resolve a name server's address through the primary if the name is in the zone, and otherwise through the system resolver."""
         if dns.name.from_text(name).is_subdomain(self._zone):
             for kind in (RecordType.A, RecordType.AAAA):
                 for records in (await self.read((Place(name, kind),))).values():
@@ -108,10 +111,10 @@ class ZoneServers:
     async def _ask(self, server: tuple[str, int], name: dns.name.Name, kind: dns.rdatatype.RdataType) -> dns.message.Message:
         return await _exchange(server, dns.message.make_query(name, kind, flags=0), ASK_WITHIN_S)
 
-    # ------------------------------------------------------------------ changing
+    # ------------------------------------------------------------------ updating
 
     async def write(self, changes: tuple[Change, ...]) -> None:
-        """Have the primary make all changes or none. Raises `Contested` if the epoch's record has changed since it was read."""
+        """Apply all changes atomically on the primary. Raises ConcurrentUpdate if the epoch's record has changed since it was read."""
         update = dns.update.UpdateMessage(self._zone, keyring=self._keyring())
         for change in changes:
             _put(update, change)
@@ -126,7 +129,8 @@ class ZoneServers:
 
     async def _refuse_other_records(self, name: str) -> None:
         for kind in map(dns.rdatatype.from_text, NOT_BESIDE_A_CNAME):
-            answer = await self._ask(self._primary, owner := dns.name.from_text(name), kind)
+            owner = dns.name.from_text(name)
+            answer = await self._ask(self._primary, owner, kind)
             if answer.get_rrset(answer.answer, owner, dns.rdataclass.IN, kind) is not None:
                 raise ActionError(f"{name} cannot be a CNAME because it has {kind.name} records; delete them, or use IP addresses")
 
@@ -148,7 +152,7 @@ class ZoneServers:
                 {matched[1]: (LONG_NAMES.get(algorithm, algorithm), said["secret"])}
             )
             for key in keys.values():
-                dns.tsig.get_context(key)  # type: ignore[no-untyped-call]  # it refuses what it does not know
+                dns.tsig.get_context(key)  # type: ignore[no-untyped-call]  # raises for an unknown algorithm
         except NotImplementedError:
             raise ActionError(
                 f"tsig_file {path} uses the unsupported algorithm {algorithm}; use hmac-sha256 or another untruncated HMAC"
@@ -185,7 +189,7 @@ async def _address_of_host(host: str) -> str:
 
 
 async def _exchange(server: tuple[str, int], message: dns.message.Message, timeout_s: float) -> dns.message.Message:
-    """Ask over TCP: no answer is cut, none is forged by a stranger off the path."""
+    """Send a message over TCP, so that the response is neither truncated nor forged by an off-path attacker."""
     host, port = server
     try:
         return await dns.asyncquery.tcp(message, await _address_of_host(host), timeout=timeout_s, port=port)

@@ -34,7 +34,7 @@ class Route53(DnsEndpoint[Route53Options]):
 """
 
     def __init__(self, options: Route53Options) -> None:
-        from actions.dns.route53_client import Route53Client  # noqa: PLC0415 - whoever judges a file needs no boto3
+        from actions.dns.route53_client import Route53Client  # noqa: PLC0415 - validating a configuration must not import boto3
 
         super().__init__(options)
         self._client = Route53Client(options)

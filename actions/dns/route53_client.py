@@ -16,7 +16,7 @@ from actions.endpoint import AskedToWait
 from agent.toolkit.threads import in_thread
 
 PARTS = Config(connect_timeout=2, read_timeout=4, retries={"total_max_attempts": 1}, region_name="us-east-1")
-"""Retries are the agent's own. The API stands in one region."""
+"""The agent does its own retries. The Route 53 API exists in only one region."""
 THROTTLED = frozenset({"Throttling", "ThrottlingException", "PriorRequestNotComplete"})
 WAIT_S = 5.0
 LAST_WORDS = 200
@@ -31,14 +31,14 @@ class Route53Client:
         self._client: Any = None
 
     def _made(self) -> Any:
-        """The client, made in the thread that first needs it: that alone reads files and takes half a second."""
+        """Return the client, and create it on first use. Call this in a worker thread: creation reads files and takes half a second."""
         if self._client is None:
             session = boto3.session.Session(profile_name=self._options.profile)
             self._client = session.client("route53", config=PARTS, endpoint_url=self._options.endpoint_url)
         return self._client
 
     async def ask(self, question: Callable[[Any], Any]) -> Any:
-        """What it answers. Raises ActionError, AskedToWait and Contested."""
+        """Run `operation` on the boto3 client in a thread and return its result. Raises ActionError, RateLimited and ConcurrentUpdate."""
         try:
             return await in_thread(lambda: question(self._made()))
         except ClientError as error:
@@ -52,6 +52,6 @@ class Route53Client:
             raise ActionError(f"the request to Route 53 failed ({type(error).__name__})") from None
 
     async def close(self) -> None:
-        """Free its connections."""
+        """Close the client's connections."""
         if self._client is not None:
             await in_thread(self._client.close)

@@ -1,4 +1,4 @@
-"""Provider-independent logic for a DNS name that points to the leader: the desired records, the difference, and who may update them.
+"""Provider-independent logic for a DNS name that points to the leader: the desired records, the difference, and the epoch check.
 
 A name has either address records or a CNAME record. A TXT record below it stores the epoch and node of the last update:
 `_quorate.db.example.test TXT "7 pg1"`. Every change includes it and states the value that was read, so if the provider supports
@@ -56,14 +56,14 @@ class Records:
     ttl: int
     """Seconds."""
     identities: tuple[str, ...] = field(default=(), compare=False)
-    """What else the provider needs to delete them: their IDs, or their health check and their exact spelling."""
+    """Additional data that the provider needs to delete them: their IDs, or their health check and their exact spelling."""
 
     def __str__(self) -> str:
         return ", ".join(sorted(self.values))
 
 
 Found = Mapping[Place, Records]
-"""What stands somewhere; a place that is not there is empty."""
+"""The record sets that a server has. A missing key means that there are no such records."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +116,7 @@ class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
         changes = tuple(Change(place, found.get(place), records) for place, records in wanted.items() if found.get(place) != records)
         if not changes:
             return
-        if all(change.place != self._mark for change in changes):  # what it compares is the epoch that was found
+        if all(change.place != self._mark for change in changes):  # always include the epoch record, for the compare-and-set
             changes = (*changes, Change(self._mark, found[self._mark], wanted[self._mark]))
         guard.permit()
         try:
@@ -135,10 +135,10 @@ class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
 
     @abc.abstractmethod
     async def write(self, changes: tuple[Change, ...]) -> None:
-        """Apply the changes in order and atomically. Raises `Contested` if it detects that the records changed after they were read."""
+        """Apply the changes in order and atomically. Raises ConcurrentUpdate if it detects a change since the records were read."""
 
     def _wanted(self, leader: Leader) -> dict[Place, Records | None]:
-        """The record sets that lead clients to this leader. None means that the set must not exist."""
+        """Return the record sets that route clients to this leader. None means that the set must not exist."""
         addresses = addresses_of(self._options, leader)
         ttl = self._options.ttl
         wanted: dict[Place, Records | None] = {
@@ -159,7 +159,7 @@ class DnsEndpoint(LeaderEndpoint[ZonedOptionsT]):
 
 
 def addresses_of(options: DnsOptions, leader: Leader) -> dict[RecordType, frozenset[str]]:
-    """The leader's targets by record type. Raises ActionError if none is configured and the node's own address is a host name."""
+    """Return the leader's targets by record type. Raises ActionError if none is configured and the node's address is a host name."""
     given = options.addresses.get(leader.node) or options.addresses.get(leader.site or "", ())
     if is_alias(given):
         return {RecordType.CNAME: frozenset(given)}
@@ -172,13 +172,13 @@ def addresses_of(options: DnsOptions, leader: Leader) -> dict[RecordType, frozen
 
 
 def epoch_in(records: Records | None) -> int | None:
-    """The highest epoch that a mark names; None: it names none."""
+    """Return the highest epoch in the TXT records, or None if they contain none."""
     said = [re.match(r"([0-9]{1,18})(?: |$)", value, re.ASCII) for value in (() if records is None else records.values)]
     return max((int(matched[1]) for matched in said if matched), default=None)
 
 
 def _difference(answer: ServerRecords, wanted: Mapping[Place, Records | None]) -> str:
-    """What one server says that it should not; empty: nothing."""
+    """Describe how one server's records differ from the desired ones, or return an empty string if they match."""
     where = f" at {answer.server}" if answer.server else ""
     if answer.problem:
         return answer.problem
@@ -191,7 +191,7 @@ def _difference(answer: ServerRecords, wanted: Mapping[Place, Records | None]) -
 
 
 def grouped(pairs: Iterable[tuple[Place, str, int, str]]) -> Found:
-    """Single records (place, value, TTL, identity) as the sets that they are."""
+    """Group individual records (key, value, TTL, provider ID) into record sets."""
     together: dict[Place, list[tuple[str, int, str]]] = {}
     for place, value, ttl, identity in pairs:
         together.setdefault(place, []).append((value, ttl, identity))
@@ -202,13 +202,13 @@ def grouped(pairs: Iterable[tuple[Place, str, int, str]]) -> Found:
 
 
 def normal(kind: RecordType, value: str) -> str:
-    """A value as it is compared: addresses in their shortest form, host names in lower case without the final dot, text without quotes."""
+    """Normalise a value for comparison: the shortest form of an address, a lower-case name without the final dot, or unquoted text."""
     if kind is RecordType.CNAME:
         return value.removesuffix(".").lower()
     return value.replace('" "', "").strip('"') if kind is RecordType.TXT else str(ip_address(value))
 
 
 def as_written(kind: RecordType, records: Records) -> list[str]:
-    """The values in the syntax of a zone file."""
+    """Return the values in zone file syntax."""
     form = {RecordType.TXT: '"{}"', RecordType.CNAME: "{}."}.get(kind, "{}")
     return [form.format(value) for value in sorted(records.values)]

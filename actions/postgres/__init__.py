@@ -1,4 +1,4 @@
-"""The actions that CHANGE a PostgreSQL instance, through its processes, its files and SQL. Each action documents its guarantees.
+"""The actions that change a PostgreSQL instance, through its processes, its files and SQL. Each action documents its guarantees.
 
 | action | desired state | module |
 | --- | --- | --- |
@@ -9,7 +9,7 @@
 | Seal | every restart is read-only | lifecycle |
 | StopReceiving | has no upstream, and its position is final | replication |
 | Follow | streams from its upstream | replication |
-| Promote | primary and sealed, with its synchronous standbys in effect; the ONLY action that makes it writable | promotion |
+| Promote | primary and sealed, with its synchronous standbys in effect; the only action that makes it writable | promotion |
 | SetSyncNames | commits provably wait for these standbys | promotion |
 | Rewind, Copy | a diverged member streams again | rejoin |
 

@@ -26,29 +26,29 @@ class ArchiveHangs(ActionError):
 PROBE = "quorate-archive-probe"
 NO_ARCHIVE = {"restore_command": ""}
 HELD_UP_S = 1.0
-"""How long a failover waits for one program: what comes out of a near archive does so within tenths of a second."""
+"""How long a failover waits for one restore_command. A nearby archive responds within tenths of a second."""
 HANGS_S = 20.0
-"""How long a start waits for one program. A far archive that has to be woken takes seconds."""
+"""How long a start waits for one restore_command. A remote archive that is idle can take seconds to respond."""
 MAX_TIMELINES = 64
-"""How many history files one search asks the archive for."""
+"""The maximum number of history files that one search requests from the archive."""
 _STARTUP = re.compile(r"postgres: (?:.*: )?startup\b")
 
 
 def restoring_s(data_dir: Path) -> float:
-    """For how long the startup process has been waiting for the program that it waits for now; 0: for none."""
+    """Return how long the startup process has been waiting for its current restore_command, or 0 if none is running."""
     members = processes_of(data_dir)
     waiting = {pid for pid in members if _STARTUP.match(title_of(pid))}
     return oldest_s(pid for pid in members if parent_of(pid) in waiting) or 0.0
 
 
 async def configured_restore_command(instance: PostgresInstance, session: PostgresSession) -> str:
-    """restore_command as the configuration has it, even if the server was started without the archive. Raises ActionError."""
+    """Return the configured restore_command, even if the server was started without the archive. Raises ActionError."""
     setting, source = (await session.rows("SELECT setting, source FROM pg_settings WHERE name = 'restore_command'"))[0]
     return await read_setting(instance, "restore_command") if source == "command line" else str(setting)
 
 
 async def latest_timeline(instance: PostgresInstance, command: str, timeline: int) -> int:
-    """The timeline that `latest` means for a server on `timeline`, found as Postgres finds it. Raises ActionTimeout and ActionError."""
+    """Return the timeline that Postgres would choose as `latest` for a server on `timeline`. Raises ActionTimeout and ActionError."""
     for latest in range(timeline, timeline + MAX_TIMELINES):
         if await archived_size(instance, command, f"{latest + 1:08X}.history") is None:
             break
@@ -56,7 +56,7 @@ async def latest_timeline(instance: PostgresInstance, command: str, timeline: in
 
 
 async def archived_size(instance: PostgresInstance, command: str, name: str) -> int | None:
-    """The size of a file that restore_command fetches, None if it fetches none. The file is discarded. Raises ActionError."""
+    """Fetch a file with restore_command, discard it and return its size, or None if it is not archived. Raises ActionError."""
     place = instance.data_dir / f"{PROBE}-{name}"
     values = {"f": name, "p": str(place), "r": f"{0:024X}", "%": "%"}
     try:

@@ -5,7 +5,7 @@ reserved and never used hides all later timelines. And a standby regards the WAL
 primary had not archived yet never are.
 
 The new primary still has these files, the unused numbers as placeholders. They are marked .ready, and Postgres's own archiver sends them.
-An archive_command may refuse a file that the archive already has, and would then be stuck on it. So restore_command is asked first, and
+An archive_command may refuse a file that the archive already has, and would then be stuck on it. So restore_command is tried first, and
 a waiting file that the archive has is withdrawn. Without a working restore_command only placeholders are sent, and WAL is not verified.
 
 A group with `backups` has no restore_command. Its repositories are listed instead, and `send_again` gets the names that they lack.
@@ -34,7 +34,7 @@ from actions.postgres.session import PostgresSession
 COPY_LABEL = "quorate member"
 """The label of base backups that rebuild a member. They are not kept, so they close no gap."""
 MAX_SEGMENTS = 256
-"""How far back one pass looks."""
+"""How many segments back one pass checks."""
 SEGMENT_NAME = re.compile(r"[0-9A-F]{24}")
 ARCHIVER = """
 SELECT current_setting('archive_mode') <> 'off', coalesce(last_failed_wal, ''),
@@ -54,7 +54,7 @@ class Gaps:
 
 
 async def close_gaps(instance: PostgresInstance, session: PostgresSession, timeline: int) -> Gaps:
-    """One pass over the archive of a primary on `timeline`. Call it again while files are pending. Raises ActionError."""
+    """Check and repair the archive of a primary on `timeline` once. Call it again while files are pending. Raises ActionError."""
     is_archiving, failed, segment_bytes = (await session.rows(ARCHIVER))[0]
     history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
     if not is_archiving or not history:
@@ -96,7 +96,7 @@ class _Audit:
             await self._check_history(number)
 
     async def _check_leftovers(self, timeline: int) -> None:
-        """Files that were waiting when this member was last the primary may have been archived by another member since."""
+        """Withdraw files left from this member's last term as primary if another member has archived them since."""
         waiting = await asyncio.to_thread(lambda: sorted(path.stem for path in (self._wal / "archive_status").glob("*.ready")))
         for name in [name for name in waiting if name < f"{timeline:08X}"][:MAX_SEGMENTS]:
             size = await self._size(name)
@@ -133,7 +133,7 @@ class _Audit:
             await self._send(name)
 
     async def _has_older(self, number: int, history: tuple[tuple[int, int], ...]) -> bool:
-        """Whether the archive begins before this segment; if not, no backup needs it. Samples at growing distances."""
+        """Return whether the archive has a segment before this one; if not, no backup needs it. Samples at growing distances."""
         distance = 1
         while distance < number:
             if await self._size(self._segment(number - distance, history)) is not None:
@@ -142,7 +142,7 @@ class _Audit:
         return False
 
     def _segment(self, number: int, history: tuple[tuple[int, int], ...]) -> str:
-        """The name of a segment that was completed before the last switch: that of the timeline that completed it."""
+        """Return the name of a segment that was completed before the last switch, on the timeline that completed it."""
         timeline = next((timeline for timeline, switch_lsn in history if number < switch_lsn // self._segment_bytes), history[-1][0])
         return f"{timeline:08X}{files.segment_place(number, self._segment_bytes)}"
 
@@ -161,7 +161,7 @@ class _Audit:
         return await asyncio.to_thread(self._status(name, status).exists)
 
     async def _send(self, name: str) -> None:
-        """A file that has been archived since the archive was asked is withdrawn by the next pass."""
+        """Mark a file as ready for the archiver. If it has been archived in the meantime, the next pass withdraws it."""
         if name not in self.gaps.pending:
             await asyncio.to_thread(_mark_ready, self._instance.data_dir, name)
             self.gaps.pending.append(name)
@@ -190,7 +190,7 @@ def send_again(data_dir: Path, names: Iterable[str]) -> tuple[str, ...]:
 
 
 def complete_files(data_dir: Path, names: Iterable[str], history: History, replayed_lsn: int) -> list[Path]:
-    """The complete WAL segments among `names` on a member that is not the primary, oldest first.
+    """Return the complete WAL segments among `names` on a member that is not the primary, oldest first.
 
     A file with the right name may be half received, or recycled. It is complete if this member was the primary and left it for the
     archiver, or if it has replayed the segment to its end.
@@ -210,7 +210,7 @@ def complete_files(data_dir: Path, names: Iterable[str], history: History, repla
 
 
 def waiting_since_wall_s(data_dir: Path) -> float | None:
-    """When the oldest file that the archiver has yet to send became ready."""
+    """Return when the oldest file that the archiver has yet to send became ready, or None if no file is waiting."""
     times = []
     for name in sorted(files.waiting_for_archive(data_dir))[:MAX_SEGMENTS]:
         with contextlib.suppress(OSError):
@@ -228,14 +228,17 @@ def _mark_ready(data_dir: Path, name: str) -> None:
 
 
 def wake_archiver(data_dir: Path) -> None:
-    """It would notice the changed status files only after a minute."""
+    """Signal the archiver, which would otherwise notice the changed status files only after a minute."""
     for pid in processes_of(data_dir):
         if "archiver" in title_of(pid):
             signal_member(pid, data_dir, signal.SIGHUP)
 
 
 def _remember(data_dir: Path, timeline: int, lost: str) -> str:
-    """Keep a gap on disk until the next base backup: once later files are archived, no pass would find it again."""
+    """Record a gap on disk until the next base backup, and return the recorded gap.
+
+    Once later files are archived, no pass would find it again.
+    """
     marker = data_dir / "pg_wal" / f"{timeline:08X}.quorate-gap"
     if _was_backed_up(data_dir, timeline):
         marker.unlink(missing_ok=True)
@@ -245,6 +248,6 @@ def _remember(data_dir: Path, timeline: int, lost: str) -> str:
 
 
 def _was_backed_up(data_dir: Path, timeline: int) -> bool:
-    """Whether a base backup was taken from this primary on its current timeline, going by the backup history files."""
+    """Return whether a backup history file shows a base backup of this primary on its current timeline."""
     backups = (data_dir / "pg_wal").glob(f"{timeline:08X}*.backup")
     return any(f"LABEL: {COPY_LABEL}\n".encode() not in files.read_bytes(backup) for backup in backups)

@@ -14,9 +14,9 @@ from itertools import islice, pairwise
 from typing import Annotated
 
 MAX_MISSING = 1024
-"""How many missing segments are named."""
+"""The maximum number of missing segments that are listed."""
 SEGMENT_SIZES = (1 << 24, *(1 << bits for bits in range(20, 31)))
-"""The default comes first."""
+"""The possible WAL segment sizes, with the default first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,7 @@ class Backup:
     """A base backup. It is consistent once the WAL from `start_lsn` to `stop_lsn` has been replayed."""
 
     label: Annotated[str, re.compile(r"[0-9A-Z_-]+")]
-    """It is read from stored jobs, and becomes an argument of pgBackRest."""
+    """Restricted by a pattern, because it is read from stored jobs and passed to pgBackRest as an argument."""
     type: str
     started_wall_s: float
     ended_wall_s: float
@@ -50,7 +50,7 @@ class History:
         return backup.timeline == self.timeline or any(own == backup.timeline and backup.stop_lsn <= end for own, end in self.ancestors)
 
     def segment(self, number: int, segment_bytes: int) -> str:
-        """The file from which recovery reads this segment: that of the timeline that completed it."""
+        """Return the name of the file from which recovery reads this segment, on the timeline that completed it."""
         timeline = next((own for own, end in self.ancestors if number < end // segment_bytes), self.timeline)
         return segment_name(timeline, number, segment_bytes)
 
@@ -68,7 +68,7 @@ class Coverage:
     """What one repository can restore. A period ends when its last segment was archived, so its last commit may be earlier."""
 
     backups: tuple[Backup, ...] = ()
-    """Those that belong to the history and have the WAL that makes them consistent, oldest first."""
+    """The backups that belong to the history and have the WAL that makes them consistent, oldest first."""
     restorable: tuple[Period, ...] = ()
     holes: tuple[Period, ...] = ()
     missing: tuple[str, ...] = ()
@@ -77,7 +77,7 @@ class Coverage:
     """A hole follows the newest backup, so the present cannot be restored."""
 
     def backup_for(self, target_wall_s: float) -> Backup | None:
-        """The backup from which to restore to this time. None if the time is in a hole or outside the archive."""
+        """Return the backup from which to restore to this time, or None if the time is in a hole or outside the archive."""
         if not any(period.from_wall_s <= target_wall_s <= period.to_wall_s for period in self.restorable):
             return None
         return next(backup for backup in reversed(self.backups) if backup.ended_wall_s <= target_wall_s)
@@ -97,12 +97,12 @@ def history_name(timeline: int) -> str:
 
 
 def timelines_in(archived: Mapping[str, float]) -> tuple[int, ...]:
-    """The timelines that have WAL in the archive, sorted."""
+    """Return the timelines that have WAL in the archive, sorted."""
     return tuple(sorted({int(name[:8], 16) for name in archived if len(name) == 24}))
 
 
 def segment_bytes_of(backups: Sequence[Backup]) -> int:
-    """The WAL segment size, which pgBackRest does not report. It follows from the name of the segment that holds an LSN."""
+    """Return the WAL segment size. pgBackRest does not report it, so it is derived from each backup's start LSN and segment name."""
 
     def fits(size: int) -> bool:
         return all(segment_name(each.timeline, each.start_lsn // size, size) == each.start_segment for each in backups)
@@ -111,9 +111,10 @@ def segment_bytes_of(backups: Sequence[Backup]) -> int:
 
 
 def coverage(backups: Sequence[Backup], archived: Mapping[str, float], history: History, last_archived: str = "") -> Coverage:
-    """`archived` has the time at which each file was archived, and `last_archived` is the last file that the primary regards as such.
+    """Return the periods that the backups and the archive can restore, and the holes between them.
 
-    Segments of the last timeline that follow all of these are not yet due.
+    `archived` maps each file to the time when it was archived. `last_archived` is the last file that the primary regards as archived. Later
+    segments of the last timeline are not expected in the archive yet.
     """
     size = segment_bytes_of(backups)
     own = sorted(filter(history.includes, backups), key=lambda backup: backup.stop_lsn)
@@ -143,7 +144,7 @@ def coverage(backups: Sequence[Backup], archived: Mapping[str, float], history: 
 
 
 def last_restore_wall_s(archived: Mapping[str, float], history: History, segment_bytes: int) -> float | None:
-    """When this history last abandoned WAL that was already archived, as a point-in-time restore does. None if it never has.
+    """Return when this history last abandoned WAL that was already archived, as a point-in-time restore does, or None.
 
     After a failover, the old timeline's last segment is incomplete, and so not in `archived`.
     """
@@ -166,7 +167,7 @@ def _is_consistent(backup: Backup, archived: Mapping[str, float], times: Mapping
 
 
 def _segment_times(archived: Mapping[str, float], history: History, size: int) -> dict[int, float]:
-    """For the history's segments, the latest time at which each can have been completed. A repair archives segments out of order."""
+    """Return the latest time at which each segment of the history can have been completed. A repair archives segments out of order."""
     times: dict[int, float] = {}
     earliest = float("inf")
     for number, name in sorted(((segment_number(name, size), name) for name in archived if len(name) == 24), reverse=True):

@@ -35,7 +35,7 @@ log = structlog.get_logger()
 
 POLL_S = 0.5
 RETRY_S = 15.0
-"""Between two attempts with a repository that fails."""
+"""The delay between two attempts on a failing repository."""
 LOCK_S = 10.0
 LOCK_POLL_S = 0.02
 HANDOVER_S = 60.0
@@ -44,12 +44,12 @@ DEFAULT_LOCK_PATH = "/tmp/pgbackrest"  # noqa: S108 - pgBackRest's default
 
 
 def bypasses_lock(archive_command: str) -> bool:
-    """Whether the command overrides the configuration file, so that the archiver does not take the lock that is known here."""
+    """Return whether the command overrides the configuration file, so that the archiver does not take the expected lock."""
     return re.search(r"--(no-archive-async|archive-async=n|lock-path)\b", archive_command) is not None
 
 
 async def relay(stanza: Stanza, failed: str) -> None:
-    """Send the primary's waiting files until the archiver can get past the file `failed`. Raises ActionError."""
+    """Send the primary's waiting files until the archiver can get past the file `failed_file`. Raises ActionError."""
     config = await stanza.read_config()
     data_dir = stanza.instance.data_dir
     options = config.options("archive-push")
@@ -74,13 +74,16 @@ async def relay(stanza: Stanza, failed: str) -> None:
 
 
 def size_bytes(text: str) -> int | None:
-    """A size in pgBackRest's notation."""
+    """Parse a size in pgBackRest's notation. Return None if it is invalid."""
     match = re.fullmatch(r"(\d+)(?:([kmgtp])i?)?b?", text.lower())
     return None if match is None else int(match[1]) << 10 * " kmgtp".index(match[2] or " ")
 
 
 def _is_stuck(data_dir: Path, failed: str, limit_bytes: int | None = None) -> bool:
-    """Above archive-push-queue-max it is not: the archiver then discards WAL to save the disk, and must not be kept from it."""
+    """Return whether the archiver is still stuck on `failed_file`.
+
+    Above archive-push-queue-max it does not count as stuck: it then discards WAL to save the disk, which must not be prevented.
+    """
     waiting = files.waiting_for_archive(data_dir)
     with contextlib.suppress(OSError):
         if limit_bytes is not None and (data_dir / "pg_wal" / failed).stat().st_size * len(waiting) > limit_bytes:
@@ -89,7 +92,7 @@ def _is_stuck(data_dir: Path, failed: str, limit_bytes: int | None = None) -> bo
 
 
 def _restart_archiving(data_dir: Path, failed: str) -> None:
-    """An archive_command whose asynchronous run was killed would wait for it until archive-timeout."""
+    """Terminate a stuck archive_command, which would wait until archive-timeout for its killed asynchronous run."""
     if _is_stuck(data_dir, failed):
         for pid in leftovers(PROGRAM, "archive-push"):
             signal_member(pid, data_dir, signal.SIGTERM)
@@ -97,7 +100,7 @@ def _restart_archiving(data_dir: Path, failed: str) -> None:
 
 
 async def _keep_sending(stanza: Stanza, config: Config, number: int, stored: set[str]) -> None:
-    """Send the waiting files to one repository in order, and note them in `stored`. One that does not answer never gets the lock."""
+    """Send the waiting files to one repository in order, and add them to `stored`. An unresponsive repository never gets the lock."""
     logged = ""
     is_listed = False
     while True:
@@ -111,13 +114,14 @@ async def _keep_sending(stanza: Stanza, config: Config, number: int, stored: set
                 is_listed = True
             await _send_waiting(stanza, config, number, stored)
         except (ActionError, OSError) as error:
-            if logged != (logged := str(error)):
+            if str(error) != logged:
+                logged = str(error)
                 log.warning("archive.relay_failed", group=stanza.instance.group, repository=number, reason=logged)
         await asyncio.sleep(RETRY_S)
 
 
 async def _send_waiting(stanza: Stanza, config: Config, number: int, stored: set[str]) -> None:
-    """Until a file fails."""
+    """Keep sending the waiting files until one of them fails."""
     wal = stanza.instance.data_dir / "pg_wal"
     while True:
         for name in sorted(await asyncio.to_thread(files.waiting_for_archive, stanza.instance.data_dir) - stored):
@@ -142,7 +146,7 @@ async def send(stanza: Stanza, config: Config, number: int, path: Path) -> None:
 
 @contextlib.asynccontextmanager
 async def _archiver_excluded(stanza: Stanza, config: Config, locks: list[Path]) -> AsyncIterator[None]:
-    """The locks are shared here, so that no repository waits for another."""
+    """Take the archiver's locks and kill its asynchronous run. The locks are shared, so that no repository waits for another."""
     pg_path = Path(config.options("archive-push").get("pg1-path", stanza.instance.data_dir))
     for _ in range(int(LOCK_S / LOCK_POLL_S)):
         with contextlib.ExitStack() as held:
@@ -167,7 +171,7 @@ def _lock(held: contextlib.ExitStack, path: Path, data_dir: Path) -> bool:
 
 
 def _kill_runs(pg_path: Path) -> bool:
-    """Whether this server's asynchronous archiver was still alive. It shares a process group of its own with its workers."""
+    """Kill this server's asynchronous archiver, and return whether it was running. It has its own process group with its workers."""
     runs = [pid for pid in leftovers(PROGRAM, pg_path / "pg_wal") if is_owners(pid, pg_path)]
     for pid in set(runs).intersection(leftovers(PROGRAM, "archive-push:async") if runs else ()):
         with contextlib.suppress(ProcessLookupError):

@@ -62,7 +62,11 @@ class Clone(Copy):
         log.info("clone.restored", backup=source.backup.label, repository=source.repository)
 
     async def _require_archiving(self) -> None:
-        """The member of a copy would otherwise get the original's configuration from the backup, and archive into its stanza."""
+        """Raise ActionError unless the upstream archives its WAL.
+
+        In a group created from another group's backup, the member would otherwise get the original's configuration and archive into its
+        stanza.
+        """
         async with upstream_connection(self.instance, self.upstream, self.instance.replication, UPSTREAM_S, replication=True) as connection:
             ((mode,),) = await within(connection, fetch(connection, "SHOW archive_mode"), UPSTREAM_S)
         if mode in ("off", b"off"):

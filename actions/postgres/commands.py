@@ -33,7 +33,7 @@ class Finished:
 
     @property
     def last_words(self) -> str:
-        """The most telling line: the last error, else the last line at all."""
+        """The last line with an error, or else the last line of output, or else the exit code."""
         lines = [line.strip() for line in self.said.splitlines() if line.strip()]
         telling = [line for line in lines if any(word in line for word in ("FATAL", "PANIC", "error:", "ERROR", "fatal:"))]
         return (telling or lines or [f"exit code {self.code}"])[-1]
@@ -48,10 +48,10 @@ async def run(
     said: Tail | None = None,
     more: Mapping[str, str] = MappingProxyType({}),
 ) -> Finished:
-    """Run one program to its end. Raises ActionTimeout and ActionError.
+    """Run a Postgres program to completion. Raises ActionTimeout and ActionError.
 
-    `login`: its password goes into the child's environment. `said`: filled with the end of what it prints, for one who must know it even
-    when this is cancelled. `more`: of its environment.
+    The password of `login` is passed in the environment. `output` receives the end of the program's output, so that the caller has it even
+    after a cancellation.
     """
     command = (str(find_program(instance, program)), *arguments)
     return await run_words(instance, command, timeout_s, {**program_environment(login), **more}, said)
@@ -64,12 +64,12 @@ async def run_words(
     environment: Mapping[str, str] | None = None,
     said: Tail | None = None,
 ) -> Finished:
-    """The same for any program, as the server's user."""
+    """Run any command to completion as the server's user. Raises like `run`."""
     environment = environment or program_environment(None)
     said = said or Tail(KEPT_BYTES)
     try:
         code = await run_to_end(command, environment, timeout_s, said, umask=0o077, **_rights(instance.os_user))
-    except TimeoutError:  # an OSError, too: it goes first
+    except TimeoutError:  # a subclass of OSError, so it must be caught first
         last = said.text[-200:].strip()
         program = Path(command[0]).name
         raise ActionTimeout(f"{program} was killed after the timeout of {timeout_s:g} s{': ' if last else ''}{last}") from None
@@ -79,7 +79,7 @@ async def run_words(
 
 
 def launch(instance: PostgresInstance, program: str, *arguments: str) -> subprocess.Popen[bytes]:
-    """Begin one that goes on whatever becomes of this process; what it says goes to the server's log, which is there. Blocks."""
+    """Start a program that outlives this process. Its output is appended to the server's log, which must exist. Blocks."""
     command = (str(find_program(instance, program)), *arguments)
     log = os.open(instance.log_file, os.O_WRONLY | os.O_APPEND | os.O_NOFOLLOW)
     try:
@@ -96,12 +96,12 @@ def launch(instance: PostgresInstance, program: str, *arguments: str) -> subproc
         )
     finally:
         os.close(log)
-    threading.Thread(target=process.wait, daemon=True).start()  # reaped when it ends, whoever still waits for it
+    threading.Thread(target=process.wait, daemon=True).start()  # reap it even if the caller stops waiting
     return process
 
 
 def find_program(instance: PostgresInstance, program: str) -> Path:
-    """Where `program` is: in bin_dir, else on PATH. Raises ActionError."""
+    """Return the path of `program` in bin_dir, or on PATH if bin_dir is not set. Raises ActionError."""
     if instance.bin_dir is not None:
         return instance.bin_dir / program
     found = shutil.which(program)
@@ -111,7 +111,10 @@ def find_program(instance: PostgresInstance, program: str) -> Path:
 
 
 def program_environment(login: Login | None) -> Mapping[str, str]:
-    """Without libpq's variables, and without NOTIFY_SOCKET: systemd accepts notifications only from the agent."""
+    """Return the environment for a Postgres program, with the password of `login`.
+
+    libpq's variables are removed, and so is NOTIFY_SOCKET, because systemd accepts notifications only from the agent.
+    """
     kept = {
         name: value
         for name, value in os.environ.items()
@@ -122,7 +125,7 @@ def program_environment(login: Login | None) -> Mapping[str, str]:
 
 
 def _rights(os_user: str | None) -> Rights:
-    """Drop root's rights; somebody else's process cannot change its user, and need not when it is that user."""
+    """Return the arguments that drop root's privileges to `os_user`. They are empty if this process is not root and cannot switch users."""
     if os_user is None or os.geteuid() != 0:
         return {}
     account = pwd.getpwnam(os_user)

@@ -30,7 +30,7 @@ PLACEHOLDER = "# quorate: this number is taken by a promotion on another node; i
 MAX_PLACEHOLDERS = 1000
 PIECE = 1 << 20
 SECTOR = 512
-"""What a disk writes whole or not at all."""
+"""The unit that a disk writes atomically."""
 
 _WRITING = threading.Lock()
 _HISTORY = re.compile(r"^([0-9A-F]{8})\.history$")
@@ -44,26 +44,29 @@ _HISTORY_LINE = re.compile(r"^\s*(\d+)\s+([0-9A-Fa-f]+/[0-9A-Fa-f]+)")
 
 
 def write_durably(path: Path, content: bytes, like: Path | None = None) -> None:
-    """Replace `path` at once and for good, mode 0600, owned by the owner of `like`, or of the folder."""
+    """Replace `path` atomically and durably. The file gets mode 0600 and the owner of `owner_of`, or else of its directory."""
     with _WRITING:
         replace_file(path, content, (like or path.parent).stat(), 0o600)
 
 
 def write_passfile(instance: PostgresInstance) -> None:
-    """Give the receiver its password. Where an earlier version kept it, in the data directory, every backup would have it."""
+    """Write the WAL receiver's password file, and remove the one in the data directory.
+
+    Earlier versions kept it there, where every backup would include it.
+    """
     write_durably(instance.passfile, passfile_content(instance.replication), like=instance.data_dir)
     (instance.data_dir / "quorate.pgpass").unlink(missing_ok=True)
 
 
 def renew_passfile(instance: PostgresInstance) -> None:
-    """Write it again if the password is another one by now."""
+    """Rewrite an existing password file if the password has changed."""
     with contextlib.suppress(FileNotFoundError):
         if read_bytes(instance.passfile) != passfile_content(instance.replication):
             write_passfile(instance)
 
 
 def read_bytes(path: Path, limit_bytes: int = 1 << 20) -> bytes:
-    """The file's beginning; FileNotFoundError when it is not there, ActionError when it is no plain file."""
+    """Return up to `limit_bytes` of a file. Raises FileNotFoundError if it is missing, and ActionError if it is not a regular file."""
     handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
@@ -78,25 +81,28 @@ def read_bytes(path: Path, limit_bytes: int = 1 << 20) -> bytes:
 
 
 def is_sealed(data_dir: Path) -> bool:
-    """Whether a start of this data directory, by anybody, comes up read-only."""
+    """Return whether the server will start read-only, whatever starts it."""
     return (data_dir / SEAL).is_file()
 
 
 def seal(data_dir: Path) -> None:
-    """Write standby.signal, durably. Writing it again does no harm. It is empty, so it is there at once, and made durable after."""
+    """Create standby.signal durably. Idempotent. The file is empty, so it takes effect immediately, before the fsync."""
     with created(data_dir / SEAL, data_dir.stat(), anew=False) as file:
         os.fsync(file.fileno())
     sync_folder(data_dir)
 
 
 def unseal(data_dir: Path) -> None:
-    """Remove standby.signal, durably. A running server has long read it."""
+    """Remove standby.signal durably. This does not affect a running server, which reads it only at startup."""
     (data_dir / SEAL).unlink(missing_ok=True)
     sync_folder(data_dir)
 
 
 def seal_again(data_dir: Path, stop: threading.Event) -> None:
-    """Watch the seal until `stop`, and put it back as soon as it is gone: a promotion removes it, once, before it takes the first write."""
+    """Watch standby.signal until `stop` is set, and recreate it as soon as it disappears.
+
+    A promotion removes it once, before the server accepts its first write.
+    """
     while is_sealed(data_dir):
         if stop.wait(SEAL_POLL_S):
             return
@@ -104,12 +110,12 @@ def seal_again(data_dir: Path, stop: threading.Event) -> None:
 
 
 def is_initialised(data_dir: Path) -> bool:
-    """Whether there is a cluster that can be started: its control file is written last, and removed first."""
+    """Return whether the directory contains a cluster that can be started. The control file is written last and removed first."""
     return (data_dir / "global" / "pg_control").is_file()
 
 
 def start_options(data_dir: Path) -> frozenset[str]:
-    """The names of the settings on the command line of the last start. Backups do not contain this file."""
+    """Return the names of the settings on the command line of the last start. Backups do not contain postmaster.opts."""
     return frozenset(re.findall(r'"-c" "([\w.]+)=', "".join(_lines(data_dir / "postmaster.opts"))))
 
 
@@ -117,12 +123,12 @@ def start_options(data_dir: Path) -> frozenset[str]:
 
 
 def read_role_settings(data_dir: Path) -> dict[str, str]:
-    """The role settings that stand in postgresql.auto.conf (the last one wins); a missing one is empty."""
+    """Return the role settings in postgresql.auto.conf. The last occurrence wins, and a missing setting is empty."""
     return {**dict.fromkeys(ROLE_SETTINGS, ""), **standing_role_settings(data_dir)}
 
 
 def standing_role_settings(data_dir: Path) -> dict[str, str]:
-    """The same without those that are missing there: what another file says of them counts."""
+    """Return only the role settings that postgresql.auto.conf contains. For the others, the remaining configuration files apply."""
     found = {}
     for line in _lines(data_dir / AUTO_CONF):
         name, text = _setting(line)
@@ -145,12 +151,12 @@ def setting_line(name: str, value: str) -> str:
 
 
 def read_auto_conf(data_dir: Path) -> list[str]:
-    """The lines of postgresql.auto.conf; none where there is no such file."""
+    """Return the lines of postgresql.auto.conf, or an empty list if it does not exist."""
     return _lines(data_dir / AUTO_CONF)
 
 
 def write_auto_conf(data_dir: Path, lines: list[str]) -> None:
-    """Have postgresql.auto.conf hold these lines, durably. Only while the server is down: it writes the file itself."""
+    """Replace postgresql.auto.conf durably. The server must be down, because it writes this file too."""
     write_durably(data_dir / AUTO_CONF, ("\n".join(lines) + "\n").encode("utf-8", "surrogateescape"))
 
 
@@ -183,16 +189,16 @@ def _unquote(text: str) -> str:
 
 
 def newest_timeline(data_dir: Path) -> int:
-    """The timeline that this instance wrote, received or replayed last: the highest number among its WAL segments. 0: there are none.
+    """Return the highest timeline among the WAL segments, or 0 if there are none.
 
-    Says the truth at once, where pg_control lags until the next checkpoint. A history file alone proves nothing: it may be a future that
-    never came.
+    This is the timeline that the instance last wrote, received or replayed. It is always current, whereas pg_control lags until the next
+    checkpoint. A history file alone proves nothing, because this instance may never have reached that timeline.
     """
     return max((int(match[1], 16) for name in _names(data_dir / "pg_wal") if (match := _SEGMENT.match(name))), default=0)
 
 
 def missing_from(data_dir: Path) -> int:
-    """Up to which LSN a start that begins where backup_label says finds its WAL here, without a gap."""
+    """Return the LSN up to which pg_wal has contiguous segments, from the start location in backup_label."""
     begin = _START.search("\n".join(_lines(data_dir / "backup_label")))
     here = {name[8:]: name for name in _names(data_dir / "pg_wal") if _SEGMENT.match(name)}
     if begin is None or not here:
@@ -205,7 +211,7 @@ def missing_from(data_dir: Path) -> int:
 
 
 def segment_place(number: int, segment: int) -> str:
-    """What follows the timeline in the name of the WAL segment with this number, when each has `segment` bytes."""
+    """Return the part of a WAL segment's file name that follows the timeline."""
     per_log = (1 << 32) // segment
     return f"{number // per_log:08X}{number % per_log:08X}"
 
@@ -215,12 +221,12 @@ def history_path(data_dir: Path, timeline: int) -> Path:
 
 
 def known_histories(data_dir: Path) -> tuple[int, ...]:
-    """The timelines that have a history file here, sorted."""
+    """Return the timelines that have a history file in pg_wal, sorted."""
     return tuple(sorted(int(match[1], 16) for name in _names(data_dir / "pg_wal") if (match := _HISTORY.match(name))))
 
 
 def read_history(data_dir: Path, timeline: int) -> tuple[tuple[int, int], ...]:
-    """The ancestors of `timeline`, oldest first, each with the LSN where its child began; empty when nothing is known of it."""
+    """Return the ancestors of `timeline`, oldest first, each with its switch LSN. Empty if there is no history file."""
     try:
         return parse_history(read_bytes(history_path(data_dir, timeline)))
     except FileNotFoundError:
@@ -228,18 +234,18 @@ def read_history(data_dir: Path, timeline: int) -> tuple[tuple[int, int], ...]:
 
 
 def parse_history(content: bytes) -> tuple[tuple[int, int], ...]:
-    """(timeline, switch LSN) of a history file's lines."""
+    """Return the timeline and switch LSN of each line of a history file."""
     matches = (_HISTORY_LINE.match(line) for line in content.decode("utf-8", "replace").splitlines())
     return tuple((int(match[1]), parse_lsn(match[2])) for match in matches if match)
 
 
 def place_placeholders(data_dir: Path, highest: int) -> tuple[int, ...]:
-    """Make every timeline number up to `highest` that is unknown here count as taken, so that a promotion takes a fresh one.
+    """Create a placeholder history file for each unknown timeline up to `highest`, so that a promotion chooses an unused number.
 
-    Postgres looks for the next free number by the mere presence of history files, without a gap. The TRUE file of somebody else's timeline
-    must not be put there: a standby that has not reached its switch point makes it the parent of the next promotion, and writes a history
-    whose LSNs go back (seen on 15 and 16). A file that names no parent is refused as "not a child", which is what is wanted of a RUNNING
-    standby. A start below such a file would wait for ever for WAL of that number: so Start and Follow remove it (`remove_placeholders`).
+    Postgres takes the first number that has no history file. The real file of another node's timeline must not be used for this: a standby
+    that has not reached its switch point makes it the parent of the next promotion, and writes a history whose LSNs decrease (seen on 15
+    and 16). A running standby rejects a file without a parent as "not a child", which is the intended effect. A server that starts with
+    such a file would wait forever for WAL of that timeline, so Start and Follow call `remove_placeholders`.
     """
     own = newest_timeline(data_dir)
     if highest - own > MAX_PLACEHOLDERS:
@@ -252,7 +258,10 @@ def place_placeholders(data_dir: Path, highest: int) -> tuple[int, ...]:
 
 
 def remove_placeholders(data_dir: Path) -> tuple[int, ...]:
-    """Forget the placeholders above the own timeline: before a start, and before following (the true files would never be fetched)."""
+    """Remove the placeholders above the local timeline, and return their numbers.
+
+    This is required before a start, and before following an upstream, because the real history files would never be fetched.
+    """
     own = newest_timeline(data_dir)
     ours = tuple(number for number in known_histories(data_dir) if number > own and is_placeholder(data_dir, number))
     for number in ours:
@@ -269,9 +278,9 @@ def is_placeholder(data_dir: Path, timeline: int) -> bool:
 
 
 def unreached_futures(data_dir: Path, timeline: int, lsn: int) -> tuple[int, ...]:
-    """Timelines whose true history is here, but which leave `timeline` beyond `lsn`: this instance never came to where they began.
+    """Return the later timelines with a real history file that fork from `timeline` after `lsn`, which this instance never reached.
 
-    Its startup process may have made one of them its target already, and would name it as the parent of the next promotion.
+    The startup process may already have chosen one of them as its target, and would make it the parent of the next promotion.
     """
     later = (number for number in known_histories(data_dir) if number > timeline)
     return tuple(number for number in later if any(tli == timeline and switch > lsn for tli, switch in read_history(data_dir, number)))
@@ -289,7 +298,7 @@ def forget_foreign_futures(data_dir: Path, trusted: frozenset[int]) -> None:
 
 
 def reachable_timeline(data_dir: Path, timeline: int, lsn: int) -> int:
-    """Like `newest_timeline`, for data that has reached `lsn` of `timeline`: a later timeline that forked before that does not count.
+    """Like `newest_timeline`, for data that has reached `lsn` on `timeline`, but ignore later timelines that forked before `lsn`.
 
     Postgres fetches segments of such a timeline from the archive, although it can never replay them. They would hide the divergence.
     """
@@ -307,7 +316,7 @@ def forget_unreachable_segments(data_dir: Path, timeline: int, lsn: int) -> None
 
 
 def forget_futures(data_dir: Path, futures: tuple[int, ...]) -> None:
-    """Remove the history files of futures that never came. The server has to be down."""
+    """Remove the history files of timelines that this instance never reached. The server must be down."""
     for number in futures:
         history_path(data_dir, number).unlink(missing_ok=True)
     sync_folder(data_dir / "pg_wal")
@@ -317,7 +326,7 @@ def forget_futures(data_dir: Path, futures: tuple[int, ...]) -> None:
 
 
 def waiting_for_archive(data_dir: Path) -> frozenset[str]:
-    """The files in pg_wal that the archiver has yet to send."""
+    """Return the files in pg_wal that the archiver has yet to send."""
     return frozenset(name.removesuffix(".ready") for name in _names(data_dir / "pg_wal" / "archive_status") if name.endswith(".ready"))
 
 
@@ -335,19 +344,19 @@ def mark_archived(data_dir: Path, excepted: frozenset[str]) -> None:
 
 
 def complete_first_segment(data_dir: Path, reached_lsn: int = 0) -> None:
-    """Give the newest timeline's first segment what its parent's has up to the switch, where that was not received yet.
+    """Copy the WAL before the switch point from the parent's segment into the newest timeline's first segment, where it is missing.
 
-    A receiver makes this file full of zeros and streams it from its beginning on, although all up to the switch is here, in the parent's.
-    Broken off before the switch, Postgres believes the new file alone (seen on 15, 16 and 18): a promotion panics; a start goes back behind
-    what was replayed, or never ends; and who follows again from there is shut down. Nothing may receive meanwhile.
+    The WAL receiver creates this file filled with zeros and streams it from the start, although the parent's segment has everything up to
+    the switch point. If streaming is interrupted before that point, Postgres reads only the new file (seen on 15, 16 and 18): a promotion
+    panics, a start falls back behind the replayed position or never finishes, and a standby that streams again from there shuts down.
 
-    `reached_lsn`: where this instance has come to; beyond the switch nothing is missing.
+    No WAL receiver may be running. `reached_lsn` is the position of this instance; if it is past the switch point, nothing is missing.
     """
     wal = data_dir / "pg_wal"
     timeline = newest_timeline(data_dir)
     history = read_history(data_dir, timeline)
     segments = [name for name in _names(wal) if _SEGMENT.match(name) and name.startswith(f"{timeline:08X}")]
-    if len(segments) != 1 or not history or reached_lsn > history[-1][1]:  # with a second one the first is whole
+    if len(segments) != 1 or not history or reached_lsn > history[-1][1]:  # if a second segment exists, the first is complete
         return
     first = wal / segments[0]
     size = first.stat().st_size
@@ -358,7 +367,7 @@ def complete_first_segment(data_dir: Path, reached_lsn: int = 0) -> None:
 
 
 def _fill(path: Path, source: Path, length: int) -> None:
-    """Have `path` begin with the first `length` bytes of `source`, durably; but only if all that it lacks of them was never written."""
+    """Durably copy the first `length` bytes of `source` into `path`, but only if `path` is all zeros wherever the two differ."""
     with _open_file(source, os.O_RDONLY) as old, _open_file(path, os.O_RDWR) as new:
         missing = []
         for start in range(0, length, PIECE):
@@ -379,7 +388,7 @@ def _fill(path: Path, source: Path, length: int) -> None:
 
 
 def _is_unwritten(there: bytes, wanted: bytes) -> bool:
-    """Whether `there` is empty wherever it differs."""
+    """Return whether every sector of `actual` that differs from `expected` is all zeros."""
     parts = (slice(start, start + SECTOR) for start in range(0, len(wanted), SECTOR))
     return all(there[part] == wanted[part] or not any(there[part]) for part in parts)
 
@@ -390,6 +399,6 @@ def _open_file(path: Path, flags: int) -> BinaryIO:
 
 def _names(folder: Path) -> list[str]:
     try:
-        return os.listdir(folder)  # noqa: PTH208 (names are all that is wanted, of what may be many files)
+        return os.listdir(folder)  # noqa: PTH208 - only the names are needed, and there may be many
     except FileNotFoundError:
         return []

@@ -18,15 +18,15 @@ from actions.postgres.files import segment_place
 from agent.toolkit.files import sync_folder
 
 _PAGE = struct.Struct("=HHIQI4x")
-"""A page's head: magic number, flags, timeline, address, how much of a record goes on here."""
+"""A WAL page header: magic number, flags, timeline, page address, and the remaining length of a continued record."""
 _FILE = struct.Struct("=QII")
-"""What the first page has after that: system identifier, size of a file, size of a page."""
+"""The additional fields of a segment's first page: system identifier, segment size and page size."""
 _LENGTH = struct.Struct("=I")
-"""What a record begins with."""
+"""The first field of a WAL record: its total length."""
 
 
 def leaves_its_file(data_dir: Path, timeline: int, switch_lsn: int) -> bool:
-    """Whether what is here of `timeline` from `switch_lsn` on is the beginning of a record that goes on in the next file."""
+    """Return whether the local WAL of `timeline` at `switch_lsn` starts a record that continues in the next segment."""
     try:
         path = _segment(data_dir, timeline, switch_lsn)
         with path.open("rb") as file:
@@ -47,11 +47,10 @@ def leaves_its_file(data_dir: Path, timeline: int, switch_lsn: int) -> bool:
 
 
 def begin_timeline(data_dir: Path, parent: int, switch_lsn: int, child: int) -> None:
-    """Give `child` its first file, from its parent's. The server has to be down, and to have come to `switch_lsn`."""
+    """Create the first segment of timeline `child` from its parent's. The server must be down and must have reached `switch_lsn`."""
     old = _segment(data_dir, parent, switch_lsn)
-    # a start removes what begins like this
     size = old.stat().st_size
-    draft = old.with_name("xlogtemp.quorate")
+    draft = old.with_name("xlogtemp.quorate")  # Postgres removes files with this prefix at startup
     draft.unlink(missing_ok=True)
     with created(draft, data_dir.stat()) as file:
         with old.open("rb") as source:
@@ -64,7 +63,7 @@ def begin_timeline(data_dir: Path, parent: int, switch_lsn: int, child: int) -> 
 
 
 def _segment(data_dir: Path, timeline: int, lsn: int) -> Path:
-    """The file that has this place of this timeline; FileNotFoundError where none of the timeline is here."""
+    """Return the path of the segment that contains `lsn`. Raises FileNotFoundError if pg_wal has no segment of `timeline`."""
     for path in (data_dir / "pg_wal").glob(f"{timeline:08X}{'?' * 16}"):
         size = path.stat().st_size
         return path.with_name(f"{timeline:08X}{segment_place(lsn // size, size)}")

@@ -1,4 +1,4 @@
-"""Puts a staged copy (stage.py) in the place of a member's data, through the swap of a base backup (rejoin.py). All functions block."""
+"""Replaces a member's data with a staged copy (stage.py), using the same swap as a base backup (rejoin.py). All functions block."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MOVING = threading.Lock()
 
 
 def require_room(instance: PostgresInstance, restored_bytes: int, *, is_staging_here: bool) -> None:
-    """Raises ActionError unless this member can take restored data and keep its own."""
+    """Raise ActionError unless this member has the space and permissions to store the restored data and keep its present data."""
     data_dir = instance.data_dir
     parent = instance.data_dir.parent
     if not replaced_data.is_possible(data_dir):
@@ -43,7 +43,7 @@ def require_room(instance: PostgresInstance, restored_bytes: int, *, is_staging_
 
 
 def hand_over(instance: PostgresInstance, staged: Path) -> Path:
-    """Move a staged data directory to where a base backup would have been written, and return that. It can be repeated."""
+    """Move a staged data directory to where a base backup would have been written, and return that path. Idempotent."""
     data_dir = instance.data_dir
     staging = rejoin.staging_folder(instance.data_dir)
     done = staged.with_name(HANDED_OVER)
@@ -72,11 +72,8 @@ def prepare(instance: PostgresInstance, staged: Path) -> None:
 
 def _prepare(instance: PostgresInstance, staged: Path) -> None:
     staging = rejoin.staging_folder(instance.data_dir)
-    if (
-        staged.with_name(HANDED_OVER).exists()
-        and not staged.exists()
-        and ((staging / rejoin.COMPLETE).exists() or not is_waiting(instance))
-    ):
+    is_moved = staged.with_name(HANDED_OVER).exists() and not staged.exists()
+    if is_moved and ((staging / rejoin.COMPLETE).exists() or not is_waiting(instance)):
         return
     hand_over(instance, staged)
     keep.copy_own_files(instance.data_dir, staging)
@@ -85,12 +82,12 @@ def _prepare(instance: PostgresInstance, staged: Path) -> None:
 
 
 def is_waiting(instance: PostgresInstance) -> bool:
-    """Whether `prepare` has left a copy that is not in place yet."""
+    """Return whether `prepare` has left a copy that has not been swapped in yet."""
     return (rejoin.staging_folder(instance.data_dir) / replaced_data.CONTROL).is_dir()
 
 
 def swap(instance: PostgresInstance) -> None:
-    """The member's server must be down."""
+    """Swap the prepared copy in for the member's data. The member's server must be down."""
     with _MOVING:
         if is_waiting(instance):
             rejoin.swap(instance.data_dir)

@@ -19,7 +19,7 @@ APPLICATION = "quorate"
 """The application_name of quorate's own sessions."""
 SLOT_PREFIX = "quorate_"
 STREAM_PREFIX = "quorate/"
-"""Of the name that a member's receiver bears at its upstream, and that commits wait for."""
+"""The prefix of the application_name with which a member streams from its upstream, and which commits wait for."""
 MAX_NAME_BYTES = 63
 ADMIN = Login("postgres")
 REPLICATOR = Login("replicator")
@@ -33,7 +33,7 @@ class Upstream:
     host: str
     port: int
     knows_streams: bool = True
-    """Whether its agent knows a standby's stream by `stream_name`; one of an older version knows it by its node's name."""
+    """Whether its agent identifies a standby by `stream_name`. Older versions use the node name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,24 +50,27 @@ class PostgresInstance(Instance):
     admin: Login = ADMIN
     replication: Login = REPLICATOR
     rewind: Login | None = None
-    """pg_rewind's login at the leader; None: admin's."""
+    """The credentials with which pg_rewind connects to the leader, or None to use `admin`."""
     kept_slots: tuple[str, ...] = ()
     """Physical slots of servers outside the group, which every member keeps."""
     tls: Mapping[str, str] = field(default_factory=dict)
-    """Words of a connection string (sslmode and others) for every other server."""
+    """The connection parameters (sslmode and others) for connections to other servers."""
     stop_receiving_timeout_s: float = 5.0
     promote_timeout_s: float = 10.0
     sender_timeout_s: float | None = None
-    """After how long without a reply an upstream ends its connection to this standby; None: its own wal_sender_timeout."""
+    """How long the upstream waits for this standby's reply before it disconnects, or None to use its own wal_sender_timeout."""
 
     @property
     def passfile(self) -> Path:
-        """Beside the data directory, mode 0600: the receiver's password. So it stands in no setting, no SQL text, no log and no backup."""
+        """The WAL receiver's password file, beside the data directory with mode 0600.
+
+        It keeps the password out of settings, SQL statements, logs and backups.
+        """
         return self.log_file.with_name(f"{self.data_dir.name}.quorate.pgpass")
 
     @property
     def local_conninfo(self) -> str:
-        """Of the admin's session over the local socket, without a password."""
+        """The connection string of the admin's session over the local socket, without a password."""
         return make_conninfo(
             "",
             host=str(self.socket_dir),
@@ -79,24 +82,25 @@ class PostgresInstance(Instance):
         )
 
     def remote_conninfo(self, upstream: Upstream, login: Login, database: str | None) -> str:
-        """Of a connection over the network, without a password.
+        """Return the connection string for a connection over the network, without a password.
 
-        Never under the node's own name: a base copy streams WAL, too. Postgres would take it for the standby that commits wait for.
+        It never uses the node's own name: a base backup streams WAL too, and Postgres would mistake it for the synchronous standby.
         """
         more = {} if database is None else {"dbname": database}
         return self._over_network(upstream, login, {"application_name": f"{APPLICATION} of {self.node}", **more})
 
     def starting_conninfo(self, upstream: Upstream) -> str:
-        """primary_conninfo for a standby whose history has not been compared with the upstream's. No commit waits for this name."""
+        """Return primary_conninfo for a standby whose history has not been compared with the upstream's. No commit waits for its name."""
         return make_conninfo(self.primary_conninfo(upstream), application_name=f"{APPLICATION} of {self.node}")
 
     def _over_network(self, upstream: Upstream, login: Login, more: Mapping[str, str]) -> str:
         return make_conninfo("", host=upstream.host, port=upstream.port, user=login.user, **LINK, **self.tls, **more)
 
     def primary_conninfo(self, upstream: Upstream) -> str:
-        """The setting of a standby of `upstream`. The password is in the passfile, the stream's name in the server's environment.
+        """Return primary_conninfo for a standby of `upstream`.
 
-        Streaming ignores the database; from Postgres 17 on, sync_replication_slots reads the upstream's logical slots through it.
+        The password is in the passfile, and the stream's name is in the server's environment. Streaming ignores the database, but from
+        Postgres 17 on, sync_replication_slots reads the upstream's logical slots through it.
         """
         more = {"dbname": self.database}
         if not upstream.knows_streams:
@@ -109,13 +113,14 @@ class PostgresInstance(Instance):
 
 
 LINK = {"connect_timeout": 5, "keepalives_idle": 5, "keepalives_interval": 2, "keepalives_count": 3, "tcp_user_timeout": 10_000}
-"""A dead peer is noticed within about 10 s even when nothing is sent. (wal_receiver_timeout, the user's, notices a silent one.)"""
+"""A dead peer is detected within about 10 s, even on an idle connection. The user's wal_receiver_timeout detects a hung one."""
 
 
 def stream_name(node: str) -> str:
-    """Under which name `node` receives, and its acknowledgement counts. It stands in no file: quorate starts each server with it.
+    """Return the application_name with which `node` streams, and under which it counts as a synchronous standby.
 
-    So a copy of a member's data, started by whomever, streams under another name, and no commit is released by it.
+    The name is in no file; quorate passes it to each server that it starts. A copy of a member's data that is started in another way
+    therefore streams under a different name and cannot acknowledge commits.
     """
     name = f"{STREAM_PREFIX}{node}"
     if len(name.encode()) <= MAX_NAME_BYTES:
@@ -124,7 +129,7 @@ def stream_name(node: str) -> str:
 
 
 def slot_name(node: str) -> str:
-    """The replication slot that `node` uses at its upstream: injective, of [a-z0-9_], at most 63 characters."""
+    """Return the name of the slot that `node` uses on its upstream: unique to the node, of [a-z0-9_], and at most 63 characters."""
     name = SLOT_PREFIX + node.replace("_", "__").replace("-", "_d")
     if len(name) <= MAX_NAME_BYTES:
         return name
@@ -132,7 +137,7 @@ def slot_name(node: str) -> str:
 
 
 def sync_setting(names: tuple[str, ...]) -> str:
-    """synchronous_standby_names that has ALL of `names` acknowledge; empty: nobody."""
+    """Return the value of synchronous_standby_names that makes commits wait for all of `names`; empty if there are none."""
     if not names:
         return ""
     quoted = ", ".join('"' + name.replace('"', '""') + '"' for name in names)
@@ -140,13 +145,13 @@ def sync_setting(names: tuple[str, ...]) -> str:
 
 
 def parse_lsn(text: str) -> int:
-    """Bytes since 0/0."""
+    """Convert an LSN such as 0/4102C18 to the number of bytes since 0/0."""
     high, low = text.strip().split("/")
     return (int(high, 16) << 32) + int(low, 16)
 
 
 def passfile_content(login: Login) -> bytes:
-    """A libpq passfile that knows this login at every host. ActionError when the password cannot stand in one."""
+    """Return a libpq password file with these credentials for every host. Raises ActionError if the password cannot be stored in one."""
     if "\n" in (login.password or "") or "\0" in (login.password or ""):
         raise ActionError(f"the password of {login.user} contains a line break, so libpq cannot read it from a password file")
     user, password = (part.replace("\\", "\\\\").replace(":", "\\:") for part in (login.user, login.password or ""))

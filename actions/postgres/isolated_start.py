@@ -65,7 +65,7 @@ class StartIsolated(Start):
         return postmaster
 
     async def _must_stop(self) -> bool:
-        """Whether a running server is not isolated, or will not accept connections. A primary is left for Start to refuse."""
+        """Return whether a running server is not isolated, or will not accept connections. A primary is left for Start to refuse."""
         data_dir = self.instance.data_dir
         if current_postmaster(data_dir) is None or await asyncio.to_thread(is_locked, data_dir):
             return False
@@ -78,7 +78,7 @@ class StartIsolated(Start):
         return not await asyncio.to_thread(is_isolated, data_dir)
 
     def _withdraw_from_archiver(self) -> None:
-        """Only the files that were waiting on a member of this group are still sent."""
+        """Mark the existing WAL as archived, except the files that were waiting for the archiver on a member of this group."""
         data_dir = self.instance.data_dir
         self._to_archive = files.waiting_for_archive(data_dir) if _was_run_by_quorate(self.instance) else frozenset()
         files.mark_archived(data_dir, self._to_archive)
@@ -102,7 +102,7 @@ class StartIsolated(Start):
             )
 
     async def _unfinished_restore(self) -> str:
-        """What shows that the data has not reached the end of a restore; empty: nothing."""
+        """Return the evidence that the data has not reached the end of a restore, or an empty string if there is none."""
         data_dir = self.instance.data_dir
         for name in ("backup_label", files.RECOVERY_SIGNAL):
             if await asyncio.to_thread((data_dir / name).exists):
@@ -117,5 +117,5 @@ class StartIsolated(Start):
 
 
 def _was_run_by_quorate(instance: PostgresInstance) -> bool:
-    """Whether quorate started this data last, so that a recovery target in its configuration is only a leftover."""
+    """Return whether quorate started this data last, so that a recovery target in its configuration is only a leftover."""
     return files.start_options(instance.data_dir).issuperset(NO_TARGET)

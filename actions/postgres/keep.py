@@ -1,7 +1,7 @@
 """Preserve a member's own configuration files and certificates while pg_rewind or a base backup brings those of the source.
 
 They are kept beside the data directory, because pg_rewind removes files that the source lacks. That directory also marks a rewind in
-progress. An interrupted pg_rewind leaves a cluster that would start but be CORRUPT, and running it again does not repair that (it may have
+progress. An interrupted pg_rewind leaves a cluster that would start but be corrupt, and running it again does not repair that (it may have
 replaced the WAL from which it determines what to copy). While the directory exists, nothing is started, and only a base backup helps.
 """
 
@@ -20,7 +20,7 @@ from agent.toolkit.files import sync_folder
 
 
 def keep_folder(data_dir: Path) -> Path:
-    """`<data_dir>.quorate-rewind`, beside it."""
+    """Return `<data_dir>.quorate-rewind`, where the member's own files are saved during a rewind."""
     return data_dir.with_name(f"{data_dir.name}.quorate-rewind")
 
 
@@ -29,7 +29,7 @@ def rewind_is_unfinished(data_dir: Path) -> bool:
 
 
 def begin_keeping(data_dir: Path) -> None:
-    """Copy this member's own files aside, durably. From now on the data directory counts as half-done."""
+    """Durably save this member's own files. From then on, the data directory counts as incomplete."""
     folder = keep_folder(data_dir)
     draft = folder.with_name(f"{folder.name}-draft")
     shutil.rmtree(draft, ignore_errors=True)
@@ -40,7 +40,7 @@ def begin_keeping(data_dir: Path) -> None:
 
 
 def restore_kept(data_dir: Path) -> None:
-    """Put them back. A file that this member did not have does not stay either: the source's configuration names it."""
+    """Restore the saved files, and remove the source's configuration files and certificates that this member did not have."""
     folder = keep_folder(data_dir)
     for name in own_files(data_dir):
         if not os.path.lexists(folder / name):
@@ -49,18 +49,18 @@ def restore_kept(data_dir: Path) -> None:
 
 
 def end_keeping(data_dir: Path) -> None:
-    """The data directory is whole again."""
+    """Remove the saved files, which marks the data directory as complete again."""
     folder = keep_folder(data_dir)
     if folder.is_dir():
         gone = folder.with_name(f"{folder.name}-draft")
         shutil.rmtree(gone, ignore_errors=True)
-        folder.rename(gone)  # at once: a half-removed folder must not be restored from
+        folder.rename(gone)  # atomic, so that a partly removed directory is never restored from
         sync_folder(folder.parent)
         shutil.rmtree(gone)
 
 
 def copy_own_files(source: Path, target: Path) -> None:
-    """Copy the member's own files that stand in `source`; a link (to a place outside) is copied as a link."""
+    """Copy the member's own files from `source` to `target`. A symbolic link is copied as a link."""
     for name in own_files(source):
         path = source / name
         copy = target / name
@@ -76,7 +76,7 @@ def copy_own_files(source: Path, target: Path) -> None:
 
 
 def make_private_folder(folder: Path, like: os.stat_result) -> None:
-    """A folder for the same owner and mode as `like`."""
+    """Create a directory with the owner and mode in `owner_stat`, limited to mode 0750."""
     folder.mkdir(mode=0o700)
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:

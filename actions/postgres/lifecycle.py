@@ -1,4 +1,4 @@
-"""Start, stop and fence one PostgreSQL instance. A start is ALWAYS read-only (sealed); nothing here can start a writable server.
+"""Start, stop and fence one PostgreSQL instance. A start is always read-only (sealed); nothing here can start a writable server.
 
 A stop escalates on pidfds of the server that was running when it began: fast shutdown, immediate shutdown, then SIGKILL. Fencing is SIGKILL
 alone, with no SQL, no programs and nothing that waits for the service.
@@ -59,17 +59,17 @@ ISOLATED = "quorate.isolated"
 """A setting on the command line of an isolated server, by which a restarted agent recognises it."""
 ARCHIVE_POLL_S = 1.0
 LAST_WORDS_S = 0.5
-"""What is left of a server that is shut down has so long to end by itself: its archiver may wait for a silent archive."""
+"""How long the remaining processes may take to exit after a shutdown. The archiver may be waiting for an unresponsive archive."""
 
 
 @dataclass(frozen=True, slots=True)
 class GroupHistory:
-    """What a start needs to know about the group. The default is what an agent knows before it has read the lease: nothing."""
+    """What a start needs to know about the group. The default is empty, for an agent that has not read the lease yet."""
 
     timelines: frozenset[int] = frozenset()
     """The timelines that the group is known to have used."""
     safe_beyond: Mapping[int, int] = field(default_factory=dict)
-    """See recovery.must_recover_alone."""
+    """See recovery.needs_single_user_recovery."""
     leader: Upstream | None = None
 
 
@@ -80,7 +80,7 @@ class Start(PostgresAction[Process]):
     """Start the server read-only (sealed), following `upstream` through `slot`, which must exist there, or without an upstream.
 
     A server that is already running read-only is left as it is. Without `has_archive`, only local and streamed WAL is used. Whatever the
-    configuration says, no setting is lower than it was on the primary that wrote the data, because Postgres would not start.
+    configuration, no setting is lower than it was on the primary that wrote the data, because Postgres would not start.
 
     A server that would accept no connections without more WAL finishes its recovery in single-user mode first (see recovery.py), or streams
     from the group's leader from the start. If neither is possible it is waited for only `stuck_s`, and keeps recovering. Postgres recovers
@@ -180,7 +180,7 @@ class Start(PostgresAction[Process]):
             )
 
     def _prepare(self, *, alone: bool) -> None:
-        """Everything durable BEFORE the server can be started: seal, settings, password; then what a killed life left."""
+        """Durably write standby.signal, the settings and the password before the server starts, and clean up after a killed run."""
         seal(self.instance.data_dir)
         (lock if alone else unlock)(self.instance.data_dir)
         write_passfile(self.instance)
@@ -193,7 +193,10 @@ class Start(PostgresAction[Process]):
             pass
 
     async def _may_use_archive(self) -> bool:
-        """Not if it hangs, and not if it ends in a timeline that the group may never have had, such as that of a test restore."""
+        """Return whether the start may use the WAL archive.
+
+        It may not if the archive hangs, or ends in a timeline that the group may never have had, such as that of a test restore.
+        """
         own = await asyncio.to_thread(newest_timeline, self.instance.data_dir)
         try:
             command = await read_setting(self.instance, "restore_command")
@@ -208,14 +211,14 @@ class Start(PostgresAction[Process]):
         seen = _size(self.instance.log_file)
         done = await self._start_server({})
         if done.code != 0 and current_postmaster(self.instance.data_dir) is None:
-            with contextlib.suppress(ActionError):  # the first failure says more
+            with contextlib.suppress(ActionError):  # the first failure is more informative
                 if higher := await too_low(self.instance):
                     done = await self._start_server({name: str(value) for name, value in higher.items()})
         if done.code != 0:
             raise self._failed(done, seen)
 
     async def _start_server(self, more: Mapping[str, str]) -> Finished:
-        """By pg_ctl, which waits until it answers. An archive that hangs meanwhile is left out."""
+        """Start the server with pg_ctl, which waits until it accepts connections. If the archive hangs, start again without it."""
         instance = self.instance
         settings = {**self._options, **({} if self._has_archive else NO_ARCHIVE), **more}
         options = [f"-c {name}={value}" for name, value in settings.items()]
@@ -223,8 +226,8 @@ class Start(PostgresAction[Process]):
         wait_s = max(1, round(min(self.timeout_s, self._stuck_s) if self._is_stuck else self.timeout_s))
         where = ["-D", str(instance.data_dir), "-l", str(instance.log_file)]
         arguments = ["start", "-s", "-w", "-t", str(wait_s), *where, "-o", " ".join(options)]
-        name = {"PGAPPNAME": stream_name(instance.node)}
-        starting = asyncio.ensure_future(run(instance, "pg_ctl", *arguments, timeout_s=self.timeout_s, more=name))
+        environment = {"PGAPPNAME": stream_name(instance.node)}
+        starting = asyncio.ensure_future(run(instance, "pg_ctl", *arguments, timeout_s=self.timeout_s, more=environment))
         try:
             while not (await asyncio.wait({starting}, timeout=ARCHIVE_POLL_S))[0]:
                 if self._has_archive and await asyncio.to_thread(restoring_s, instance.data_dir) > HANGS_S:
@@ -252,7 +255,7 @@ class Start(PostgresAction[Process]):
 
 
 async def why_restart(instance: PostgresInstance, group: GroupHistory) -> str:
-    """Why a server that does not accept connections would do so after another Start; empty if that would change nothing."""
+    """Return why a restart would make the server accept connections, or an empty string if it would not help."""
     if not await needs_more_wal(instance):
         return ""
     if await must_recover_alone(instance, group.safe_beyond):
@@ -266,25 +269,25 @@ async def why_restart(instance: PostgresInstance, group: GroupHistory) -> str:
 
 
 def is_isolated(data_dir: Path) -> bool:
-    """Whether the server was last started by StartIsolated, and has no upstream."""
+    """Return whether the server was last started by StartIsolated, and has no upstream."""
     return ISOLATED in start_options(data_dir) and not read_role_settings(data_dir)["primary_conninfo"]
 
 
 def standby_settings(instance: PostgresInstance, upstream: Upstream | None, slot: str = "") -> dict[str, str]:
-    """The role settings of a standby that follows `upstream` or nobody: all but the sync names, which stay."""
+    """Return the role settings of a standby of `upstream`, or of one without an upstream. synchronous_standby_names is not included."""
     return {"primary_conninfo": "" if upstream is None else instance.primary_conninfo(upstream), "primary_slot_name": slot}
 
 
 async def _make_statistics_folder(instance: PostgresInstance) -> None:
-    """Before 15 statistics go to a folder that Debian has in /run and makes anew only when it starts the server itself."""
-    with contextlib.suppress(ActionError, OSError, ValueError):  # it is there, or the start itself says what is wrong
+    """Create stats_temp_directory before Postgres 15. Debian puts it in /run, and recreates it only when its own scripts start Postgres."""
+    with contextlib.suppress(ActionError, OSError, ValueError):  # it already exists, or the start reports the problem
         if int((instance.data_dir / "PG_VERSION").read_text(encoding="ascii")) < 15:
             folder = instance.data_dir / await read_setting(instance, "stats_temp_directory")
             make_private_folder(folder, instance.data_dir.stat())
 
 
 def _shell_safe(path: Path) -> str:
-    """pg_ctl hands its -o to a shell of its own: a path that would mean something there is refused."""
+    """Return the path as text, or raise ActionError if it has special characters. pg_ctl passes its -o option to a shell."""
     text = str(path)
     if any(sign in text for sign in "'\"\\$`\n"):
         raise ActionError(f"config_file {text!r} contains a character that pg_ctl cannot pass on")
@@ -323,7 +326,7 @@ class Stop(PostgresAction[OfflineFacts]):
         return await read_offline(self.instance)
 
     async def _ends_by(self, postmaster: Process, number: signal.Signals) -> bool:
-        """Whether it ended, or has at least nothing left to write or to send."""
+        """Signal the postmaster, and return whether the server exited in time or at least has nothing left to write or send."""
         data_dir = self.instance.data_dir
         strangers = await asyncio.to_thread(strangers_to, postmaster, data_dir)
         if not signal_process(postmaster, number):
@@ -340,13 +343,13 @@ class Stop(PostgresAction[OfflineFacts]):
 
 
 def _is_shut_down(data_dir: Path, strangers: frozenset[int]) -> bool:
-    """Whether the data is complete and every standby has been sent all of it, whatever of the server still runs."""
+    """Return whether the data is complete and has been sent to every standby, even if some processes are still running."""
     left = [pid for pid in processes_of(data_dir) if pid not in strangers]
     return not left or (is_shut_down(data_dir) and not any("walsender" in title_of(pid) for pid in left))
 
 
 async def flush(session: PostgresSession, timeout_s: float) -> None:
-    """Have a server write, while it still serves, what a shutdown would have to write. Best effort: the shutdown does the rest."""
+    """Run a checkpoint while the primary still serves clients, to shorten its shutdown. Best effort: the shutdown writes the rest."""
     with contextlib.suppress(ActionError, psycopg.Error):
         if not (await read_recovery_status(session)).in_recovery:
             await session.rows("SELECT set_config('statement_timeout', %s, false)", (f"{round(timeout_s * 1000)}ms",))
@@ -355,7 +358,7 @@ async def flush(session: PostgresSession, timeout_s: float) -> None:
 
 
 async def end_in_order(instance: PostgresInstance) -> None:
-    """End a server that is still starting, and the program that it waits for. The caller keeps the deadline."""
+    """Shut down a server that is still starting, and kill the program that it waits for. The caller enforces the deadline."""
     data_dir = instance.data_dir
     if (postmaster := current_postmaster(data_dir)) is not None:
         signal_process(postmaster, signal.SIGINT)
@@ -374,13 +377,13 @@ class Fence(PostgresAction[None]):
         self.timeout_s = budget_s + 1.0
 
     async def _apply(self, guard: Guard) -> None:
-        del guard  # a fence needs no permission, and notes nothing before it
+        del guard  # fencing needs no permission, and is not journalled first
         await self._kill(self._budget_s)
         await self.session.drop()
 
 
 class Seal(PostgresAction[None]):
-    """Make the server start read-only, regardless of who restarts it. It does not have to be running."""
+    """Make the server start read-only, whatever restarts it. It does not have to be running."""
 
     async def _apply(self, guard: Guard) -> None:
         await guard.step("seal")
@@ -388,7 +391,7 @@ class Seal(PostgresAction[None]):
 
 
 class Unseal(PostgresAction[None]):
-    """Make a primary restart writable, regardless of who restarts it."""
+    """Make a primary restart writable, whatever restarts it."""
 
     async def _apply(self, guard: Guard) -> None:
         if (await read_recovery_status(self.session)).in_recovery:

@@ -16,20 +16,20 @@ END_OF_WAL = ("could not find a valid record", "could not find file", "error in 
 
 
 async def dump(instance: PostgresInstance, timeline: int, begin_lsn: int, *options: str) -> Finished:
-    """Raises ActionError."""
+    """Run pg_waldump on `timeline` from `start_lsn`. Raises ActionError."""
     where = ("-p", str(instance.data_dir / "pg_wal"), "-t", str(timeline), "-s", format_lsn(begin_lsn))
     return await run(instance, "pg_waldump", *where, *options, timeout_s=WALDUMP_S)
 
 
 async def reaches(instance: PostgresInstance, timeline: int, redo_lsn: int, lsn: int) -> bool:
-    """Whether there is valid WAL up to `lsn`. `redo_lsn` is where recovery begins. Raises ActionError."""
+    """Return whether there is valid WAL up to `lsn`. `redo_lsn` is where recovery begins. Raises ActionError."""
     history = await asyncio.to_thread(read_history, instance.data_dir, timeline)
     begin = max(redo_lsn, lsn - WINDOW_BYTES, *(switch_lsn for _, switch_lsn in history))
     return begin >= lsn or (await dump(instance, timeline, begin, "-e", format_lsn(lsn), "--quiet")).code == 0
 
 
 async def ends_at(instance: PostgresInstance, lsn: int) -> bool:
-    """Whether no complete record follows `lsn`. Raises ActionError."""
+    """Return whether no complete record follows `lsn`. Raises ActionError."""
     timeline = await asyncio.to_thread(newest_timeline, instance.data_dir)
     history = await asyncio.to_thread(read_history, instance.data_dir, timeline)
     if history and lsn < history[-1][1]:

@@ -14,19 +14,19 @@ ANY_LAYOUT = ("*", "*/*")
 
 
 def is_cluster(directory: Path) -> bool:
-    """Each database's directory has a PG_VERSION too."""
+    """Return whether a directory is a data directory. PG_VERSION is not enough, because each database's directory has one too."""
     return os.access(directory / "PG_VERSION", os.F_OK) and os.access(directory / "global", os.F_OK)
 
 
 def refuse_nested_cluster(data_dir: Path) -> None:
-    """Raises ActionError if the cluster is below `data_dir`, where a base backup would delete it."""
+    """Raise ActionError if the cluster is below `data_dir`, where a base backup would delete it."""
     if not is_cluster(data_dir):
         for found in _clusters_below(data_dir, ANY_LAYOUT):
             raise _refusal(found, data_dir)
 
 
 def refuse_nearby_cluster(data_dir: Path, configured: Collection[Path]) -> None:
-    """Raises ActionError for a cluster below, above or beside `data_dir`. One beside it may be in `configured`."""
+    """Raise ActionError if there is a cluster below, above or beside `data_dir`. Those beside it are allowed if in `configured`."""
     refuse_nested_cluster(data_dir)
     for found in filter(is_cluster, data_dir.parents):
         raise _refusal(found, data_dir)
@@ -39,7 +39,7 @@ def refuse_nearby_cluster(data_dir: Path, configured: Collection[Path]) -> None:
 
 
 def _clusters_below(directory: Path, patterns: Collection[str]) -> Iterator[Path]:
-    """Without quorate's own staging directories."""
+    """Yield the clusters that match the patterns, except those in quorate's staging directories."""
     for pattern in patterns:
         for found in sorted(directory.glob(pattern)):
             if "quorate" not in str(found.relative_to(directory)) and is_cluster(found):

@@ -1,6 +1,6 @@
 """Read the state of a stopped instance from pg_controldata and from the WAL record that a clean shutdown ended with.
 
-For a crashed server or a standby, this is a LOWER bound of its position; only replay to the end of its WAL finds the true one.
+For a crashed server or a standby, this is a lower bound of its position; only replay to the end of its WAL finds the true one.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from actions.postgres.keep import rewind_is_unfinished
 
 CONTROLDATA_S = 10.0
 STATE_AT = 16
-"""Where pg_control's first four fields end and its state begins, in every version so far."""
+"""The offset of the state field in pg_control, after the first four fields. It is the same in every version so far."""
 SHUT_DOWN = frozenset({1, 2})
 FLOORS: Mapping[str, str] = {
     "max_connections": "max_connections setting",
@@ -30,7 +30,7 @@ FLOORS: Mapping[str, str] = {
     "max_prepared_transactions": "max_prepared_xacts setting",
     "max_locks_per_transaction": "max_locks_per_xact setting",
 }
-"""What a standby must not have lower than its data's primary had, and what pg_controldata calls it."""
+"""The settings that must be at least as high on a standby as on its primary, with their labels in pg_controldata."""
 WAL_SETTINGS = ("wal_level", "wal_log_hints", "track_commit_timestamp")
 
 
@@ -38,7 +38,7 @@ class ControlState(StrEnum):
     """The "Database cluster state" of pg_control, as pg_controldata prints it."""
 
     ABSENT = "absent"
-    """No cluster here that could be started: none at all, or one that a rewind or a copy left half-done."""
+    """There is no cluster that can be started: none at all, or one that an interrupted rewind or copy left incomplete."""
     STARTING_UP = "starting up"
     SHUT_DOWN = "shut down"
     SHUT_DOWN_IN_RECOVERY = "shut down in recovery"
@@ -50,7 +50,7 @@ class ControlState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class OfflineFacts:
-    """The contents of pg_control. `at_least_lsn` is a lower bound; if `state` is SHUT_DOWN, it is the exact END of the shutdown record."""
+    """The contents of pg_control. `at_least_lsn` is a lower bound; if `state` is SHUT_DOWN, it is the exact end of the shutdown record."""
 
     state: ControlState
     system_identifier: str = ""
@@ -59,9 +59,9 @@ class OfflineFacts:
     at_least_lsn: int = 0
     checkpoint_timeline: int = 0
     redo_lsn: int = 0
-    """Where a replay from that checkpoint begins."""
+    """Where replay from that checkpoint begins."""
     floors: Mapping[str, int] = field(default_factory=dict)
-    """The least that a standby of this data must be set to."""
+    """The minimum values of the settings for a standby of this data."""
     is_in_backup: bool = False
     """Recovery from a base backup or a rewind has begun, and has not reached consistency."""
     wal_settings: Mapping[str, str] = field(default_factory=dict)
@@ -73,12 +73,12 @@ class OfflineFacts:
 
     @property
     def clean(self) -> bool:
-        """Whether it was shut down in order, so that nothing needs replay before pg_rewind."""
+        """Whether the server was shut down cleanly, so that no WAL needs to be replayed before pg_rewind."""
         return self.state in (ControlState.SHUT_DOWN, ControlState.SHUT_DOWN_IN_RECOVERY)
 
 
 async def read_offline(instance: PostgresInstance) -> OfflineFacts:
-    """The facts of an instance whose server is down. Raises ActionError."""
+    """Read the control data of an instance whose server is down. Raises ActionError."""
     if not is_initialised(instance.data_dir) or rewind_is_unfinished(instance.data_dir):
         return OfflineFacts(ControlState.ABSENT)
     done = await run(instance, "pg_controldata", "-D", str(instance.data_dir), timeout_s=CONTROLDATA_S)
@@ -88,7 +88,7 @@ async def read_offline(instance: PostgresInstance) -> OfflineFacts:
 
 
 async def read_setting(instance: PostgresInstance, name: str) -> str:
-    """What a setting will be when the server is started. Raises ActionError."""
+    """Return the value that a setting will have when the server starts. Raises ActionError."""
     config = [] if instance.config_file is None else ["-c", f"config_file={instance.config_file}"]
     done = await run(instance, "postgres", "-D", str(instance.data_dir), "-C", name, *config, timeout_s=CONTROLDATA_S)
     if done.code != 0:
@@ -97,14 +97,14 @@ async def read_setting(instance: PostgresInstance, name: str) -> str:
 
 
 async def too_low(instance: PostgresInstance) -> dict[str, int]:
-    """The settings that a standby of this data has to have higher than the configuration says, each with the least that will do."""
+    """Return the settings that are configured too low for a standby of this data, each with its minimum value."""
     floors = (await read_offline(instance)).floors
     own = await asyncio.gather(*(read_setting(instance, name) for name in floors))
     return {name: floor for (name, floor), value in zip(floors.items(), own, strict=True) if int(value) < floor}
 
 
 def is_shut_down(data_dir: Path) -> bool:
-    """Whether the server has written the last of its data, in order: what still runs of it has nothing to lose."""
+    """Return whether the server has completed a clean shutdown, so that killing its remaining processes loses nothing."""
     try:
         with (data_dir / "global" / "pg_control").open("rb") as file:
             return int.from_bytes(file.read(STATE_AT + 4)[STATE_AT:], sys.byteorder) in SHUT_DOWN
@@ -113,7 +113,7 @@ def is_shut_down(data_dir: Path) -> bool:
 
 
 def parse_controldata(text: str, data_dir: Path) -> OfflineFacts:
-    """The facts in pg_controldata's English output. Raises ActionError."""
+    """Parse the English output of pg_controldata. Raises ActionError."""
     fields = {key.strip(): value.strip() for key, separator, value in (line.partition(":") for line in text.splitlines()) if separator}
     try:
         state = ControlState(fields["Database cluster state"])
@@ -121,7 +121,8 @@ def parse_controldata(text: str, data_dir: Path) -> OfflineFacts:
         timelines = (int(fields["Latest checkpoint's TimeLineID"]), int(fields["Min recovery ending loc's timeline"]))
         recovered = parse_lsn(fields["Minimum recovery ending location"])
         redo = parse_lsn(fields["Latest checkpoint's REDO location"])
-        segment_bytes, page_bytes = int(fields["Bytes per WAL segment"]), int(fields["WAL block size"])
+        segment_bytes = int(fields["Bytes per WAL segment"])
+        page_bytes = int(fields["WAL block size"])
         system = fields["Database system identifier"]
     except (KeyError, ValueError) as error:
         raise ActionError(f"cannot parse the output of pg_controldata: {error}") from None
@@ -135,9 +136,9 @@ def parse_controldata(text: str, data_dir: Path) -> OfflineFacts:
 
 
 def record_end(data_dir: Path, timeline: int, lsn: int, segment_bytes: int, page_bytes: int) -> int:
-    """Where the WAL record that begins at `lsn` ends; what a standby has replayed that has replayed it. Raises ActionError.
+    """Return the end of the WAL record at `lsn`, which is the position of a standby that has replayed it. Raises ActionError.
 
-    A record begins with its length (4 bytes, never across pages) and goes on after the header of each further page.
+    A record begins with its length (4 bytes, never split across pages) and continues after the header of each further page.
     """
     length = int.from_bytes(_wal_bytes(data_dir, timeline, lsn, segment_bytes, 4), "little")
     if not 24 <= length <= 1 << 20:

@@ -15,7 +15,7 @@ from actions.postgres.files import AUTO_CONF, read_bytes
 
 ROOT = "postgresql.conf"
 USUAL = (ROOT, AUTO_CONF, "pg_hba.conf", "pg_ident.conf", "server.crt", "server.key", "root.crt", "root.crl")
-"""Where nothing else is said."""
+"""The default file names."""
 MOST_FILES = 1000
 _NAMES = frozenset({"hba_file", "ident_file", "ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"})
 _INCLUDES = frozenset({"include", "include_if_exists", "include_dir"})
@@ -23,7 +23,7 @@ _LINE = re.compile(r"^\s*([A-Za-z_]+)\s*=?\s*'((?:[^'\\]|''|\\.)*)'")
 
 
 def own_files(data_dir: Path) -> tuple[str, ...]:
-    """Their paths below the directory, sorted; those that are usual, whether they are there or not."""
+    """Return the relative paths of the member's own files, sorted. The default names are included whether or not they exist."""
     root = data_dir.resolve()
     found = dict.fromkeys(USUAL)
     waiting = [root / ROOT]
@@ -42,7 +42,10 @@ def own_files(data_dir: Path) -> tuple[str, ...]:
 
 
 def _named(file: Path, root: Path) -> Iterator[tuple[str, Path]]:
-    """What one configuration file names. An include is looked for beside it, any other file in the data directory."""
+    """Yield each setting in a configuration file that refers to a file, with that file's path.
+
+    An include is relative to the configuration file, and any other path to the data directory.
+    """
     try:
         lines = read_bytes(file).decode("utf-8", "surrogateescape").splitlines()
     except (OSError, ActionError):

@@ -13,7 +13,7 @@ from actions.instance import Login
 
 
 def scram_verifier(password: str) -> str:
-    """The value for the PASSWORD clause of CREATE ROLE and ALTER ROLE. It contains no quote or backslash."""
+    """Return the value for the PASSWORD clause of CREATE ROLE and ALTER ROLE. It contains no quote or backslash."""
     handle = pq.PGconn.connect_start(b"unconnected")  # libpq needs a handle but no server; an invalid string opens no connection
     try:
         return handle.encrypt_password(password.encode(), b"", b"scram-sha-256").decode()
@@ -22,7 +22,10 @@ def scram_verifier(password: str) -> str:
 
 
 def is_stored_as(login: Login, stored: str) -> bool:
-    """Whether pg_authid's text is that of this password: SCRAM-SHA-256$ROUNDS:SALT$STORED_KEY:SERVER_KEY (RFC 5803), or md5HASH."""
+    """Return whether a hash from pg_authid matches the password of `login`.
+
+    The hash is SCRAM-SHA-256$ROUNDS:SALT$STORED_KEY:SERVER_KEY (RFC 5803) or md5HASH.
+    """
     password = (login.password or "").encode()
     if stored.startswith("md5"):
         return stored[3:] == hashlib.md5(password + login.user.encode(), usedforsecurity=False).hexdigest()

@@ -30,12 +30,12 @@ READ_TIMEOUT_S = 120.0
 WRITE_TIMEOUT_S = 300.0
 BACKUP_TIMEOUT_S = 7 * 24 * 3600.0
 MAX_LISTING_BYTES = 64 << 20
-"""About 500,000 WAL segments."""
+"""Enough for about 500,000 WAL segments."""
 CREATE_ATTEMPTS = 40
 CREATE_DELAY_S = 0.7
 STATFS_TIMEOUT_S = 5.0
 FULL_BYTES = 32 << 20
-"""Two WAL segments."""
+"""A file system with less free space than two WAL segments counts as full."""
 MISSING_CODE = 1
 LOCKED_CODE = 50
 CRYPTO_ERROR_CODE = 95
@@ -84,7 +84,7 @@ class EarlierBackup:
 
 @dataclass(frozen=True, slots=True)
 class Repository:
-    """What `info` says about the stanza's current cluster in one repository. If it cannot be read, `problem` says why."""
+    """The output of `info` for the stanza's current cluster in one repository. If it cannot be read, `problem` gives the reason."""
 
     number: int
     problem: str = ""
@@ -97,7 +97,7 @@ class Repository:
     backups: tuple[Backup, ...] = ()
     """Oldest first."""
     earlier_backups: tuple[EarlierBackup, ...] = ()
-    """Those from before a stanza-upgrade, oldest first."""
+    """The backups from before a stanza-upgrade, oldest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +139,7 @@ class Stanza:
         return done.said
 
     def explain(self, error: str) -> str:
+        """Convert pgBackRest's error text to a message for the operator."""
         for pattern, cause in _CAUSES:
             if found := re.search(pattern, error):
                 return cause.format(group=self.instance.group, found=found[0])
@@ -159,19 +160,23 @@ class Stanza:
         return int(match[1]), int(match[2])
 
     async def configuration_problems(self, *, from_standby: bool) -> list[Problem]:
-        """What the configuration file lacks, each with the lines to set."""
+        """Return the problems of the configuration file, each with the lines that fix it."""
         try:
-            config, version = await self.read_config(), await self.version()
+            config = await self.read_config()
+            version = await self.version()
         except ActionError as error:
             return [(str(error), example(self.instance, self.name) if isinstance(error, NoConfig) else ())]
         return await asyncio.to_thread(config.problems, self.instance, version, from_standby=from_standby)
 
     async def repository_numbers(self) -> tuple[int, ...]:
-        """From the configuration, because `info` would wait for a repository that does not answer."""
+        """Return the repository numbers from the configuration. `info` is not used, because it would wait for an unresponsive one."""
         return (await self.read_config()).repository_numbers()
 
     async def space_problem(self, number: int) -> str:
-        """Empty unless this is a directory repository on a full file system. pgBackRest reports that only in Postgres's log."""
+        """Return a message if this is a directory repository on a full file system, and otherwise an empty string.
+
+        pgBackRest reports that condition only in Postgres's log.
+        """
         with contextlib.suppress(ActionError, OSError):
             directory = (await self.read_config()).directory(number)
             if directory is not None:
@@ -183,7 +188,7 @@ class Stanza:
         return ""
 
     async def info(self, number: int) -> Repository:
-        """Never raises ActionError: see `Repository.problem`."""
+        """Read a repository's status. Errors are returned in `Repository.problem` instead of being raised."""
         try:
             output = await self.run("info", "--output=json", f"--repo={number}", timeout_s=READ_TIMEOUT_S, output=Tail(8 << 20))
             return await asyncio.to_thread(self._repository, number, output)
@@ -213,7 +218,7 @@ class Stanza:
             raise ActionError(f"cannot parse the output of pgbackrest info ({error!r}); quorate is tested with 2.45 and 2.59") from error
 
     async def archived(self, repository: Repository) -> dict[str, float]:
-        """The complete WAL segments and the history files in a repository, each with the time at which it was archived."""
+        """Return the complete WAL segments and the history files in a repository, each with the time at which it was archived."""
         listing = Tail(MAX_LISTING_BYTES)
         arguments = ("repo-ls", self._archive(repository), "--recurse", "--output=json", f"--repo={repository.number}")
         output = await self.run(*arguments, timeout_s=READ_TIMEOUT_S, output=listing)
@@ -222,7 +227,7 @@ class Stanza:
         return await asyncio.to_thread(_archived_in, output)
 
     async def history(self, repository: Repository, timeline: int) -> History:
-        """A timeline's history as the repository has it."""
+        """Read a timeline's history from the repository."""
         if timeline == 1:
             return History(1)
         path = f"{self._archive(repository)}/{history_name(timeline)}"
@@ -230,13 +235,13 @@ class Stanza:
         return History(timeline, files.parse_history(output.encode()))
 
     async def archived_text(self, repository: Repository, name: str) -> str | None:
-        """A small file in the WAL archive. None if it is missing, or cannot be decrypted although the repository's key is right."""
+        """Read a small file from the WAL archive. Return None if it is missing, or cannot be decrypted with the repository's key."""
         arguments = ("repo-get", f"{self._archive(repository)}/{name}", "--ignore-missing", f"--repo={repository.number}")
         done = await self._finish(arguments, READ_TIMEOUT_S)
         return None if done.code in (MISSING_CODE, CRYPTO_ERROR_CODE) else self._output_of(done)
 
     async def wal_directory(self, number: int, label: str) -> str:
-        """Where pg_wal pointed when this backup was taken. Empty if it was no link."""
+        """Return the target of the pg_wal link when this backup was taken, or an empty string if it was not a link."""
         arguments = ("info", "--output=json", f"--repo={number}", f"--set={label}")
         output = await self.run(*arguments, timeout_s=READ_TIMEOUT_S, output=Tail(8 << 20))
         try:
@@ -280,7 +285,7 @@ class Stanza:
     async def back_up(
         self, number: int, backup_type: str, *, from_standby: bool, on_progress: Callable[[float], None], expires: bool = True
     ) -> None:
-        """Take a backup and, if `expires`, apply the retention. Run this on the primary. Raises Locked."""
+        """Take a backup and, if `should_expire`, apply the retention. Run this on the primary. Raises Locked."""
         output = _progress_output(on_progress)
         arguments = [f"--repo={number}", f"--type={backup_type}", "--backup-standby" if from_standby else "--no-backup-standby"]
         if not expires:
@@ -290,7 +295,7 @@ class Stanza:
     async def restore(
         self, number: int, label: str, timeline: int, data_dir: Path, tablespaces: Path | None, on_progress: Callable[[float], None]
     ) -> None:
-        """Restore a backup's files into the new directory `data_dir`. No option in the configuration can lead to a member's own files."""
+        """Restore a backup's files into the new directory `data_dir`. Configured options cannot redirect it to a member's own files."""
         arguments = (f"--repo={number}", f"--set={label}", "--type=standby", f"--target-timeline={timeline}", f"--pg1-path={data_dir}")
         places = (
             f"--spool-path={data_dir.parent / 'spool'}",
@@ -305,24 +310,27 @@ class Stanza:
             await end_leftovers(PROGRAM, f"--pg1-path={data_dir}")
 
     def restore_command(self, number: int, data_dir: Path) -> str:
-        """Postgres takes an exit code below 126 for the end of the archive, so any error but a missing file (1) is made fatal."""
+        """Return the restore_command for one repository.
+
+        Postgres treats an exit code below 126 as the end of the archive, so every error except a missing file (1) is made fatal.
+        """
         logging = ("--log-level-console=off", "--log-level-stderr=error", "--log-level-file=off")
         command = self.command("archive-get", f"--repo={number}", f"--pg1-path={data_dir}", "--no-archive-async", *logging)
         return f"{shlex.join(command).replace('%', '%%')} %f %p || exit $(($? == 1 ? 1 : 255))"
 
 
 def as_damage(explanation: str) -> str:
-    """For an error in a repository that has just been listed, so that its key is known to be right."""
+    """Report a wrong-key error as a damaged file. This is for a repository that has just been listed, which proves its key."""
     return "a file in the repository is damaged" if explanation == _WRONG_KEY else explanation
 
 
 def without_recovery_settings(auto_conf: list[str]) -> list[str]:
-    """The lines of a restored postgresql.auto.conf, without those that the restore has appended."""
+    """Return the lines of a restored postgresql.auto.conf, without those that the restore has appended."""
     return list(takewhile(lambda line: not line.startswith("# Recovery settings generated by pgBackRest"), auto_conf))
 
 
 def _progress_output(on_progress: Callable[[float], None]) -> Tail:
-    """A buffer for a command's detailed log, which reports the percentages in it."""
+    """Return a buffer for a command's detailed log that passes the percentages in it to `on_progress`."""
 
     def report() -> None:
         if percentages := _PERCENT.findall(output.content[-2000:]):
@@ -338,7 +346,7 @@ def _progress_output(on_progress: Callable[[float], None]) -> Tail:
 
 
 def _json_in(output: str, object_hook: Callable[[dict[str, Any]], object] | None = None) -> Any:
-    """Warnings about the configuration file may precede the JSON."""
+    """Parse the JSON in a command's output, skipping any configuration warnings that precede it."""
     start = re.search(r"^[\[{]", output, re.MULTILINE)
     return json.JSONDecoder(object_hook=object_hook, strict=False).raw_decode(output, start.start() if start else 0)[0]
 

@@ -14,10 +14,10 @@ from actions.postgres.instance import PostgresInstance
 DEFAULT_CONFIGS = (Path("/etc/pgbackrest/pgbackrest.conf"), Path("/etc/pgbackrest.conf"))
 DEFAULT_INCLUDES = Path("/etc/pgbackrest/conf.d")
 REMOTE_BACKUP_VERSION = (2, 55)
-"""Before it, a backup can only run on the host that has the repository."""
+"""Before this version, a backup can only run on the host that has the repository."""
 
 Problem = tuple[str, tuple[str, ...]]
-"""What is wrong, and the lines to set."""
+"""A description of the problem, and the configuration lines that fix it."""
 
 _OLD_NAMES = (
     (r"db-(path|host|port|socket-path|cmd|config|ssh-port|user)", r"db1-\1"),
@@ -53,7 +53,10 @@ class Config:
     settings: tuple[Setting, ...]
 
     def settings_for(self, command: str) -> dict[str, Setting]:
-        """By each option's present name. The values of a repeated option are joined by colons, as in an environment variable."""
+        """Return the settings that apply to a command, by each option's current name.
+
+        The values of a repeated option are joined by colons, as in an environment variable.
+        """
         found: dict[str, Setting] = {}
         for section in ("global", f"global:{command}", self.stanza, f"{self.stanza}:{command}"):
             for setting in (each for each in self.settings if each.section == section):
@@ -71,12 +74,12 @@ class Config:
         return tuple(sorted({int(match[1]) for name in self.options(command) if (match := _REPOSITORY.match(name))})) or (1,)
 
     def directory(self, number: int) -> Path | None:
-        """None unless the repository is in this host's file system."""
+        """Return the repository's directory, or None unless it is in this host's file system."""
         location = dict(zip(_LOCATION, self._locations("backup").get(number, ()), strict=False))
         return Path(location["path"] or "/") if location.get("type") in ("posix", "cifs") and not location["host"] else None
 
     def push_variables(self, number: int) -> dict[str, str]:
-        """The options of archive-push as environment variables, without other repositories and without the limit that discards WAL."""
+        """Return archive-push's options as environment variables, without other repositories or the limit that discards WAL."""
         return {
             f"PGBACKREST_{name.upper().replace('-', '_')}": value
             for name, value in self.options("archive-push").items()
@@ -84,7 +87,7 @@ class Config:
         }
 
     def problems(self, instance: PostgresInstance, version: tuple[int, ...], *, from_standby: bool) -> list[Problem]:
-        """Blocks."""
+        """Return the problems of this configuration for the instance. Blocks."""
         problems = [*self._server_problems(instance), *self._repository_problems(version)]
         if from_standby and not any(re.fullmatch(r"pg\d+-host", name) for name in self.options("backup")):
             lines = (f"[{self.stanza}]", "pg2-host=OTHER_MEMBER", f"pg2-path={instance.data_dir}")
@@ -131,7 +134,7 @@ class Config:
 
 
 def read_config(path: Path | None, stanza: str) -> Config:
-    """`path` is None for pgBackRest's default files. Blocks, and raises OSError and ActionError."""
+    """Read the configuration at `path`, or pgBackRest's default files if it is None. Blocks, and raises OSError and ActionError."""
     main = path or next(filter(Path.exists, DEFAULT_CONFIGS), DEFAULT_CONFIGS[0])
     paths = [main, *([] if path else sorted(DEFAULT_INCLUDES.glob("*.conf")))]
     settings = (each for file in paths for each in parse(files.read_bytes(file.resolve()).decode(errors="surrogateescape"), file))
@@ -139,7 +142,7 @@ def read_config(path: Path | None, stanza: str) -> Config:
 
 
 def parse(text: str, path: Path) -> Iterator[Setting]:
-    """Raises ActionError for a line that pgBackRest rejects. Its own error would quote the line."""
+    """Yield the settings in a file. Raises ActionError for a line that pgBackRest rejects, because its own error would quote the line."""
     section = ""
     for number, line in enumerate((each.strip(" \t\r") for each in text.split("\n")), 1):
         key, _, value = (part.strip(" \t\r") for part in line.partition("="))
@@ -163,7 +166,7 @@ def present_name(key: str) -> str:
 
 
 def example(instance: PostgresInstance, stanza: str) -> tuple[str, ...]:
-    """The lines of a minimal configuration."""
+    """Return the lines of a minimal configuration."""
     repository = ("[global]", "repo1-path=/SHARED/DIRECTORY", "repo1-retention-full-type=time", "repo1-retention-full=30")
     return (*repository, f"[{stanza}]", *(f"{name}={value}" for name, value in server_options(instance).items()))
 

@@ -1,6 +1,6 @@
 """Handle the files that a cluster links to outside its data directory: tablespaces and a separate WAL disk. A base backup replaces both.
 
-The new files go into a fresh directory INSIDE the old location: on the same disk, and writable by the server's user even in a mount point.
+The new files go into a fresh directory inside the old location: on the same disk, and writable by the server's user even in a mount point.
 The old files stay intact until the swap and are removed then. The next backup's directory is created beside this one.
 """
 
@@ -17,7 +17,10 @@ OURS = "quorate-"
 
 
 def fresh_place(place: Path, node: str) -> Path:
-    """Where a copy's files go that belong in `place`: not where this member has them now, nor where another one of this host may."""
+    """Return the directory for a new copy of the files in `directory`.
+
+    It differs from the one that this member uses now, and from any that another member on this host may use.
+    """
     one = f"{OURS}{node}-1"
     other = f"{OURS}{node}-2"
     if place.name in (one, other):
@@ -26,7 +29,7 @@ def fresh_place(place: Path, node: str) -> Path:
 
 
 def place_of(data_dir: Path, link: str) -> Path | None:
-    """Where this link of the data directory leads; None: there is no such link."""
+    """Return the target of a symbolic link in the data directory, or None if there is no such link."""
     path = data_dir / link
     return path.resolve() if path.is_symlink() else None
 
@@ -40,13 +43,16 @@ def has_tablespace_in(data_dir: Path, location: str) -> bool:
 
 
 def places_of_copy(data_dir: Path, node: str, locations: Mapping[int, str]) -> dict[str, Path]:
-    """Where a copy's tablespaces go, by where the upstream has them. `locations`: of the upstream, by oid."""
+    """Map each tablespace location of the upstream to its directory in the new copy. `locations` has the upstream's, by OID."""
     own = {oid: place_of(data_dir, f"{TABLESPACES}/{oid}") or Path(location) for oid, location in locations.items()}
     return {location: fresh_place(own[oid], node) for oid, location in locations.items()}
 
 
 def remove_linked(data_dir: Path) -> None:
-    """Remove this cluster's files outside, before the links to them go. Other versions' clusters may share a tablespace's folder."""
+    """Remove this cluster's files outside the data directory. Call this before the links to them are removed.
+
+    The files of other Postgres versions, which may share a tablespace's directory, are kept.
+    """
     version = data_dir / "PG_VERSION"
     if version.is_file():
         for link in (data_dir / TABLESPACES).glob("*"):

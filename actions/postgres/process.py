@@ -1,6 +1,6 @@
 """Find, identify and signal the server's processes, and clean up after a killed server.
 
-A pid alone is never trusted: a process counts only if its working directory IS the data directory and it runs as that directory's owner, as
+A pid alone is never trusted: a process counts only if its working directory is the data directory and it runs as that directory's owner, as
 Postgres itself requires (a root shell in it does not count). Signals are sent through a pidfd that is verified after it is opened.
 """
 
@@ -17,18 +17,18 @@ from actions.postgres.files import read_bytes
 
 
 def current_postmaster(data_dir: Path) -> Process | None:
-    """The living server's first process; None when there is none (zombies and strangers do not count)."""
+    """Return the running postmaster, or None if there is none. Zombies and unrelated processes with its pid do not count."""
     pid = _noted_pid(data_dir)
     return life_of(pid) if pid is not None and _belongs(pid, data_dir) else None
 
 
 def processes_of(data_dir: Path) -> tuple[int, ...]:
-    """Every process that works in the data directory."""
+    """Return the pids of the owner's processes whose working directory is the data directory."""
     return tuple(pid for pid in all_pids() if _belongs(pid, data_dir))
 
 
 def strangers_to(postmaster: Process, data_dir: Path) -> frozenset[int]:
-    """Processes in the data directory that do not descend from the server: a shell of its own user's."""
+    """Return the processes in the data directory that do not descend from the postmaster, such as a shell of its user."""
 
     def descends(pid: int) -> bool:
         while pid not in (0, postmaster.pid):
@@ -39,7 +39,7 @@ def strangers_to(postmaster: Process, data_dir: Path) -> frozenset[int]:
 
 
 async def wait_until_gone(data_dir: Path, strangers: frozenset[int]) -> None:
-    """Return when no process but `strangers` works in the data directory any more. The caller keeps the deadline."""
+    """Wait until only `ignored_pids` are left in the data directory. The caller enforces the deadline."""
 
     async def gone() -> bool:
         return strangers.issuperset(await asyncio.to_thread(processes_of, data_dir))
@@ -48,11 +48,11 @@ async def wait_until_gone(data_dir: Path, strangers: frozenset[int]) -> None:
 
 
 def remove_stale_locks(data_dir: Path, socket_dir: Path, port: int) -> None:
-    """Remove postmaster.pid and the socket's lock when they are this directory's and provably nobody's: nothing works here any more.
+    """Remove postmaster.pid and this instance's socket lock file if no process is left in the data directory.
 
-    Postgres itself trusts any living process of its user with the noted number: a number used anew, or a killed server that nobody has
-    reaped yet. It also refuses an empty lock, which a server killed in its first instants leaves. The shared memory of the dead is found
-    again by the directory's inode, so nothing is lost with the file.
+    Postgres treats a lock as held if any process of its user has the recorded pid, even a reused pid or a killed server that has not been
+    reaped. It also rejects an empty lock file, which a server leaves if it is killed as it starts. Removing the file loses nothing, because
+    the old shared memory is found through the directory's inode.
     """
     lock = data_dir / "postmaster.pid"
     socket_lock = socket_dir / f".s.PGSQL.{port}.lock"
@@ -70,12 +70,12 @@ def _is_empty(path: Path) -> bool:
 
 
 def leftovers(program: str, argument: Path | str) -> tuple[int, ...]:
-    """Processes of `program` that were called with `argument`: an earlier agent, killed in the middle, may have left one."""
+    """Return the processes of `program` that were started with `argument`. An earlier agent that was killed may have left one."""
     return tuple(pid for pid in all_pids() if _was_called(pid, program, str(argument)))
 
 
 async def end_leftovers(program: str, argument: Path | str) -> None:
-    """SIGKILL them, so that two of them never write to one folder. The caller keeps the deadline."""
+    """Kill the leftover processes, so that two of them never write to one directory. The caller enforces the deadline."""
     while pids := leftovers(program, argument):
         for pid in pids:
             life = life_of(pid)
@@ -86,9 +86,9 @@ async def end_leftovers(program: str, argument: Path | str) -> None:
 
 
 def nap(pid: int) -> int | None:
-    """How often the process has gone to sleep of its own will, if it sleeps right now; None when it runs, or is gone.
+    """Return the process's number of voluntary context switches if it is asleep, or None if it is running or gone.
 
-    Twice the same number means that it slept all the time between.
+    If two calls return the same number, the process slept for the whole time between them.
     """
     try:
         lines = Path(f"/proc/{pid}/status").read_text(encoding="utf-8", errors="replace").splitlines()
@@ -99,7 +99,7 @@ def nap(pid: int) -> int | None:
 
 
 def signal_member(pid: int, data_dir: Path, number: signal.Signals) -> bool:
-    """Signal one process of the server. When this returns True, the signal is pending there."""
+    """Send a signal to one process of the server. If this returns True, the signal is pending in that process."""
     if pid <= 0 or not _belongs(pid, data_dir):
         return False
     with contextlib.suppress(ProcessLookupError):
@@ -127,7 +127,7 @@ def _lines(path: Path) -> list[bytes]:
 
 
 def title_of(pid: int) -> str:
-    """What one of the server's own processes calls itself, such as `postgres: startup recovering 000000010000000000000003`; else empty."""
+    """Return the title of a Postgres process, such as `postgres: startup recovering 000000010000000000000003`, or an empty string."""
     try:
         said = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").decode("utf-8", "replace")
     except OSError:
@@ -136,7 +136,7 @@ def title_of(pid: int) -> str:
 
 
 def was_started_with(pid: int, name: str, value: str) -> bool | None:
-    """Whether the process has this variable in its environment; None when nobody may look."""
+    """Return whether the process has this variable and value in its environment, or None if that cannot be read."""
     try:
         return f"{name}={value}".encode() in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
     except OSError:
@@ -148,4 +148,4 @@ def _was_called(pid: int, program: str, argument: str) -> bool:
         words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
     except OSError:
         return False
-    return os.path.basename(words[0]) == os.fsencode(program) and os.fsencode(argument) in words  # noqa: PTH119 (bytes)
+    return os.path.basename(words[0]) == os.fsencode(program) and os.fsencode(argument) in words  # noqa: PTH119 - Path does not accept bytes

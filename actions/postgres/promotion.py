@@ -1,6 +1,6 @@
 """Promote a standby, and set the synchronous standbys of a primary.
 
-Promote is the ONLY code in quorate that makes PostgreSQL accept writes. It uses one open connection to the exact server process that was
+Promote is the only code in quorate that makes PostgreSQL accept writes. It uses one open connection to the exact server process that was
 armed (pid and start time), checks the permission immediately before and after, and seals while the promotion is still in progress: Postgres
 removes standby.signal as it ends recovery, just before its first write, and the file is restored within about a millisecond.
 """
@@ -22,7 +22,7 @@ from actions.postgres.session import Connection, PostgresSession, fetch, within
 from actions.postgres.settings import ReplayProgress, change_settings, checkpointer_has_taken, read_recovery_status, refuse_target
 
 NOBODY = "quorate nobody"
-"""A name that no member can bear (it holds a space), so that a list with it is never satisfied."""
+"""A name that no member can have, because it contains a space. A list that includes it is never satisfied."""
 UNDO_BUDGET_S = 1.0
 
 
@@ -34,7 +34,7 @@ class Promoted:
     parent_timeline: int
     switch_lsn: int
     waited_from_start: bool = False
-    """Its very first commit waited for the names that were asked for. Of one that took writes before nobody can say since when."""
+    """Whether even its first commit waited for the requested standbys. That is unknown for a server that was already primary."""
 
 
 class Promote(PostgresAction[Promoted]):
@@ -59,7 +59,10 @@ class Promote(PostgresAction[Promoted]):
         self._requested = False
 
     async def apply(self, guard: Guard) -> Promoted:
-        """As every action; but a promotion that was asked for and is late, or could not be sealed, is undone: nobody would mend that."""
+        """Promote the server, and kill it if the promotion was requested but timed out or could not be sealed.
+
+        Nothing else would correct a server that is left writable in that way.
+        """
         try:
             return await super().apply(guard)
         except ActionError as error:
@@ -87,7 +90,7 @@ class Promote(PostgresAction[Promoted]):
         return replace(await read_promoted(self.instance, self.session), waited_from_start=was_standby)
 
     async def _promote(self, guard: Guard) -> None:
-        """Ask for it and see it through. From the request on, a permission that ends means: kill it, whatever it is just doing."""
+        """Request the promotion and wait for it. If the permission expires after the request, the server is killed immediately."""
         connection = await self._be_the_armed_one()
         guard.permit()
         self._requested = True
@@ -95,7 +98,8 @@ class Promote(PostgresAction[Promoted]):
         sealing = asyncio.ensure_future(asyncio.to_thread(files.seal_again, self.instance.data_dir, stop))
         try:
             await within(connection, fetch(connection, "SELECT pg_wal_replay_resume(), pg_promote(false)"), self.instance.query_timeout_s)
-            replay = ReplayProgress(self.session, self.goes_on)  # a backlog takes its time; killed, it would begin from its last checkpoint
+            # Replaying a backlog takes time, so progress extends the deadline. If killed, it would restart from its last checkpoint.
+            replay = ReplayProgress(self.session, self.goes_on)
             while (await read_recovery_status(self.session)).in_recovery:
                 await self._keep_permission(guard)
                 await replay.look()
@@ -113,7 +117,7 @@ class Promote(PostgresAction[Promoted]):
             raise
 
     async def _be_the_armed_one(self) -> Connection:
-        """The open connection, proven to lead to the life that was armed, which still is the one that runs."""
+        """Return the open connection, after verifying that it leads to the running postmaster for which the watchdog was armed."""
         running = current_postmaster(self.instance.data_dir)
         if running is None:
             raise ActionError("cannot promote Postgres: it is not running")
@@ -124,7 +128,7 @@ class Promote(PostgresAction[Promoted]):
         return connection
 
     async def _undo(self) -> None:
-        """Fence it."""
+        """Kill the server, which undoes the promotion."""
         await self._kill(UNDO_BUDGET_S)
         await self.session.drop()
 
@@ -133,7 +137,7 @@ class Promote(PostgresAction[Promoted]):
 
 
 async def read_promoted(instance: PostgresInstance, session: PostgresSession) -> Promoted:
-    """What a primary's promotion made, by the history file that Postgres itself wrote."""
+    """Return a primary's timeline and its switch point, from the history file that Postgres wrote."""
     rows = await session.rows("SELECT ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int")
     timeline = int(rows[0][0])
     history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
@@ -141,11 +145,11 @@ async def read_promoted(instance: PostgresInstance, session: PostgresSession) ->
     return Promoted(timeline, parent, switch)
 
 
-# ------------------------------------------------------------------ sync names
+# ------------------------------------------------------------------ synchronous standbys
 
 
 class SetSyncNames(PostgresAction[int]):
-    """Make commits wait for ALL of `names`, or for no standby if it is empty. Returns once that is in effect, not merely configured.
+    """Make commits wait for all of `names`, or for no standby if it is empty. Returns once that is in effect, not merely configured.
 
     The result is an LSN. Everything acknowledged without the new names is below it, so a standby that has flushed it lacks none of that.
 
@@ -175,7 +179,7 @@ class SetSyncNames(PostgresAction[int]):
         return effective_lsn
 
     async def _move_every_place(self) -> int:
-        """Hold all commits until every sender is seen to have read the list; the LSN written then."""
+        """Block all commits until every WAL sender has loaded the list, and return the LSN at that moment."""
         held = (NOBODY, *self.sync_names)
         try:
             await self._set(held)
@@ -185,14 +189,17 @@ class SetSyncNames(PostgresAction[int]):
             await self._set(self.sync_names)
 
     async def _have_standbys_reply(self) -> None:
-        """Senders release waiting commits when their standby replies; on an idle server that could take 10 s. New WAL brings a reply."""
+        """Write some WAL to make the standbys reply. Waiting commits are released only on a reply, which can take 10 s when idle."""
         await self.session.rows("SELECT pg_logical_emit_message(true, 'quorate', '')")
 
     async def _set(self, names: tuple[str, ...]) -> None:
         await change_settings(self.instance, self.session, {"synchronous_standby_names": sync_setting(names)})
 
     async def _senders_know(self, names: tuple[str, ...]) -> bool:
-        """Each sender writes its standby's priority itself, when it has read the list: its place in the list, 0 for a stranger."""
+        """Return whether every WAL sender has loaded the list.
+
+        Each sender then sets its standby's sync_priority to its position in the list, or to 0 if it is not listed.
+        """
         rows = await self.session.rows("SELECT lower(application_name), sync_priority FROM pg_stat_replication")
         places = {name.lower(): place for place, name in enumerate(names, start=1)}
         return all(places.get(str(name), 0) == int(priority) for name, priority in rows)

@@ -31,15 +31,18 @@ from actions.postgres.offline import ControlState, OfflineFacts, read_offline
 from agent.toolkit.words import format_lsn
 
 LOCK = "superuser_reserved_connections = 262143 # quorate: its recovery is not finished, and nobody else may start it"
-"""More than max_connections can be. A single user does not look at it."""
+"""This exceeds any max_connections, so the server refuses to start. Single-user mode ignores it."""
 NEAR = 1 << 20
-"""A checkpoint notes what is open right before its own record; others may write between."""
+"""How much WAL before a checkpoint record is searched for its running transactions. Other records may lie in between."""
 NOTE = "quorate.primary"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 def note_primary(instance: PostgresInstance) -> None:
-    """Remember that this node began the newest timeline here. Not durable: after a reboot it means nothing. No promotion fails for it."""
+    """Record that this node started the newest timeline. Errors are ignored, so that no promotion fails because of it.
+
+    The marker is not durable, because it is invalid after a reboot anyway.
+    """
     path = instance.data_dir / NOTE
     with contextlib.suppress(OSError):
         path.unlink(missing_ok=True)
@@ -48,8 +51,8 @@ def note_primary(instance: PostgresInstance) -> None:
 
 
 def was_primary(instance: PostgresInstance) -> bool:
-    """Whether nobody else can have written anything on the timeline that is here. A copy bears the name of whom it is from."""
-    if (instance.data_dir / "backup_label").exists():  # a backup of its own may have been put back
+    """Return whether only this node can have written on the local timeline. In a copy, the marker names the source node instead."""
+    if (instance.data_dir / "backup_label").exists():  # its own backup may have been restored
         return False
     with contextlib.suppress(FileNotFoundError):
         return read_bytes(instance.data_dir / NOTE) == _note(instance)
@@ -61,15 +64,15 @@ def _note(instance: PostgresInstance) -> bytes:
 
 
 async def must_recover_alone(instance: PostgresInstance, safe_beyond: Mapping[int, int] = MappingProxyType({})) -> bool:
-    """Whether a standby start would never accept connections, and single-user recovery is safe. Ask before changing anything here.
+    """Return whether a standby start would never accept connections, and single-user recovery is safe.
 
-    `safe_beyond`: for each timeline, the LSN that the local WAL has to reach.
+    Call this before changing the data directory. `safe_beyond` maps each timeline to the LSN that the local WAL has to reach.
     """
     is_primary = await asyncio.to_thread(was_primary, instance)
     timeline = await asyncio.to_thread(newest_timeline, instance.data_dir)
     if not is_primary and (timeline not in safe_beyond or await asyncio.to_thread((instance.data_dir / "backup_label").exists)):
         return False
-    with contextlib.suppress(ActionError):  # then it is started as every other
+    with contextlib.suppress(ActionError):  # on an error, it is started normally
         facts = await read_offline(instance)
         is_waiting = await _had_a_large_transaction(instance, facts)
         return is_waiting and (is_primary or await local_wal.reaches(instance, timeline, facts.redo_lsn, safe_beyond[timeline]))
@@ -77,7 +80,7 @@ async def must_recover_alone(instance: PostgresInstance, safe_beyond: Mapping[in
 
 
 async def needs_more_wal(instance: PostgresInstance) -> bool:
-    """Whether a standby may refuse connections until it has received WAL: after a large transaction, a rewind or a base backup."""
+    """Return whether a standby may refuse connections until it receives WAL: after a large transaction, a rewind or a base backup."""
     with contextlib.suppress(ActionError):
         facts = await read_offline(instance)
         is_unfinished = facts.is_in_backup or await asyncio.to_thread((instance.data_dir / "backup_label").exists)
@@ -86,10 +89,10 @@ async def needs_more_wal(instance: PostgresInstance) -> bool:
 
 
 async def _had_a_large_transaction(instance: PostgresInstance, facts: OfflineFacts) -> bool:
-    """Whether the last checkpoint could not name all that was open."""
+    """Return whether the last checkpoint could not list all open subtransactions."""
     begin = max(facts.redo_lsn, facts.checkpoint_lsn - NEAR)
     end = facts.checkpoint_lsn
-    if begin == end:  # a shutdown's: nothing was open
+    if begin == end:  # a shutdown checkpoint has no open transactions
         return False
     done = await local_wal.dump(instance, facts.checkpoint_timeline, begin, "-e", format_lsn(end), "-r", "Standby")
     snapshots = [line for line in done.said.splitlines() if "RUNNING_XACTS" in line]
@@ -97,29 +100,30 @@ async def _had_a_large_transaction(instance: PostgresInstance, facts: OfflineFac
 
 
 def is_locked(data_dir: Path) -> bool:
-    """Whether recovery in single-user mode is running, or was interrupted."""
+    """Return whether recovery in single-user mode is running, or was interrupted."""
     return LOCK in read_auto_conf(data_dir)
 
 
 def lock(data_dir: Path) -> None:
-    """Let nobody start a server here, sealed or not, durably."""
+    """Durably prevent any server that accepts clients from starting, with or without standby.signal."""
     lines = read_auto_conf(data_dir)
     if LOCK not in lines:
         write_auto_conf(data_dir, [*lines, LOCK])
 
 
 def unlock(data_dir: Path) -> None:
-    """The seal has to be there."""
+    """Remove the lock. standby.signal must already exist, or the server could start writable."""
     lines = read_auto_conf(data_dir)
     if LOCK in lines:
         write_auto_conf(data_dir, [line for line in lines if line != LOCK])
 
 
 async def recover_alone(instance: PostgresInstance) -> None:
-    """Recover and shut down in order, as a single user. It has to be locked. As soon as Postgres has looked for the seal, that is back.
+    """Run crash recovery and a clean shutdown in single-user mode. The caller must have called `lock`.
 
-    If the caller's deadline passes, the replay goes on, as that of every start does, and the next start finds it done. A fence ends it as
-    it ends every server. So may a watchdog without a deadline, in the instant between recovery and shutdown: then little is left to replay.
+    standby.signal is restored as soon as Postgres has checked for it. If the caller's deadline passes, replay continues, as with any start,
+    and the next start finds it finished. Fencing kills this server like any other. So may a watchdog without a deadline, in the instant
+    between recovery and shutdown; little is then left to replay.
     """
     data_dir = instance.data_dir
     control = data_dir / "global" / "pg_control"

@@ -56,7 +56,7 @@ from agent.toolkit.mounts import missing_mount
 from agent.toolkit.words import format_lsn, size_text
 
 WRITES = (b"need to copy", b"%) copied")
-"""What pg_rewind says right before it begins to write, and then once a second: after half an hour only that is left of its words."""
+"""pg_rewind prints the first just before it starts writing, and the second once a second. After half an hour, only that is buffered."""
 _PROGRESS = re.compile(rb"(\d+)/(\d+) kB \(")
 PROGRESS_BYTES = 1024
 """How much of the end of a program's output is searched for its progress."""
@@ -81,27 +81,28 @@ INNER_STAGING = "quorate-copy"
 
 
 class _Rejoin(PostgresAction[None]):
-    """What both ways share: the way to a stopped server, and the way back to a streaming standby."""
+    """The steps that Rewind and Copy share: checking the upstream, reporting progress, and starting again as its standby."""
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession, upstream: Upstream) -> None:
         super().__init__(instance, session)
         self.upstream = upstream
-        self.timeout_s = instance.rejoin_timeout_s  # since it last went on: nobody knows how long so much data takes
+        self.timeout_s = instance.rejoin_timeout_s  # counted from the last progress, because the total time depends on the data size
         self._phase = "preparing"
         self._output = Tail(0)
 
     def progress(self) -> tuple[str, int, int]:
-        """The current phase, with the bytes that its program has copied and has to copy in all (0 if unknown)."""
+        """Return the current phase, the bytes that its program has copied, and the total to copy (0 if unknown)."""
         done, total = (_PROGRESS.findall(self._output.content[-PROGRESS_BYTES:]) or [(0, 0)])[-1]
         return self._phase, int(done) * 1024, int(total) * 1024
 
     def _begin(self, phase: str) -> Tail:
         """Enter a phase. Returns the buffer for the output of its program."""
-        self._phase, self._output = phase, Tail(KEPT_BYTES, self.goes_on)
+        self._phase = phase
+        self._output = Tail(KEPT_BYTES, self.goes_on)
         return self._output
 
     async def _require_primary(self) -> None:
-        """Raises ActionError unless the upstream accepts the replication login and is a primary."""
+        """Raise ActionError unless the upstream accepts the replication login and is a primary."""
         login = self.instance.replication
         async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_S, replication=True) as source:
             setting = "in_hot_standby" if source.info.server_version >= 140000 else "transaction_read_only"
@@ -110,10 +111,10 @@ class _Rejoin(PostgresAction[None]):
             raise ActionError(f"{self.upstream.node} is not a primary, so the data of this member is kept")
 
     async def _come_back(self, facts: UpstreamFacts, guard: Guard) -> None:
-        """Start as a standby of the upstream and stream. The start needs the upstream: it is not consistent without its WAL."""
+        """Start as a standby of the upstream and stream from it. The data is not consistent until it has the upstream's WAL."""
         self._begin("starting")
         await guard.step("start")
-        patient = replace(self.instance, start_timeout_s=self.timeout_s)  # it replays all that was written meanwhile before it answers
+        patient = replace(self.instance, start_timeout_s=self.timeout_s)  # it accepts connections only after replaying the backlog
         await Start(patient, self.session, upstream=self.upstream, slot=facts.slot, group=facts.group).apply(guard)
         await guard.step("follow")
         await Follow(self.instance, self.session, self.upstream).apply(guard)
@@ -154,32 +155,35 @@ class Rewind(_Rejoin):
         return current_postmaster(self.instance.data_dir) is None and (await read_offline(self.instance)).clean
 
     async def _replay_all(self, guard: Guard) -> None:
-        """Replay everything that is here, sealed, following nobody."""
+        """Replay all local WAL, read-only and without an upstream."""
         await Start(self.instance, self.session).apply(guard)
         await StopReceiving(self.instance, self.session).apply(guard)
         await replay_is_at_the_end(self.instance, self.session, self.goes_on)
 
     async def _has_nothing_to_take_back(self) -> bool:
-        """Half a record that it received looks like more than the upstream's history has, until all that is whole has been replayed."""
+        """Return whether this member's history is part of the upstream's after all.
+
+        A partly received record looks like a divergence until all complete records have been replayed.
+        """
         own = await final_position(self.instance, self.session, self.goes_on)
         return not why_not_a_descendant(own, self.upstream, await ask_upstream(self.instance, self.upstream))
 
     async def _shut_down_in_order(self, guard: Guard) -> None:
-        patient = replace(self.instance, stop_timeout_s=self.timeout_s)  # all that it has replayed is yet to be written
+        patient = replace(self.instance, stop_timeout_s=self.timeout_s)  # the shutdown must write everything that was replayed
         stopped = await Stop(patient, self.session).apply(guard)
         if not stopped.clean:
             raise ActionError(f"cannot rewind: Postgres did not shut down cleanly (state {stopped.state})")
 
     async def _wait_for_checkpoint(self, facts: UpstreamFacts) -> None:
-        """Until the upstream's last checkpoint is on its new timeline: before 16, pg_rewind believes that one and does nothing."""
+        """Wait until the upstream's last checkpoint is on its new timeline. Before 16, pg_rewind relies on it and would do nothing."""
         try:
             async with upstream_connection(self.instance, self.upstream, self._login, self.instance.follow_timeout_s) as source:
                 if source.info.server_version >= 160000:
                     return
-                with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # then the one after every promotion is waited for
+                with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # then wait for the checkpoint that follows every promotion
                     await within(source, fetch(source, "CHECKPOINT"), self.timeout_s)
                 query = "SELECT timeline_id FROM pg_control_checkpoint()"
-                while int((await within(source, fetch(source, query), self.timeout_s))[0][0]) < facts.timeline:  # noqa: ASYNC110 (no event)
+                while int((await within(source, fetch(source, query), self.timeout_s))[0][0]) < facts.timeline:  # noqa: ASYNC110 - polling
                     await asyncio.sleep(CHECKPOINT_POLL_S)
         except psycopg.Error as error:
             raise ActionError(f"cannot read the timeline of the last checkpoint on {self.upstream.node}: {words_of(error)}") from None
@@ -196,7 +200,7 @@ class Rewind(_Rejoin):
                 raise ActionError(f"pg_rewind failed: {done.last_words}")
         except BaseException:
             if not any(words in said.content for words in WRITES):
-                keep.end_keeping(data_dir)  # nothing was written: it is as it was
+                keep.end_keeping(data_dir)  # nothing was written, so the data is intact
             raise
 
     def _restore(self, facts: UpstreamFacts) -> None:
@@ -206,9 +210,9 @@ class Rewind(_Rejoin):
         files.write_role_settings(data_dir, standby_settings(self.instance, self.upstream, facts.slot))
 
     async def _refuse_without_wal(self, facts: UpstreamFacts) -> None:
-        """Raise ReinitRequired when the start would wait for WAL for ever: before 18, pg_rewind removes here what the source has not."""
+        """Raise ReinitRequired if the start would wait forever for WAL. Before 18, pg_rewind removes local WAL that the source lacks."""
         sends = True
-        with contextlib.suppress(ActionError, psycopg.Error):  # only a clear no is worth a copy
+        with contextlib.suppress(ActionError, psycopg.Error):  # only a definite answer justifies a new base backup
             if not await read_setting(self.instance, "restore_command"):
                 lsn = await asyncio.to_thread(files.missing_from, self.instance.data_dir)
                 timeline = next((number for number, switch in facts.history if lsn < switch), facts.timeline)
@@ -264,7 +268,7 @@ class Copy(_Rejoin):
         await self._come_back(facts, guard)
 
     async def _stop(self, guard: Guard) -> None:
-        """Stop also reads the control file, which may be corrupt or of another major version. Only the processes matter here."""
+        """Stop the server, and ignore errors once its processes are gone. The control file may be corrupt or of another major version."""
         try:
             await Stop(self.instance, self.session).apply(guard)
         except ActionError:
@@ -293,9 +297,9 @@ class Copy(_Rejoin):
         return await run(self.instance, "pg_basebackup", *arguments, timeout_s=math.inf, login=self.instance.replication, said=said)
 
     async def _places(self) -> tuple[dict[str, Path], Path | None]:
-        """Where the copy's files outside the data directory go: tablespaces, by where the upstream has them; WAL, if it is a link here.
+        """Return the copy's directories outside the data directory: for tablespaces, by upstream location, and for WAL if it is a link.
 
-        Raises ActionError when the upstream must be asked and cannot be, or when both have their files in one folder of one host.
+        Raises ActionError if this member has tablespaces and the upstream cannot be queried, or if both use one directory on one host.
         """
         instance = self.instance
         data_dir = self.instance.data_dir
@@ -316,7 +320,7 @@ class Copy(_Rejoin):
         return places.places_of_copy(data_dir, instance.node, locations), wal and places.fresh_place(wal, instance.node)
 
     async def _find_room(self, *, may_discard: bool = False) -> bool:
-        """Whether the old data is to be deleted first. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
+        """Return whether the old data must be deleted first. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
         instance = self.instance
         data_dir = self.instance.data_dir
         needed = await self._size_bytes() + SPARE_BYTES
@@ -327,10 +331,10 @@ class Copy(_Rejoin):
         if free >= needed:
             return may_discard and self._deletes_first
         shortage = f"not enough disk space for a base backup in {place}: {size_text(free)} free, {size_text(needed)} needed"
-        if (
-            not may_discard
-            or free + await asyncio.to_thread(tables_bytes, data_dir) + await asyncio.to_thread(_wal_bytes, data_dir) < needed
-        ):
+        can_fit = may_discard and (
+            free + await asyncio.to_thread(tables_bytes, data_dir) + await asyncio.to_thread(_wal_bytes, data_dir) >= needed
+        )
+        if not can_fit:
             raise ActionError(f"{shortage}. Free some space or enlarge the volume")
         if not self._deletes_first and not await self._is_redundant():
             raise ActionError(
@@ -340,7 +344,7 @@ class Copy(_Rejoin):
         return True
 
     async def _is_redundant(self) -> bool:
-        """Whether both the upstream and another streaming member have everything that is here, so that one of them may still fail.
+        """Return whether both the upstream and another streaming member have all the local data, so that one of them may still fail.
 
         Only a running standby knows exactly where its WAL ends. A delayed standby keeps an earlier state on purpose.
         """
@@ -363,7 +367,7 @@ class Copy(_Rejoin):
         return False
 
     async def _size_bytes(self) -> int:
-        """What the upstream's databases take, without other tablespaces; 0 when nobody may ask."""
+        """Return the size of the upstream's databases, without other tablespaces, or 0 if it cannot be queried."""
         login = self.instance.rewind or self.instance.replication
         try:
             async with upstream_connection(self.instance, self.upstream, login, self.instance.query_timeout_s) as source:
@@ -372,7 +376,7 @@ class Copy(_Rejoin):
             return 0
 
     def _complete(self, facts: UpstreamFacts) -> None:
-        """Make the copy this member's own: sealed, with its configuration and role settings; then mark it complete."""
+        """Give the copy standby.signal and this member's configuration and role settings, and then mark it complete."""
         staging = staging_folder(self.instance.data_dir)
         files.seal(staging)
         kept = keep.keep_folder(self.instance.data_dir)
@@ -382,12 +386,12 @@ class Copy(_Rejoin):
 
 
 def tables_bytes(data_dir: Path) -> int:
-    """The size of the default tablespace. Blocks for long if there are many files."""
+    """Return the size of the default tablespace. This can block for a long time if there are many files."""
     return bytes_of((data_dir / "base").glob("*/*"))
 
 
 def _wal_bytes(data_dir: Path) -> int:
-    """The size of the WAL, unless it has a directory of its own."""
+    """Return the size of the WAL, or 0 if it is in a separate directory."""
     return 0 if (data_dir / places.WAL).is_symlink() else bytes_of((data_dir / places.WAL).glob("*"))
 
 
@@ -410,7 +414,7 @@ def discard(data_dir: Path) -> None:
     _remove_control_file(data_dir)
     places.remove_linked(data_dir)
     for name in ("base", places.WAL):
-        shutil.rmtree(data_dir / name, ignore_errors=True)  # leaves a link
+        shutil.rmtree(data_dir / name, ignore_errors=True)  # does not remove a symbolic link
 
 
 def _remove_control_file(data_dir: Path) -> None:
@@ -420,12 +424,15 @@ def _remove_control_file(data_dir: Path) -> None:
 
 
 def _is_discarded(data_dir: Path) -> bool:
-    """Whether an earlier attempt began to remove the old data."""
+    """Return whether an earlier attempt began to remove the old data."""
     return (data_dir / DISCARDED).exists() and not files.is_initialised(data_dir)
 
 
 def staging_folder(data_dir: Path) -> Path:
-    """Where a copy is made: beside the data directory, or in it where that is a mount point, or nothing may be made beside it."""
+    """Return the directory in which a copy is made.
+
+    It is beside the data directory, or inside it if that is a mount point or its parent is not writable.
+    """
     parent = data_dir.parent
     same_disk = not data_dir.exists() or data_dir.stat().st_dev == parent.stat().st_dev
     if same_disk and not data_dir.is_mount() and os.access(parent, os.W_OK):
@@ -434,7 +441,7 @@ def staging_folder(data_dir: Path) -> Path:
 
 
 def backup_place(data_dir: Path) -> Path:
-    """An existing directory on the file system where a base backup is written."""
+    """Return an existing directory on the file system to which a base backup is written."""
     parent = staging_folder(data_dir).parent
     return parent if parent.exists() else parent.parent
 
@@ -444,7 +451,7 @@ def _escaped(path: str) -> str:
 
 
 def make_staging(data_dir: Path, owner_uid: int, fresh: Sequence[Path] = ()) -> Path:
-    """An empty folder for the copy, private to the server's user. What an earlier try left in `fresh` goes, too."""
+    """Create an empty directory for the copy, private to the server's user. Also removes `new_directories` left by an earlier attempt."""
     for place in fresh:
         shutil.rmtree(place, ignore_errors=True)
     staging = staging_folder(data_dir)
@@ -458,17 +465,18 @@ def make_staging(data_dir: Path, owner_uid: int, fresh: Sequence[Path] = ()) -> 
 
 
 def swap_is_unfinished(data_dir: Path) -> bool:
-    """Whether a complete copy waits and the old cluster is already gone, so that the swap has to be gone on with."""
+    """Return whether the copy is complete and the old cluster is already gone, so that the swap must be resumed."""
     return (staging_folder(data_dir) / COMPLETE).is_file() and not files.is_initialised(data_dir)
 
 
 def swap(data_dir: Path) -> None:
-    """Replace the old files by the complete copy's. Interrupted anywhere, nothing here can be started, and a repeat finishes."""
+    """Replace the old files with those of the complete copy. If interrupted, the data cannot be started, and a retry finishes the swap."""
     staging = staging_folder(data_dir)
     if not (staging / COMPLETE).is_file():
         raise ActionError(f"the base backup in {staging} is incomplete, so the old data was not removed")
     if not (staging / MOVING).exists():
-        (replaced_data.set_aside if replaced_data.is_protected(data_dir) else _remove_old)(data_dir, staging)
+        clear_data_dir = replaced_data.set_aside if replaced_data.is_protected(data_dir) else _remove_old
+        clear_data_dir(data_dir, staging)
         files.write_durably(staging / MOVING, b"")
     replaced_data.release(data_dir)
     waiting = {entry.name for entry in staging.iterdir()} - {COMPLETE, MOVING, "global"}
@@ -482,7 +490,7 @@ def swap(data_dir: Path) -> None:
 
 
 def _remove_old(data_dir: Path, staging: Path) -> None:
-    """Everything but the copy, and what belongs to the file system; the control file first, durably."""
+    """Remove everything except the copy and lost+found. The control file is removed first, durably."""
     _remove_control_file(data_dir)
     places.remove_linked(data_dir)
     for entry in data_dir.iterdir():

@@ -1,6 +1,6 @@
 """Stop replication permanently, or follow an upstream. Both use settings and a reload, without a restart.
 
-Slots are handled in the simplest correct way: a standby creates its OWN slot on the upstream that it is about to follow, over the
+Slots are handled in the simplest correct way: a standby creates its own slot on the upstream that it is about to follow, over the
 replication protocol with the replication login, and continues without one if that fails. A slot therefore exists only where a standby
 follows, no list of members is needed, and a missing slot never blocks. A member that is itself a standby drops its inactive `quorate_`
 slots, because their users have moved and an old slot would retain WAL indefinitely. A restart in place keeps them. A dead standby, or the
@@ -45,10 +45,10 @@ from agent.toolkit.words import format_lsn
 
 UPSTREAM_S = 2.0
 LOOKS = 60
-"""How often is_done looks, POLL_S apart: a receiver that writes or fsyncs is for that moment in no wait of its main loop."""
+"""How many times `is_done` polls, POLL_S apart. A receiver that is writing or flushing is briefly not in its main loop's wait."""
 ASK_AGAIN_S = 0.1
 CALM_POLLS = 30
-"""About 0.2 s: a refusal comes within milliseconds."""
+"""About 0.2 s. If the upstream refuses to stream, it does so within milliseconds."""
 FIRST_WAL_S = 1.0
 FILE_IS_GONE = b"58P01"
 NUDGE_POLLS = 50
@@ -62,10 +62,13 @@ WHERE pg_is_in_recovery() AND NOT active AND CASE
   WHEN current_setting('sync_replication_slots', true) = 'on' THEN (its ->> 'failover')::bool AND NOT (its ->> 'synced')::bool
   ELSE false END
 """
-"""The idle slots that others used here while this standby led. Of clients' logical slots only those that stop the copying of the new
-leader's: it makes its own of their names. The others may be used again, after a switchover back."""
+"""Selects the inactive slots that others used while this standby was the primary.
+
+Of the clients' logical slots, it selects only those that block slot synchronisation, which creates slots with the same names. The others
+may be used again after a switchover back.
+"""
 STRANDED_NUDGES = 6
-"""About 2 s in which replay did not move, although each nudge had it ask the archive again."""
+"""About 2 s without replay progress, although each reload made the startup process retry the archive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +115,7 @@ class StopReceiving(PostgresAction[FinalPosition]):
         return await final_position(self.instance, self.session, self.goes_on, GRACE_POLLS)
 
     async def _start_anew(self, guard: Guard, futures: tuple[int, ...] = (), *, has_archive: bool = True) -> None:
-        """Without the histories of `futures`. What the start replays once more takes its time."""
+        """Restart the server without the history files of `unreached_timelines`. The deadline is extended for the replay at startup."""
         self._starts_anew = True
         await Stop(self.instance, self.session).apply(guard)
         await asyncio.to_thread(files.forget_futures, self.instance.data_dir, futures)
@@ -128,10 +131,11 @@ class StopReceiving(PostgresAction[FinalPosition]):
 async def final_position(
     instance: PostgresInstance, session: PostgresSession, goes_on: Callable[[], None], archive_polls: int = ARCHIVE_POLLS
 ) -> FinalPosition:
-    """Where a standby is. The timeline is read from its WAL's file names: pg_control learns of a new one only at the next restartpoint.
+    """Return a standby's position. The timeline comes from WAL file names, because pg_control changes only at the next restartpoint.
 
-    One that has received nothing since its start has more than it replayed so far. Taken for one that is behind it would follow a leader
-    that it is ahead of, and its word "flushed" would release commits that it has not got. So its replay is waited for; `goes_on` is told.
+    A standby that has received nothing since it started may have more WAL than it has replayed. If its position were underestimated, it
+    could follow a leader that it is ahead of, and its flush reports would release commits that it does not have. Its replay is therefore
+    awaited, and `on_progress` is called as it advances.
     """
     standing = await read_recovery_status(session)
     if standing.in_recovery and not standing.received_lsn:
@@ -158,7 +162,7 @@ class UpstreamFacts:
 
     @property
     def history(self) -> tuple[tuple[int, int], ...]:
-        """Its timeline's ancestors, oldest first, each with the LSN where its child began."""
+        """The ancestors of its timeline, oldest first, each with its switch LSN."""
         return files.parse_history(self.history_file)
 
     @property
@@ -167,7 +171,7 @@ class UpstreamFacts:
 
 
 async def ask_upstream(instance: PostgresInstance, upstream: Upstream, timeout_s: float = UPSTREAM_S) -> UpstreamFacts:
-    """Who it is, where it is, its timeline's ancestors; and make this node's slot there, if it can be had. Raises ActionError."""
+    """Read the upstream's identity, position and history, and create this node's slot there if possible. Raises ActionError."""
     try:
         async with upstream_connection(instance, upstream, instance.replication, timeout_s, replication=True) as connection:
             return await within(connection, _ask(connection, slot_name(instance.node)), timeout_s)
@@ -185,7 +189,10 @@ async def _ask(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> Upst
 
 
 async def _make_slot(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> str:
-    """Have this slot there, keeping WAL; its name, or empty when there is no place left, or no right: it works without."""
+    """Create the slot with reserved WAL unless a valid one exists, and return its name.
+
+    Return an empty string if no slot is free or the permission is missing. Streaming works without a slot.
+    """
     create = SQL("CREATE_REPLICATION_SLOT {} PHYSICAL RESERVE_WAL").format(Identifier(slot))
     try:
         try:
@@ -200,10 +207,11 @@ async def _make_slot(connection: psycopg.AsyncConnection[TupleRow], slot: str) -
 
 
 async def _was_given_up(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> bool:
-    """Whether the upstream invalidated a slot: kept too much WAL, or was idle for too long. From 18 on it lets nobody use it again.
+    """Return whether the upstream has invalidated a slot, because it retained too much WAL or was idle for too long.
 
-    Before, it can be used, but keeps nothing until then. (Before 15 nobody can be asked.) 18 may still name the WAL that such a slot kept;
-    so it is asked to stream a timeline that nobody has, and refuses the slot first.
+    From 18 on, such a slot cannot be used again. Earlier versions allow it, but retain no WAL until it is used, and before 15 its state
+    cannot be queried. Version 18 may still report a position for the slot, so the test is to request a timeline that does not exist: an
+    invalid slot is rejected first.
     """
     version = connection.info.server_version
     if version < 180000:
@@ -222,7 +230,7 @@ def _text(value: object) -> str:
 
 
 def why_not_a_descendant(own: FinalPosition, upstream: Upstream, facts: UpstreamFacts) -> str:
-    """Why a standby that was at `own` before `upstream` was asked cannot stream from it; empty: nothing speaks against it."""
+    """Return why a standby cannot stream from `upstream`, or an empty string if it can. `local` must have been read before `facts`."""
     if facts.timeline < own.timeline:
         return f"{upstream.node} is on timeline {facts.timeline}, which is older than the local timeline {own.timeline}"
     if facts.timeline == own.timeline:
@@ -244,16 +252,16 @@ class Receiver(Enum):
     """The state of the local WAL receiver at one poll."""
 
     ABSENT = "absent"
-    """There is none of this upstream, or it does not call itself streaming."""
+    """No receiver for this upstream has the status `streaming`."""
     BUSY = "busy"
-    """It calls itself streaming, which proves nothing yet: it may be asking, or writing what it received."""
+    """Its status is `streaming`, which proves nothing yet: it may still be requesting WAL, or be writing what it received."""
     STREAMS = "streams"
 
 
 class Follow(PostgresAction[None]):
     """Replicate from `upstream`. Done when the standby is really streaming, on the upstream's timeline or on the way to it.
 
-    pg_stat_wal_receiver shows "streaming" before the upstream has even been asked, so the receiver must be seen in its main loop after it
+    pg_stat_wal_receiver shows "streaming" before the upstream has even been sent the request, so the receiver must be seen in its main loop after it
     has received something. (It is also there just before it learns that the requested WAL is gone.) If there is nothing to receive because
     both servers are at the start of a segment, it must stay there for a while.
     """
@@ -286,7 +294,7 @@ class Follow(PostgresAction[None]):
         await refuse_target(self.instance, self.session)
         async with guard.patience.lasts():
             facts = await self._look()
-            while facts is None:  # who it is and where it is has to be known before anything is received
+            while facts is None:  # the upstream's identity and position must be checked before any WAL is received
                 await asyncio.sleep(ASK_AGAIN_S)
                 facts = await self._look()
         if await self.is_done():
@@ -301,7 +309,7 @@ class Follow(PostgresAction[None]):
         await drop_slots(self.session, LEFT_SLOTS, (SLOT_PREFIX,))
 
     async def _leave_half_a_record(self, facts: UpstreamFacts, guard: Guard) -> None:
-        """Start anew on the upstream's history where Postgres would wait for the rest of a record that is not in it."""
+        """Restart on the upstream's timeline if Postgres would wait for the rest of a record that the upstream's history lacks."""
         data_dir = self.instance.data_dir
         own = await asyncio.to_thread(files.newest_timeline, data_dir)
         switch = dict(facts.history).get(own)
@@ -310,7 +318,8 @@ class Follow(PostgresAction[None]):
         await Stop(self.instance, self.session).apply(guard)
         child = next((timeline for timeline, _ in facts.history if timeline > own), facts.timeline)
         await asyncio.to_thread(files.write_durably, files.history_path(data_dir, facts.timeline), facts.history_file)
-        await asyncio.to_thread(half_record.begin_timeline, data_dir, own, switch, child)  # last: who finds it looks no more
+        # This is done last, because a retry that finds the segment skips this method.
+        await asyncio.to_thread(half_record.begin_timeline, data_dir, own, switch, child)
         self.goes_on()
         await Start(self.instance, self.session, group=facts.group).apply(guard)
 
@@ -319,7 +328,10 @@ class Follow(PostgresAction[None]):
         files.write_passfile(self.instance)
 
     async def _look(self) -> UpstreamFacts | None:
-        """Ask the upstream; ActionError when its history has no place for ours; None, and a sentence kept, when it does not answer."""
+        """Query the upstream, and raise ActionError if this standby cannot follow it.
+
+        If it does not respond, store the reason and return None.
+        """
         before = await self._position()
         try:
             facts = await ask_upstream(self.instance, self.upstream)
@@ -340,7 +352,10 @@ class Follow(PostgresAction[None]):
         return facts
 
     async def _position(self) -> FinalPosition:
-        """Judged in full once. Later a receiver may have begun, beside which half a record of before looks like history: replay tells."""
+        """Return the local position. After the first successful check, it is limited to the replayed LSN.
+
+        A receiver may be running by then, and a partial record from before would look like complete WAL.
+        """
         own = await final_position(self.instance, self.session, self.goes_on)
         if not self._timeline:
             return own
@@ -357,7 +372,7 @@ class Follow(PostgresAction[None]):
                 await self.session.rows("SELECT pg_reload_conf()")
 
     async def _look_at_replay(self) -> None:
-        """What it finds here or in an archive brings this one nearer, up to where the upstream was at first. Raises ReinitRequired."""
+        """Extend the deadline while replay advances towards the upstream's initial position. Raises ReinitRequired if WAL is missing."""
         before = self._replayed
         self._replayed = (await read_recovery_status(self.session)).replayed_lsn
         self._vain_nudges = 0 if self._replayed > before else self._vain_nudges + 1
@@ -367,7 +382,7 @@ class Follow(PostgresAction[None]):
             await self._refuse_when_stranded()
 
     async def _refuse_when_stranded(self) -> None:
-        """Raises ReinitRequired when the upstream has thrown away what comes next, which no archive has either."""
+        """Raise ReinitRequired if the upstream has removed the next WAL segment. The caller has seen that the archive lacks it too."""
         own = await final_position(self.instance, self.session, self.goes_on)
         segment = int((await self.session.rows("SELECT setting FROM pg_settings WHERE name = 'wal_segment_size'"))[0][0])
         async with upstream_connection(self.instance, self.upstream, self.instance.replication, UPSTREAM_S, replication=True) as connection:
@@ -386,18 +401,20 @@ class Follow(PostgresAction[None]):
         if not rows or not self._is_asked_for(str(rows[0][0])):
             self._calm_polls = 0
             return Receiver.ABSENT
-        flushed = 0 if rows[0][2] is None else parse_lsn(str(rows[0][2]))
+        _, received_timeline, flushed_lsn, wait_event, has_received = rows[0]
+        flushed = 0 if flushed_lsn is None else parse_lsn(str(flushed_lsn))
         moved = 0 < self._flushed < flushed
         self._flushed = flushed
-        is_calm = rows[0][3] == "WalReceiverMain" and int(rows[0][1] or 0) >= self._timeline
+        is_calm = wait_event == "WalReceiverMain" and int(received_timeline or 0) >= self._timeline
         self._calm_polls += is_calm
-        return Receiver.STREAMS if moved or (is_calm and (rows[0][4] or self._calm_polls >= CALM_POLLS)) else Receiver.BUSY
+        is_settled = is_calm and (has_received or self._calm_polls >= CALM_POLLS)
+        return Receiver.STREAMS if moved or is_settled else Receiver.BUSY
 
     def _is_asked_for(self, conninfo: str) -> bool:
-        """Whether it is connected by today's settings: one of earlier ones streams on until the startup process ends it.
+        """Return whether the receiver uses the current settings. An older one keeps streaming until the startup process stops it.
 
-        Postgres shows the values without quotes, so that no parser takes them; but the setting itself, once the receiver has gone over to
-        the next timeline within its connection. A receiver's database is always "replication".
+        Postgres shows the values without quotes, so they cannot be parsed. Once the receiver has switched timelines within its connection,
+        it shows the setting itself instead. A receiver's database is always "replication".
         """
         asked = self.instance.primary_conninfo(self.upstream)
         wanted = {key: value for key, value in conninfo_to_dict(asked).items() if key != "dbname"}
@@ -408,14 +425,14 @@ class Follow(PostgresAction[None]):
 
 
 async def sends_wal_from(connection: psycopg.AsyncConnection[TupleRow], timeline: int, lsn: int) -> bool:
-    """Whether an upstream still has this WAL: ask for it as a receiver does. False only when it says that the file is gone.
+    """Return whether an upstream still has this WAL, by requesting it as a receiver does. False only if it reports a missing file.
 
-    psycopg speaks no streaming replication, so the question goes through libpq itself. The connection is of no use afterwards.
+    psycopg does not support streaming replication, so libpq is used directly. The connection is unusable afterwards.
     """
     wire = connection.pgconn
     command = f"START_REPLICATION PHYSICAL {format_lsn(lsn)} TIMELINE {timeline}"
     wire.send_query(command.encode())
-    with contextlib.suppress(TimeoutError):  # neither WAL nor a word against it: it waits to have some
+    with contextlib.suppress(TimeoutError):  # neither WAL nor an error: the upstream is waiting for new WAL
         async with asyncio.timeout(FIRST_WAL_S):
             while True:
                 wire.consume_input()

@@ -18,7 +18,7 @@ MAX_ATTEMPTS = 4
 async def restore_best(
     stage: Stage, search: Search, first: Source, highest_timeline: int, tell: Callable[[str], None], *, maps_tablespaces: bool = True
 ) -> StagedCopy:
-    """Begin with `first`. No other source is used if it would restore less. Raises ActionError."""
+    """Restore from `first`, and fall back to other sources, but not to one that would restore less. Raises ActionError."""
     source = first
     errors: list[str] = []
     while True:

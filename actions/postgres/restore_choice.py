@@ -1,4 +1,4 @@
-"""Chooses the timeline and the backup for a restore, or says why the target cannot be reached. Pure."""
+"""Chooses the timeline and the backup for a restore, or explains why the target cannot be reached. Pure."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Source:
     last_segment: int
     """The number of the newest archived segment of this timeline's history."""
     highest_timeline: int
-    """The highest number that is taken in the repository."""
+    """The highest timeline number that is in use in the repository."""
 
 
 def highest_timeline(archived: Mapping[str, float]) -> int:
@@ -44,9 +44,10 @@ def highest_timeline(archived: Mapping[str, float]) -> int:
 
 
 def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], histories: Sequence[History]) -> History:
-    """The history that a lost group had, going by the repository alone. `histories` are those of `candidate_timelines`.
+    """Return the history of a lost group, from the repository alone. `histories` are those of `candidate_timelines`.
 
-    After a failover, the old timeline ends where the new one begins. Anything else may come from a test restore, so it is not guessed.
+    After a failover, the old timeline ends where the new one begins. Any other branch may come from a test restore, so this raises
+    ActionError instead of guessing.
     """
     size = segment_bytes_of(backups)
     newest = max(histories, key=lambda history: history.timeline)
@@ -60,7 +61,7 @@ def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], his
 
 
 def candidate_timelines(backups: Sequence[Backup], archived: Mapping[str, float]) -> tuple[int, ...]:
-    """The timelines whose histories `choose_history` needs: from the newest backup's on, and earlier ones that have continued."""
+    """Return the timelines that `choose_history` needs: those from the newest backup's on, and earlier ones that have continued."""
     timelines = timelines_in(archived)
     size = segment_bytes_of(backups)
     earlier = (own for own, later in pairwise(timelines) if own < backups[-1].timeline and _has_continued(archived, own, later, size))
@@ -68,7 +69,7 @@ def candidate_timelines(backups: Sequence[Backup], archived: Mapping[str, float]
 
 
 def _has_continued(archived: Mapping[str, float], timeline: int, later: int, segment_bytes: int) -> bool:
-    """Whether new WAL of a timeline arrived after a later one had begun. Two groups have then shared the stanza."""
+    """Return whether new WAL of a timeline arrived after a later one had begun. Two groups have then shared the stanza."""
     last = max(name for name in archived if _is_segment_of(name, timeline))
     first = min(name for name in archived if _is_segment_of(name, later))
     began_wall_s = archived.get(history_name(later), archived[first])
@@ -83,7 +84,7 @@ def choose_source(
     target: Target,
     label: str | None = None,
 ) -> Source:
-    """The newest intact backup that reaches the target, or the one with this label."""
+    """Choose the newest intact backup that reaches the target, or the one with this label."""
     label = target.backup or label
     if label is not None:
         named = [backup for backup in backups if backup.label == label]
@@ -103,7 +104,7 @@ def choose_source(
 
 
 def most_complete(sources: Sequence[tuple[Source, History]]) -> Source:
-    """The source whose archive continues those of all others; the first one among equals. Raises ActionError if there is none."""
+    """Return the source whose archive continues all the others, the first among equals. Raises ActionError if there is none."""
     best, history = max(sources, key=lambda each: (each[0].last_segment, each[1].timeline))
     for source, other in sources:
         last = source.last_segment
@@ -136,7 +137,10 @@ def _newest_source(repository: int, backups: Sequence[Backup], archived: Mapping
 
 
 def _backup_before_time(found: Coverage, wall_s: float) -> Backup:
-    """Both kinds of time are rounded down to the second: a backup may have ended, and a segment been archived, up to a second later."""
+    """Return the backup from which to restore to a time, or raise ActionError.
+
+    The repository's times are rounded down, so a backup may have ended, and a segment been archived, up to a second later.
+    """
     backup = found.backup_for(wall_s - 1) or found.backup_for(wall_s)
     if backup is not None:
         return backup

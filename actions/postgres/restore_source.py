@@ -27,10 +27,10 @@ class Search:
     label: str | None = None
     system_identifier: str | None = None
     damaged_backups: tuple[tuple[int, str], ...] = ()
-    """Each with the number of its repository."""
+    """The repository number and label of each damaged backup."""
     damaged_archives: tuple[int, ...] = ()
     before_lsn: int | None = None
-    """Only backups that ended before this."""
+    """Only backups that ended before this LSN are used."""
 
     def admits(self, repository: int, backup: Backup) -> bool:
         return (repository, backup.label) not in self.damaged_backups and (self.before_lsn is None or backup.stop_lsn < self.before_lsn)
@@ -63,7 +63,7 @@ async def find_source(stanza: Stanza, search: Search | None = None, on_skip: Cal
 
 
 async def _repositories(stanza: Stanza, search: Search) -> list[int]:
-    """One with a damaged backup comes last, because its other backups may share the damaged files."""
+    """Return the repositories to try. Those with a damaged backup come last, because their other backups may share the damaged files."""
     stanza.command()  # a missing program is the first thing to report
     numbers = await stanza.repository_numbers()
     if search.repository is not None and search.repository not in numbers:
@@ -100,7 +100,10 @@ async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Sourc
 
 
 def _refuse_earlier_cluster(repository: Repository, search: Search) -> None:
-    """A time between the upgrade and the first backup after it is refused here too, since nothing can restore it."""
+    """Raise ActionError if the target belongs to the cluster before an upgrade.
+
+    This includes a time between the upgrade and the first backup after it, which nothing can restore.
+    """
     wall_s = search.target.wall_s
     first_wall_s = min((backup.ended_wall_s for backup in repository.backups), default=math.inf)
     for earlier in reversed(repository.earlier_backups):

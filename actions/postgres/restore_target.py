@@ -1,4 +1,4 @@
-"""The point at which a restore stops, as an operator writes it and as Postgres takes it. Pure."""
+"""The point at which a restore stops, as an operator writes it and as Postgres settings. Pure."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Target:
 
     @property
     def needs_search(self) -> bool:
-        """Only a replay shows whether this target follows a given backup."""
+        """Whether only a replay can show that this target follows a given backup."""
         return bool(self.restore_point) or self.xid is not None
 
     @property
@@ -54,7 +54,7 @@ class Target:
 
 
 def parse_target(text: str) -> Target:
-    """A label or an LSN needs no prefix. Raises ValueError."""
+    """Parse a restore target. A backup label or an LSN needs no prefix. Raises ValueError."""
     text = text.strip()
     kind, _, value = text.partition(":")
     if _LABEL.fullmatch(text) or _LSN.fullmatch(text):
@@ -80,7 +80,7 @@ def parse_target(text: str) -> Target:
 
 
 def _lsn_target(text: str) -> Target:
-    """The record that begins at the LSN is left out: pg_current_wal_lsn() and pg_waldump both show where the accident begins."""
+    """Return a target that excludes the record at the LSN. pg_current_wal_lsn() and pg_waldump show where the unwanted change begins."""
     match = _LSN.fullmatch(text)
     if match is None:
         raise _expected("an LSN, such as lsn:16/B374D848", text)

@@ -1,6 +1,6 @@
 """Find in the server log why PostgreSQL exited or did not start. Only English messages in the plain-text format are recognised.
 
-Most FATAL lines end one client's session and say nothing about the server, so the last one is not necessarily the cause.
+Most FATAL lines end one client's session and reveal nothing about the server, so the last one is not necessarily the cause.
 """
 
 from __future__ import annotations
@@ -24,17 +24,19 @@ _KILLED = re.compile(r"LOG:  .* \(PID \d+\) was terminated by signal")
 
 
 def exit_cause(instance: PostgresInstance) -> str:
-    """The error that ended the server's last run; empty after a clean shutdown, or if the log does not say. Blocks."""
+    """Return the error that ended the server's last run; empty after a clean shutdown, or if the log has none. Blocks."""
     with contextlib.suppress(OSError):
         last_run_ns = (instance.data_dir / "global" / "pg_control").stat().st_mtime_ns
         for log in (_collector_log(instance.data_dir), instance.log_file):
-            if log is not None and log.is_file() and log.stat().st_mtime_ns >= last_run_ns and (cause := cause_in(last_lines(log))):
+            if log is None or not log.is_file() or log.stat().st_mtime_ns < last_run_ns:
+                continue
+            if cause := cause_in(last_lines(log)):
                 return cause
     return ""
 
 
 def start_error(instance: PostgresInstance, since: int = 0) -> str:
-    """Why a start failed, from what was logged after byte `since`; the last line if none is an error. Blocks."""
+    """Return why a start failed, from the log after byte `offset`, or the last line if there is no error. Blocks."""
     lines = last_lines(instance.log_file, since)
     if lines and "Future log output will" in lines[-1]:  # logging_collector has the rest
         return exit_cause(instance) or lines[-1]
@@ -42,7 +44,7 @@ def start_error(instance: PostgresInstance, since: int = 0) -> str:
 
 
 def cause_in(lines: Sequence[str]) -> str:
-    """A PANIC, the error of a failed startup process, or the signal that killed a process, since the server last came up."""
+    """Return the PANIC, the startup process's error or the signal that killed a process since the server last started, if any."""
     messages = _last_run(lines)
     if panic := next((message for message in messages if message.startswith("PANIC:")), ""):
         return panic
@@ -53,7 +55,7 @@ def cause_in(lines: Sequence[str]) -> str:
 
 
 def _last_run(lines: Sequence[str]) -> list[str]:
-    """The messages, without log_line_prefix, since the server last started or began to accept connections."""
+    """Return the messages, without log_line_prefix, since the server last started or began to accept connections."""
     messages = [found[0] for line in lines if (found := _MESSAGE.search(line))]
     return messages[max((at for at, message in enumerate(messages) if message.startswith(_STARTED)), default=0) :]
 
@@ -63,7 +65,7 @@ def _last_fatal(messages: Sequence[str]) -> str:
 
 
 def _collector_log(data_dir: Path) -> Path | None:
-    """The file that logging_collector wrote last, if it is on."""
+    """Return the file that logging_collector wrote last, or None if it is off."""
     listed = data_dir / "current_logfiles"
     lines = last_lines(listed) if listed.is_file() else []
     return next((data_dir / line.removeprefix("stderr ") for line in lines if line.startswith("stderr ")), None)

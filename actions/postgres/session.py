@@ -41,7 +41,10 @@ class PostgresSession:
         self._opening = asyncio.Lock()
 
     async def connection(self, timeout_s: float) -> Connection:
-        """The open connection (autocommit), or a new one. Raises ActionTimeout or ActionError; a dead one is found when it is used."""
+        """Return the open connection (autocommit), or open a new one. Raises ActionTimeout or ActionError.
+
+        A dead connection is detected only when it is used.
+        """
         async with self._opening:
             if self._connection is None or self._connection.closed:
                 self._connection = await self._open(timeout_s)
@@ -61,9 +64,9 @@ class PostgresSession:
     async def rows(
         self, query: LiteralString | Composed, parameters: Sequence[object] = (), *, timeout_s: float | None = None, once: bool = False
     ) -> list[TupleRow]:
-        """Ask one question. A kept connection that turns out dead is opened anew and asked again, unless `once`.
+        """Run one query and return its rows. If a reused connection turns out to be dead, reconnect and retry, unless `once` is set.
 
-        Raises ActionTimeout, ActionError when there is no connection, psycopg.Error with the server's own refusal.
+        Raises ActionTimeout, ActionError if it cannot connect, and psycopg.Error for an error from the server.
         """
         limit_s = self._instance.query_timeout_s if timeout_s is None else timeout_s
         kept = self._connection
@@ -86,12 +89,12 @@ class PostgresSession:
             raise
 
     async def live_connection(self, timeout_s: float) -> Connection:
-        """The connection, seen to answer just now."""
+        """Return the connection, after verifying that it responds."""
         await self.rows("SELECT 1", timeout_s=timeout_s)
         return await self.connection(timeout_s)
 
     async def drop(self) -> None:
-        """Close the connection; the next question opens a new one."""
+        """Close the connection. The next query opens a new one."""
         connection = self._connection
         self._connection = None
         if connection is not None:
@@ -99,7 +102,10 @@ class PostgresSession:
 
 
 async def _connect(conninfo: str, login: Login, **more: str) -> Connection:
-    """The library's own cancellation is fit for this: nothing was asked yet. Else a cluster without an encoding answers bytes."""
+    """Open a connection. psycopg's own cancellation is safe here, because no query has been sent yet.
+
+    The client encoding is set because a SQL_ASCII cluster would otherwise return bytes.
+    """
     full = make_conninfo(conninfo, client_encoding="UTF8", **more)
     return await psycopg.AsyncConnection.connect(full, autocommit=True, prepare_threshold=None, password=login.password)
 
@@ -108,7 +114,7 @@ async def _connect(conninfo: str, login: Login, **more: str) -> Connection:
 async def upstream_connection(
     instance: PostgresInstance, upstream: Upstream, login: Login, timeout_s: float, *, replication: bool = False
 ) -> AsyncIterator[Connection]:
-    """A short connection to `upstream`. Raises ActionTimeout or ActionError in one sentence when it cannot be had."""
+    """Open a short-lived connection to `upstream`. Raises ActionTimeout or ActionError if it cannot connect."""
     where = f"{upstream.node} at {upstream.host}:{upstream.port}"
     try:
         async with asyncio.timeout(timeout_s):
@@ -125,13 +131,13 @@ async def upstream_connection(
 
 
 async def fetch(connection: Connection, query: LiteralString | Composed, parameters: Sequence[object] = ()) -> list[TupleRow]:
-    """All rows of one question; none for a statement that returns nothing. No deadline: see `within`."""
+    """Run a query and return all rows, or an empty list if it has no result. It has no deadline; see `with_deadline`."""
     cursor = await connection.execute(query, parameters or None)
     return [] if cursor.description is None else await cursor.fetchall()
 
 
 async def within(connection: Connection, question: Coroutine[object, object, T], timeout_s: float) -> T:
-    """Await `question` on `connection`; after `timeout_s`, or when cancelled, shut its socket, so that nothing waits for the server."""
+    """Await `operation` on `connection`. On timeout or cancellation, shut down the socket, so that nothing waits for the server."""
     task = asyncio.ensure_future(question)
     try:
         done, _ = await asyncio.wait({task}, timeout=timeout_s)
@@ -153,7 +159,7 @@ async def _cut(connection: Connection, task: asyncio.Future[T]) -> None:
 
 
 def words_of(error: BaseException) -> str:
-    """An error's first telling line, without libpq's preface."""
+    """Return the first line of an error, without libpq's prefix."""
     lines = [line.strip() for line in str(error).splitlines() if line.strip()]
     first = lines[0] if lines else type(error).__name__
     return first.rpartition("FATAL:  ")[2].removeprefix("connection failed: ")

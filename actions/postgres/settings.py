@@ -1,4 +1,4 @@
-"""Change the role settings of a running server, and PROVE that the relevant processes have applied them.
+"""Change the role settings of a running server, and prove that the relevant processes have applied them.
 
 pg_reload_conf() is only a request; each process reads the configuration when it gets to it. A checkpointer in the middle of an fsync may
 take seconds, and until then commits do not wait for a standby. A startup process that has not reloaded yet may start one more receiver for
@@ -30,16 +30,16 @@ from actions.postgres.process import current_postmaster, nap, signal_member
 from actions.postgres.session import PostgresSession, words_of
 
 STARTUP_IDLE = "RecoveryRetrieveRetryInterval"
-"""The startup process got nothing more from any source, no receiver runs for it, and it waits before it looks again."""
+"""The wait event of a startup process that found no more WAL in any source, has no receiver, and is waiting to retry."""
 RESTORING = "RestoreCommand"
-"""The startup process waits for restore_command; before Postgres 15 it says nothing meanwhile."""
+"""The wait event of a startup process that is running restore_command. Before Postgres 15, it reports no event for that."""
 CHECKPOINTER_IDLE = ("CheckpointerMain", "CheckpointWriteDelay")
-"""Idle, or pausing between two pages of a checkpoint that is spread over minutes: it reads the settings before it sleeps in either."""
+"""The checkpointer is idle, or pausing between two pages of a spread checkpoint. It reloads the settings before either sleep."""
 DELAYED = "RecoveryApplyDelay"
 GRACE_POLLS = 20
-"""About 0.1 s: a startup process that is not busy ends its receiver within 5 ms."""
+"""About 0.1 s. A startup process that is not busy stops its receiver within 5 ms."""
 STUCK_POLLS = 50
-"""About 0.3 s in which replay has not moved: somebody's query may hold it up."""
+"""About 0.3 s without replay progress, after which a client's query is suspected of blocking it."""
 END_WHO_HOLDS_REPLAY_UP = """
 SELECT pg_terminate_backend(client.pid)
 FROM pg_stat_activity AS startup, pg_stat_activity AS client
@@ -49,27 +49,29 @@ WHERE startup.backend_type = 'startup' AND client.backend_type = 'client backend
       WHERE wanted.pid = startup.pid AND NOT wanted.granted AND held.pid = client.pid AND held.granted)
     ELSE client.xact_start IS NOT NULL AND (startup.wait_event_type = 'BufferPin' OR startup.wait_event LIKE 'RecoveryConflict%') END
 """
-"""(pg_blocking_pids knows nothing of the startup process.)"""
+"""Terminates the sessions that block replay. pg_blocking_pids does not work for the startup process."""
 ELSEWHERE = frozenset({"command line", "environment variable", "database", "user", "database user"})
 """Sources of a setting that no file overrides."""
 SURE_LOOKS = 20
 SLOW_ARCHIVE_S = 0.2
 TARGETS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
 NO_TARGET = {**dict.fromkeys(TARGETS, ""), "recovery_target_timeline": "latest"}
-"""Against what a restore to a point in time leaves in a configuration. A standby obeys it: replay pauses there for good, or the server
-promotes itself; and whoever is promoted there has lost what came after."""
+"""Overrides the settings that a point-in-time restore leaves in a configuration.
+
+A standby obeys them: replay pauses at the target indefinitely, or the server promotes itself. A promotion there loses all later data.
+"""
 
 
 async def change_settings(instance: PostgresInstance, session: PostgresSession, settings: Mapping[str, str]) -> None:
-    """Make these role settings durable and have every process asked to take them. Skips what stands already.
+    """Write these role settings durably and request a reload. Settings that already have their value are not rewritten.
 
-    Each has to stand in postgresql.auto.conf, an empty one, too: only there it counts before what another file says.
+    Each must be in postgresql.auto.conf, even if empty, because only there does it override the other configuration files.
     """
     assert set(settings) <= set(ROLE_SETTINGS), f"not quorate's to set: {settings.keys()}"
     standing = await asyncio.to_thread(standing_role_settings, instance.data_dir)
     changed = {name: value for name, value in settings.items() if standing.get(name) != value}
     if changed and (await session.rows("SELECT current_setting('allow_alter_system', true)"))[0][0] == "off":
-        await asyncio.to_thread(write_role_settings, instance.data_dir, changed)  # then nobody else writes the file either
+        await asyncio.to_thread(write_role_settings, instance.data_dir, changed)  # without ALTER SYSTEM, the server does not write it
         changed = {}
     for name, value in changed.items():
         await session.rows(SQL("ALTER SYSTEM SET {} = {}").format(Identifier(name), Literal(value)))
@@ -79,13 +81,13 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
 
 
 async def configured_target(instance: PostgresInstance) -> str:
-    """The recovery target in the configuration files, as `name = 'value'`; empty if there is none. Raises ActionError."""
+    """Return the recovery target in the configuration files as `name = 'value'`, or an empty string. Raises ActionError."""
     values = await asyncio.gather(*(read_setting(instance, name) for name in TARGETS))
     return next((f"{name} = '{value}'" for name, value in zip(TARGETS, values, strict=True) if value), "")
 
 
 async def refuse_target(instance: PostgresInstance, session: PostgresSession) -> None:
-    """Stop a standby that somebody else started with a recovery target, and say so in an ActionError: quorate starts it without."""
+    """Stop a standby that was started with a recovery target outside quorate, and raise ActionError. quorate restarts it without one."""
     query = "SELECT name FROM unnest(%s::text[], %s::text[]) AS own (name, value) WHERE current_setting(name) <> value"
     found = await session.rows(query, (list(NO_TARGET), list(NO_TARGET.values())))
     running = current_postmaster(instance.data_dir)
@@ -97,7 +99,7 @@ async def refuse_target(instance: PostgresInstance, session: PostgresSession) ->
 
 
 async def _until_seen(session: PostgresSession, name: str, value: str) -> None:
-    """The postmaster has read it: our own session has. A setting that stays different is set elsewhere, with precedence."""
+    """Wait until this session has the new value, which proves that the postmaster has it. Raises ActionError if it is overridden."""
     for look in range(1000):
         rows = await session.rows("SELECT current_setting(%s)", (name,))
         if rows[0][0] == value:
@@ -109,19 +111,21 @@ async def _until_seen(session: PostgresSession, name: str, value: str) -> None:
 
 
 async def checkpointer_has_taken(instance: PostgresInstance, session: PostgresSession) -> None:
-    """Return when the checkpointer has read the configuration after this call: from then on commits know whether they have to wait."""
+    """Wait until the checkpointer has reloaded the configuration after this call. From then on, commits know whether to wait."""
     pid = (await _where(session, "checkpointer"))[0]
     signal_member(pid, instance.data_dir, signal.SIGHUP)
     await until(lambda: _sleeps_in(session, "checkpointer", *CHECKPOINTER_IDLE))
 
 
 async def startup_has_taken(instance: PostgresInstance, session: PostgresSession) -> None:
-    """Return when the startup process has read the configuration after this call and no receiver is left.
+    """Wait until the startup process has reloaded the configuration after this call and no receiver is left.
 
-    Proof is that it was seen asleep where a SIGHUP wakes it; or, replaying a backlog, that it went on by two records; or, paused, that it
-    woke twice: it looks before each. A receiver that outlives GRACE_POLLS (the startup process is busy elsewhere) is ended by us.
-    So is who holds replay up: a failover cannot wait for a report, and Postgres would wait for max_standby_streaming_delay. Raises
-    ArchiveHangs when the startup process waits for a program that does not end: it hears nothing meanwhile.
+    It checks for a reload before each record and each sleep, so any of these proves it: it is asleep in a wait that SIGHUP interrupts; it
+    has advanced twice while replaying a backlog; or it has woken twice while paused.
+
+    A receiver that outlives GRACE_POLLS, because the startup process is busy, is terminated. So are the sessions that block replay:
+    Postgres would wait for max_standby_streaming_delay, and a failover cannot. Raises ArchiveHangs if the startup process is waiting for a
+    hung restore_command, during which it does not reload.
     """
     startup, _ = await _where(session, "startup")
     signal_member(startup, instance.data_dir, signal.SIGHUP)
@@ -147,9 +151,10 @@ async def startup_has_taken(instance: PostgresInstance, session: PostgresSession
 
 
 async def replay_is_at_the_end(instance: PostgresInstance, session: PostgresSession, goes_on: Callable[[], None]) -> None:
-    """Return when everything that was here has been replayed. `goes_on`: told as it moves on.
+    """Wait until all local WAL has been replayed, and call `on_progress` as replay advances.
 
-    A receiver is started only after that; on a busy upstream the startup process is never idle again.
+    A running receiver also proves that, because it is started only afterwards. With a busy upstream, the startup process is never idle
+    again.
     """
     progress = ReplayProgress(session, goes_on)
     end = ReplayEnd(instance, session)
@@ -159,9 +164,9 @@ async def replay_is_at_the_end(instance: PostgresInstance, session: PostgresSess
 
 
 async def has_replayed_all(instance: PostgresInstance, session: PostgresSession, polls: int) -> bool:
-    """Whether everything that is here has been replayed and nothing is received. Replay itself is not waited for.
+    """Return whether all local WAL has been replayed and none is being received. This does not wait for replay itself.
 
-    Between two sleeps the startup process asks the archive, too: `polls` says for how long that is waited for.
+    Between two sleeps, the startup process also tries the archive. `polls` limits the wait for that.
     """
     end = ReplayEnd(instance, session)
     replayed = await _replayed(session)
@@ -179,19 +184,19 @@ async def has_replayed_all(instance: PostgresInstance, session: PostgresSession,
 
 
 async def startup_is_idle(session: PostgresSession) -> bool:
-    """Whether no source has what comes next: not what is here, no archive, no upstream."""
+    """Return whether the startup process found no more WAL in pg_wal, in the archive or on an upstream."""
     return await _sleeps_in(session, "startup", STARTUP_IDLE)
 
 
 async def replay_is_delayed(session: PostgresSession) -> bool:
-    """By recovery_min_apply_delay, on purpose: it comes to its end when it may, and nothing is late before."""
+    """Return whether replay is waiting for recovery_min_apply_delay. That is deliberate, and does not count as a stall."""
     return await _sleeps_in(session, "startup", DELAYED)
 
 
 class ReplayEnd:
     """Proves that all local WAL has been replayed.
 
-    Seeing the startup process idle once is not enough: when its receiver exits, it sleeps BEFORE it reads what the receiver last wrote. It
+    Seeing the startup process idle once is not enough: when its receiver exits, it sleeps before it reads what the receiver last wrote. It
     is therefore woken, and must become idle again without having found anything. With a slow archive it is never idle, because its retry
     interval has passed by the time restore_command fails. Then pg_wal is read instead.
     """
@@ -204,11 +209,11 @@ class ReplayEnd:
 
     @property
     def is_near(self) -> bool:
-        """Whether it was idle at all."""
+        """Whether the startup process has been seen idle at least once."""
         return self._woken_at is not None
 
     async def is_reached(self) -> bool:
-        """Once at each poll."""
+        """Return whether the end of the local WAL has been reached. Call this once per poll."""
         if not await startup_is_idle(self._session):
             self._polls += 1
             return self._polls % STUCK_POLLS == 0 and await self._only_asks_the_archive()
@@ -237,13 +242,13 @@ class ReplayProgress:
         self._stuck_polls = 0
 
     async def look(self) -> None:
-        """Once at each poll."""
+        """Report progress, or terminate the sessions that block a stalled replay. Call this once per poll."""
         before = self._replayed
         replayed = await _replayed(self._session)
         if replayed > before:
             self._replayed = replayed
             self._stuck_polls = 0
-            if before >= 0:  # the first look tells of no progress
+            if before >= 0:  # the first poll only sets the baseline
                 self._goes_on()
             return
         self._stuck_polls += 1
@@ -254,7 +259,7 @@ class ReplayProgress:
 
 
 async def _where(session: PostgresSession, kind: str) -> tuple[int, str]:
-    """Pid and wait event of one of the server's own processes; (0, "") when there is none."""
+    """Return the pid and wait event of a background process, or (0, "") if it is not running."""
     rows = await session.rows("SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type = %s", (kind,))
     return (int(rows[0][0]), str(rows[0][1] or "")) if rows else (0, "")
 
@@ -278,7 +283,7 @@ class RecoveryStatus:
     in_recovery: bool
     received_lsn: int
     replayed_lsn: int
-    """Both 0 on a primary."""
+    """Both LSNs are 0 on a primary."""
 
     @property
     def position_lsn(self) -> int:
@@ -286,7 +291,7 @@ class RecoveryStatus:
 
 
 async def read_recovery_status(session: PostgresSession) -> RecoveryStatus:
-    """Ask whether it is in recovery and how far it has come. Raises ActionError."""
+    """Return whether the server is in recovery, with its received and replayed positions. Raises ActionError."""
     try:
         rows = await session.rows(
             "SELECT r.recovering, CASE WHEN r.recovering THEN pg_last_wal_receive_lsn() END,"

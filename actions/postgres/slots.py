@@ -29,7 +29,7 @@ _IDLE = "SELECT slot_name FROM pg_replication_slots WHERE NOT active AND slot_na
 
 
 async def drop_slots(session: PostgresSession, which: str, arguments: Iterable[object]) -> None:
-    """Drop the slots that a query names. Best effort: one that is in use again stays."""
+    """Drop the slots that a query returns. Best effort: a slot that is active again stays."""
     with contextlib.suppress(ActionError, psycopg.Error):
         for row in await session.rows(which, tuple(arguments)):
             with contextlib.suppress(psycopg.Error):
@@ -37,17 +37,20 @@ async def drop_slots(session: PostgresSession, which: str, arguments: Iterable[o
 
 
 async def drop_slots_of_former_members(session: PostgresSession, members: Iterable[str]) -> None:
-    """On the leader: drop the idle slots of nodes that are not `members`."""
+    """Drop the leader's inactive slots of nodes that are not in `members`."""
     await drop_slots(session, _OF_NO_MEMBER, (SLOT_PREFIX, [slot_name(node) for node in members]))
 
 
 async def drop_kept_slots(instance: PostgresInstance, session: PostgresSession) -> None:
-    """On a standby that no agent looks after any more: nobody moves its copies of the leader's slots on."""
+    """Drop a standby's copies of the leader's slots when its agent stops managing it, because nothing would advance them."""
     await drop_slots(session, _IDLE, (list(instance.kept_slots),))
 
 
 async def keep_slots(instance: PostgresInstance, session: PostgresSession, upstream: Upstream | None) -> None:
-    """Have each of the instance's slots here, as far as `upstream` has it; None: this one leads. Raises ActionError and psycopg.Error."""
+    """Create the instance's `kept_slots` and advance them to their positions on `upstream`, which is None on the leader.
+
+    Raises ActionError and psycopg.Error.
+    """
     names = list(instance.kept_slots)
     wanted = dict.fromkeys(names) if upstream is None else await _read_slots(instance, upstream, names)
     own = {str(name): lsn for name, lsn in await session.rows(_OWN, (names,))}
@@ -59,7 +62,7 @@ async def keep_slots(instance: PostgresInstance, session: PostgresSession, upstr
 
 
 async def _read_slots(instance: PostgresInstance, upstream: Upstream, names: list[str]) -> dict[str, str | None]:
-    """Where each slot is that the leader has."""
+    """Return the restart LSN of each of the slots that the upstream has."""
     async with upstream_connection(instance, upstream, instance.replication, SLOTS_S, replication=True) as connection:
         if connection.info.server_version < 150000:
             return {}

@@ -73,7 +73,7 @@ _LAST_COMMIT = re.compile(r"last completed transaction was at log time (.*)")
 
 @dataclass(frozen=True, slots=True)
 class Replayed:
-    """How far a staged server has come. `last_commit_wall_s` is None if no commit followed the start of the backup."""
+    """How far a staged server has replayed. `last_commit_wall_s` is None if no commit followed the start of the backup."""
 
     is_promoted: bool
     last_commit_wall_s: float | None
@@ -97,12 +97,12 @@ class DamagedArchive(ActionError):
 
 
 async def _ignore_process(_pid: int) -> None:
-    """The default, for a caller that calls `Stage.close` itself."""
+    """Do nothing. This is the default for a caller that calls `Stage.close` itself."""
 
 
 @dataclass(frozen=True, slots=True)
 class Supervision:
-    """The caller's part in a stage. `check` is called twice a second, and may raise to end the work."""
+    """The caller's callbacks and limits for a stage. `check` is called twice a second, and may raise to abort the work."""
 
     progress: Callable[[str, float | None], None] = lambda _text, _fraction: None
     adopt: Callable[[int], Awaitable[None]] = _ignore_process
@@ -112,7 +112,7 @@ class Supervision:
 
 
 def staged_bytes(data_bytes: int) -> int:
-    """The space for a staged copy, with a margin for its WAL."""
+    """Return the space needed for a staged copy, with a margin for its WAL."""
     return data_bytes + data_bytes // 5
 
 
@@ -149,7 +149,7 @@ class Stage:
         return replayed
 
     async def restore_to_commit(self, source: Source, commit_wall_s: float | None, *, maps_tablespaces: bool = True) -> Replayed:
-        """Like `restore`, but replay nothing after the commit of this exact time. None: nothing after the end of the backup.
+        """Like `restore`, but stop after the commit with exactly this time, or at the end of the backup if it is None.
 
         Postgres can stop after a commit only by its transaction ID, which it logs when it stops just before that commit.
         """
@@ -186,7 +186,7 @@ class Stage:
         return await self._watched(self._replay(None))
 
     async def promote(self, highest_timeline: int) -> None:
-        """End the recovery on a timeline above `highest_timeline` and those of the repository, unless it has ended."""
+        """Promote the server to a timeline above `highest_timeline` and those of the repository, unless it is already promoted."""
         if not (await self.resume()).is_promoted:
             await asyncio.to_thread(self._reserve_timelines, highest_timeline)
             await self._watched(self._promote())
@@ -210,7 +210,7 @@ class Stage:
         await asyncio.to_thread(self._tidy)
 
     async def close(self) -> None:
-        """End the server at once."""
+        """Stop the server immediately."""
         hurried = replace(self.instance, stop_timeout_s=1.0)
         if current_postmaster(hurried.data_dir) is not None:
             with contextlib.suppress(ActionError):
@@ -219,7 +219,7 @@ class Stage:
             await Fence(hurried, PostgresSession(hurried), 5.0).apply(Guard())
 
     async def discard(self) -> None:
-        """End the server and delete the directory."""
+        """Stop the server and delete the directory."""
         await self.close()
         await self.stanza.end_restore(self.instance.data_dir)
         await asyncio.to_thread(delete, self.directory)
@@ -242,7 +242,7 @@ class Stage:
 
     @property
     def socket_dir(self) -> Path:
-        """The directory, under a shorter name if its own is too long for a socket."""
+        """The stage's directory, or a shorter path to it through /proc if its own path is unsuitable for a socket."""
         postmaster = None if self._is_short else current_postmaster(self.instance.data_dir)
         return self.directory if postmaster is None else Path(f"/proc/{postmaster.pid}/cwd/..")
 
@@ -278,13 +278,19 @@ class Stage:
             raise DamagedBackup(f"cannot restore the files of backup {source.backup.label}: {as_damage(str(error))}") from error
 
     def _refuse_new_tablespaces(self) -> None:
-        """The WAL record that creates a tablespace has its location, so its replay would write into the member's own files."""
+        """Raise ActionError if the member has a tablespace that the backup lacks.
+
+        The WAL record that creates a tablespace contains its location, so replaying it would write into the member's own files.
+        """
         own, staged = (set((each.data_dir / places.TABLESPACES).glob("*")) for each in (self.stanza.instance, self.instance))
         if new := sorted({link.name for link in own} - {link.name for link in staged}):
             raise ActionError(f"the tablespace with OID {new[0]} is newer than the backup, and cannot be relocated. Take a new backup")
 
     async def _libraries(self) -> str:
-        """Some extensions make their databases unusable unless they are preloaded. A new host has its configuration in the backup."""
+        """Return shared_preload_libraries from the member's configuration or, on a new host, from the backup's.
+
+        Some extensions make their databases unusable unless they are preloaded.
+        """
         member = self.stanza.instance
         for instance in (member, replace(member, data_dir=self.instance.data_dir)):
             with contextlib.suppress(ActionError):
@@ -318,7 +324,7 @@ class Stage:
         _write_settings(self.directory / TARGET_FILE, settings)
 
     def _reserve_timelines(self, highest: int) -> None:
-        """A promotion takes the first number after the target timeline that has no history file."""
+        """Create placeholder history files up to `highest`. A promotion takes the first later number that has no history file."""
         target = int(files.read_bytes(self.directory / "timeline"))
         if highest - target > files.MAX_PLACEHOLDERS:
             raise ActionError(f"timeline {highest} is too far ahead of the restored timeline {target}")
@@ -326,7 +332,10 @@ class Stage:
             files.write_durably(files.history_path(self.instance.data_dir, number), files.PLACEHOLDER.encode())
 
     def _tidy(self) -> None:
-        """The placeholders must never reach the archive, which may have real files with their names."""
+        """Turn the staged data into an ordinary, sealed data directory.
+
+        The placeholders are removed because they must never reach the archive, which may have real files with their names.
+        """
         data_dir = self.instance.data_dir
         files.forget_futures(data_dir, tuple(each for each in files.known_histories(data_dir) if files.is_placeholder(data_dir, each)))
         files.write_durably(data_dir / files.AUTO_CONF, files.read_bytes(self.directory / files.AUTO_CONF))
@@ -337,7 +346,11 @@ class Stage:
     # ------------------------------------------------------------------ the server
 
     async def _replay(self, source: Source | None) -> Replayed:
-        """The WAL may raise a limit, which stops the replay. The control file then has the new value, and the server is restarted."""
+        """Run the server until it reaches its target.
+
+        The WAL may raise a limit such as max_connections, which stops the replay. The control file then has the new value, and the server
+        is restarted with it.
+        """
         data_dir = self.instance.data_dir
         for _ in range(MAX_STARTS):
             settings = await self._primary_settings()
@@ -356,7 +369,7 @@ class Stage:
         return {**{name: str(value) for name, value in facts.floors.items()}, **facts.wal_settings}
 
     async def _start(self, settings: Mapping[str, str]) -> Callable[[], bool]:
-        """Returns a function that tells whether the server is still running."""
+        """Start the server unless it is running. Return a function that reports whether it is still running."""
         data_dir = self.instance.data_dir
         if current_postmaster(data_dir) is not None:
             return lambda: current_postmaster(data_dir) is not None
@@ -373,7 +386,7 @@ class Stage:
         return lambda: server.poll() is None
 
     async def _wait(self, source: Source | None, is_alive: Callable[[], bool]) -> Replayed | None:
-        """None if the server has exited."""
+        """Wait until the server has reached its target, and report progress. Return None if it has exited."""
         while is_alive():
             if (replayed := await self._state()) is not None:
                 return replayed
@@ -387,7 +400,10 @@ class Stage:
         return None
 
     async def _state(self) -> Replayed | None:
-        """None while the server is replaying. Postgres cannot pause before it accepts connections, and promotes itself instead."""
+        """Return the result, or None while the server is replaying.
+
+        Postgres cannot pause before it accepts connections, and promotes itself instead.
+        """
         if not await asyncio.to_thread(self._accepts_connections):
             return None
         session = self.session()
@@ -402,7 +418,7 @@ class Stage:
         return Replayed(not in_recovery, last_commit_wall_s, int(lsn or 0)) if is_paused or not in_recovery else None
 
     def _accepts_connections(self) -> bool:
-        """Refused connections would fill the log, whose growth is the sign of progress."""
+        """Check the status in postmaster.pid. Refused connections would fill the log, whose growth is the sign of progress."""
         return last_lines(self.instance.data_dir / "postmaster.pid")[-1:] in (["ready"], ["standby"])
 
     def _has_stopped_replaying(self) -> bool:
@@ -413,7 +429,7 @@ class Stage:
         session = self.session()
         try:
             await session.rows("SELECT pg_wal_replay_resume()")
-            while (await session.rows("SELECT pg_is_in_recovery()"))[0][0]:  # noqa: ASYNC110 (another process changes it)
+            while (await session.rows("SELECT pg_is_in_recovery()"))[0][0]:  # noqa: ASYNC110 - another process changes it
                 await asyncio.sleep(POLL_S)
         except psycopg.Error as error:
             raise ActionError(f"cannot promote the restored copy: {await asyncio.to_thread(self._error)}") from error
@@ -435,7 +451,7 @@ class Stage:
         return ActionError(f"the restored copy failed to start: {cause}")
 
     async def _watched(self, work: Awaitable[T]) -> T:
-        """End the work if it fills the disk or stalls, or if the caller's check raises."""
+        """Await the work, and cancel it if it fills the disk or stalls, or if the caller's check raises."""
         task = asyncio.ensure_future(work)
         logged_bytes = 0
         silent_s = 0.0
@@ -445,7 +461,8 @@ class Stage:
                 await asyncio.to_thread(require_space, self.directory.parent, self._supervision.reserve_bytes, "the restore to continue")
                 with contextlib.suppress(FileNotFoundError):  # pgBackRest has timeouts of its own
                     size = (await asyncio.to_thread(self.instance.log_file.stat)).st_size
-                    logged_bytes, silent_s = size, silent_s + WATCH_S if size == logged_bytes else 0.0
+                    silent_s = silent_s + WATCH_S if size == logged_bytes else 0.0
+                    logged_bytes = size
                 if silent_s > STALL_S:
                     raise ActionError(f"the restored copy has made no progress for {STALL_S / 60:.0f} min")
             return task.result()

@@ -45,7 +45,7 @@ class Selection:
 
 
 async def select_tables(stage: Stage, database: str, names: Sequence[str]) -> Selection:
-    """A table includes its partitions and child tables. Raises ActionError if the copy lacks something."""
+    """Resolve table names, including their partitions and child tables. Raises ActionError if the copy lacks the database or a table."""
     databases = [name for (name,) in await stage.rows(DATABASES)]
     if database not in databases:
         known = clean(", ".join(databases[:MAX_NAMED]), 200)
@@ -81,7 +81,7 @@ async def dump(stage: Stage, selection: Selection, file: Path, reserve_bytes: in
 
 
 async def _run_pg_dump(stage: Stage, selection: Selection, file: Path) -> None:
-    """The database is named in the environment, because pg_dump would read an argument as a connection string."""
+    """Run pg_dump. The database is named in the environment, because pg_dump would read an argument as a connection string."""
     tables = (f"--table={_literal_pattern(schema)}.{_literal_pattern(name)}" for schema, name in selection.tables)
     output = ("--format=custom", "--compress=1", f"--file={file}")
     arguments = (*stage.client_options, *output, "--strict-names", *tables)

@@ -18,7 +18,7 @@ _PROGRESS = re.compile(r"^\s*\d+/\d+ .*\((\d+)%\).*$", re.MULTILINE)
 
 
 async def check_integrity(stage: Stage, progress: Callable[[str, float | None], None]) -> tuple[str, ...]:
-    """Returns the programs that could be used, and may leave the server stopped. Raises ActionError if the data is damaged."""
+    """Run the available checking programs and return their names. May leave the server stopped. Raises ActionError on damage."""
     ((has_checksums, has_amcheck),) = await stage.rows(FEATURES)
     used = []
     if has_amcheck and await asyncio.to_thread(_is_installed, stage, "pg_amcheck"):

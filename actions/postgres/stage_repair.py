@@ -1,7 +1,7 @@
 """Make a staged copy usable: every database that existed at the target can be read, and the group's roles can log in.
 
-Postgres stops at the first commit after a target time, so it replays the beginning of that transaction. On a quiet database, that is the
-accident itself. A promotion rolls the transaction back and releases its locks, but it does not bring back the files of a dropped database.
+Postgres stops at the first commit after a target time, so it replays the beginning of that transaction. On an idle database, that is the
+unwanted change itself. A promotion rolls it back and releases its locks, but does not bring back the files of a dropped database.
 """
 
 from __future__ import annotations

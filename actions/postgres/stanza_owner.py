@@ -23,7 +23,7 @@ from agent.toolkit.words import clean
 OWNER_FILE = "quorate.owner"
 RENEW_S = 30.0
 SILENCE_S = 3 * RENEW_S
-"""A group that has written nothing for this long is taken to be lost."""
+"""A group that has written nothing for this long is considered lost."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,7 +36,7 @@ class Claim:
     wall_s: float
 
     def is_same_group(self, other: Claim) -> bool:
-        """A group stays the same while its members are replaced one at a time, and when it loses its coordinator."""
+        """Return whether the claims share a member. A group keeps its identity when its members are replaced or its coordinator is lost."""
         return not set(self.members).isdisjoint(other.members)
 
     @property
@@ -50,7 +50,10 @@ async def readable_repositories(stanza: Stanza) -> list[Repository]:
 
 
 async def read_claim(stanza: Stanza, repository: Repository) -> Claim | None:
-    """A file that makes no sense counts as none, so that its owner replaces it. pgBackRest may print warnings before it."""
+    """Return a repository's claim, or None. An invalid file counts as none, so that its owner replaces it.
+
+    Only the last line is parsed, because pgBackRest may print warnings before it.
+    """
     content = await stanza.archived_text(repository, OWNER_FILE)
     try:
         return loads(Claim, content.splitlines()[-1].encode()) if content else None
@@ -64,7 +67,7 @@ async def other_owner(stanza: Stanza, repository: Repository, own: Claim) -> Cla
 
 
 async def write_claim(stanza: Stanza, number: int, claim: Claim) -> None:
-    """The member's data directory must hold the stanza's cluster. Raises ActionError."""
+    """Archive the claim in one repository. The member's data directory must hold the stanza's cluster. Raises ActionError."""
     try:
         with tempfile.TemporaryDirectory(prefix="quorate-") as directory:
             file = Path(directory, OWNER_FILE)
@@ -82,7 +85,7 @@ def _write(file: Path, claim: Claim, owner_uid: int) -> None:
 
 
 async def last_write_wall_s(stanza: Stanza, repositories: Sequence[Repository]) -> float:
-    """When any server last archived WAL or a claim. Release 0.2.0 writes no claims."""
+    """Return when any server last archived WAL or a claim. Release 0.2.0 writes no claims."""
     times = [0.0]
     for repository in repositories:
         times += (await stanza.archived(repository)).values()

@@ -27,9 +27,9 @@ CONFLICT = 409
 FORBIDDEN = 403
 GOOD = range(200, 300)
 ATTEMPTS = 3
-"""So often a write is tried that finds something else than was read just before."""
+"""How many times a write is tried if its compare-and-set fails."""
 FILTERED = "X-Consul-Results-Filtered-By-ACLs"
-"""Consul left out what the token may not see."""
+"""The response header that is set if Consul omitted results that the token may not read."""
 
 T = TypeVar("T")
 Operation = dict[str, dict[str, Any]]
@@ -46,7 +46,7 @@ class Entry:
 
     @classmethod
     def of(cls, raw: dict[str, Any]) -> Entry:
-        """What Consul says of a key."""
+        """Build an entry from Consul's JSON."""
         return cls(str(raw["Key"]), int(raw["ModifyIndex"]), base64.b64decode(raw["Value"] or "").decode("utf-8", "replace"))
 
 
@@ -61,22 +61,22 @@ class ConsulClient:
         self._options = options
         self._urls = UrlRotation(options.url)
         self._name = "Consul"
-        """With the URL of the last request."""
+        """The name in messages. It includes the URL of the last request."""
 
     async def read(self, path: str) -> Any:
-        """What is there now, as the cluster's leader knows it."""
+        """Read an API path with a consistent read, through Consul's leader."""
         return self._parsed(await self._ask("GET", f"/v1/{quote(path)}?consistent=1", None))
 
     async def read_keys(self, first: str, folder: str) -> tuple[Entry, tuple[Entry, ...]]:
-        """One key and all keys below a folder, from one moment. One that is not there is an empty entry of index 0."""
+        """Read one key and all keys under a prefix in one transaction. A missing key is returned as an empty entry with index 0."""
         answer = await self._ask("PUT", "/v1/txn?consistent=1", (key("get-or-empty", first), key("get-tree", folder)))
         found = [Entry.of(each["KV"]) for each in self._parsed(answer)["Results"] or ()]
-        if not found:  # Consul does not refuse whom it shows nothing
+        if not found:  # without permission, Consul returns nothing instead of an error
             raise self._denied()
         return found[0], tuple(found[1:])
 
     async def write(self, operations: Sequence[Operation]) -> None:
-        """All operations or none. ConsulRefused when one of them found something else than it compares with."""
+        """Apply all operations atomically. Raises CasConflict if a compare-and-set fails."""
         answer = await self._ask("PUT", "/v1/txn", operations)
         if answer.status == CONFLICT and "stale" in answer.text:
             raise ConsulRefused
@@ -111,13 +111,13 @@ class ConsulClient:
 
 
 def token_header(options: ConsulAccess, variable: str = "") -> dict[str, str]:
-    """The header with the current token. Without one in the options, it is taken from the environment variable. Raises ActionError."""
+    """Return the header with the current token, from the options or else from the environment variable. Raises ActionError."""
     token = secret_of("token_file", options.token_file, variable) if options.token is None else options.token.get_secret_value()
     return {} if token is None else {"X-Consul-Token": token}
 
 
 async def insist(turn: Callable[[], Awaitable[T]], what: str) -> T:
-    """Turn it, anew when something else stands there than was read just before. Raises ActionError when that goes on."""
+    """Run `attempt`, and retry it if its compare-and-set fails. Raises ActionError if every attempt fails that way."""
     for _ in range(ATTEMPTS):
         with contextlib.suppress(ConsulRefused):
             return await turn()
@@ -125,7 +125,7 @@ async def insist(turn: Callable[[], Awaitable[T]], what: str) -> T:
 
 
 def key(verb: str, name: str, value: str | None = None, index: int | None = None) -> Operation:
-    """One operation on a key; `index`: that of the reading it rests on, 0 for a key that is not there."""
+    """Build one KV operation. `index` is the ModifyIndex to compare with, or 0 for a key that must not exist."""
     raw: dict[str, Any] = {"Verb": verb, "Key": name}
     if value is not None:
         raw["Value"] = base64.b64encode(value.encode()).decode("ascii")

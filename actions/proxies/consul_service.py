@@ -80,7 +80,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
             raise ActionError(self._complaint(strangers))
 
     async def _turn(self, leader: Leader, guard: Guard) -> tuple[str, ...]:
-        """The nodes that have others of the same name."""
+        """Update the instance if necessary, and return the other nodes that have a service of the same name."""
         own, strangers = await self._read()
         may_turn(leader, own.mark, f"Consul service {self._options.name}")
         if not self._is_right(own, leader):
@@ -89,7 +89,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
         return strangers
 
     async def _read(self) -> tuple[Instance, tuple[str, ...]]:
-        """Our instance, and the nodes that have others of the same name."""
+        """Return quorate's instance, and the other nodes that have a service of the same name."""
         found = await self._client.read(f"catalog/service/{self._options.name}")
         own = next((each for each in found if each["Node"] == self._node), None)
         strangers = tuple(sorted({str(each["Node"]) for each in found} - {self._node}))
@@ -105,7 +105,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
         )
 
     def _registration(self, leader: Leader, index: int) -> tuple[Operation, ...]:
-        """The node and its one service, if the service is still that of `index`."""
+        """Return the operations that register the node and its service, provided that the service still has `index`."""
         mark = {"group": leader.group, "epoch": str(leader.epoch), "node": leader.node}
         service = {
             "ID": self._options.name,

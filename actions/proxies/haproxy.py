@@ -23,7 +23,7 @@ from agent.toolkit.words import clean
 
 ANSWER_LIMIT_BYTES = 1 << 20
 _MAINT = 0x01 | 0x02 | 0x20
-"""Bits of srv_admin_state: by the socket, by a server that it tracks, for a name that does not resolve. Others are no maintenance."""
+"""The srv_admin_state bits for maintenance: set through the socket, inherited from a tracked server, or for a DNS failure."""
 _DRAIN = 0x08 | 0x10
 _RUNNING = 2
 
@@ -32,9 +32,9 @@ class Others(StrEnum):
     """The state for HAProxy's servers other than the leader."""
 
     MAINT = "maint"
-    """No clients and no checks."""
+    """No clients and no health checks."""
     DRAIN = "drain"
-    """No new clients; checks go on, and clients with a persistence cookie still come."""
+    """No new clients. Health checks continue, and clients with a persistence cookie are still accepted."""
 
 
 class HAProxyOptions(EndpointOptions):
@@ -60,18 +60,18 @@ class Server:
 
     name: str
     running: bool
-    """Whether HAProxy sends it anybody; its own check may say no."""
+    """Whether HAProxy considers it up. Its health check may mark it down."""
     admin_state: int
     weight: int
     own_weight: int
-    """As the configuration has it."""
+    """The weight in HAProxy's configuration."""
 
     @property
     def is_ready(self) -> bool:
         return not self.admin_state & (_MAINT | _DRAIN)
 
     def is_out(self, how: Others) -> bool:
-        """Whether it is out in the wanted way: a server in maintenance drains nobody."""
+        """Return whether the server is out of service as `state` requires. Maintenance also satisfies `drain`."""
         return bool(self.admin_state & (_MAINT if how is Others.MAINT else _DRAIN | _MAINT))
 
 
@@ -124,7 +124,7 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
         return self._options.servers.get(leader.node, leader.node)
 
     def _judge(self, socket: str, servers: Sequence[Server], wanted: str) -> EndpointState:
-        """Where this one HAProxy sends clients."""
+        """Return where one HAProxy routes clients."""
         ready = [server.name for server in servers if server.is_ready and server.weight]
         if any(self._commands(servers, wanted)):
             return EndpointState(here=False, sentence=f"{named(socket)} routes clients to {', '.join(ready) or 'no server'}")
@@ -134,7 +134,7 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
         )
 
     def _commands(self, servers: Sequence[Server], wanted: str) -> Iterator[str]:
-        """What is missing. The leader comes before the others go: at no moment is there nobody."""
+        """Yield the commands that are still needed. The leader is enabled before the others are disabled, so a server is always ready."""
         options = self._options
         leading = next((server for server in servers if server.name == wanted), None)
         if leading is None:
@@ -161,7 +161,7 @@ async def read_servers(socket: str, backend: str) -> tuple[Server, ...]:
 
 
 def parse_servers(answer: str) -> tuple[Server, ...]:
-    """The servers that `show servers state` tells of, by the names of its columns. ValueError or KeyError for anything else."""
+    """Parse the output of `show servers state` by its column names. Raises ValueError or KeyError for any other text."""
     version, header, *lines = answer.strip().splitlines()
     if version != "1":
         raise ValueError("another format")
@@ -184,7 +184,7 @@ def named(socket: str) -> str:
 
 
 async def ask(socket: str, *commands: str) -> str:
-    """What HAProxy says to one line of commands; nothing but blank lines when it did them all. OSError when it cannot be reached."""
+    """Send commands on one line and return the response, which is blank if changes succeed. Raises OSError if HAProxy is unreachable."""
     if socket.startswith("/"):
         reader, writer = await asyncio.open_unix_connection(socket)
     else:

@@ -4,9 +4,9 @@ This is for the nginx on the leader's own host, which clients reach through a VI
 reload. One mistake makes it reject the whole configuration and keep the old one; the file is then restored, because it would prevent nginx
 from starting. Established connections stay where they are until the old leader is fenced.
 
-The running nginx is asked whether it loaded the file. The file has a second `server`, which returns the author of the last update and a
+The agent verifies that nginx has loaded the file. The file has a second `server`, which returns the author of the last update and a
 digest of the upstream, on one of two alternating ports. This is proof for two reasons. First, a worker has one configuration for its whole
-life, read at once, and the response is a constant of it; a worker that responds on the new port therefore routes to the new leader. Second,
+lifetime, and the response is a constant in it; a worker that responds on the new port therefore routes to the new leader. Second,
 a departing worker closes all its ports in one step, so once the old port is closed, no old worker accepts clients. (Workers that started
 with a host's initial file have no such port, and route clients nowhere.)
 
@@ -140,7 +140,8 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
     async def read_state(self, leader: Leader) -> EndpointState:
         text, mark = await self._file.read()
         answers = await self._answers()
-        epoch = max((each.epoch for each in (mark, *(answer.mark for answer in answers.values())) if each is not None), default=None)
+        marks = (mark, *(answer.mark for answer in answers.values()))
+        epoch = max((each.epoch for each in marks if each is not None), default=None)
         if not self._is_taken(leader, answers):
             return EndpointState(here=False, epoch=epoch, sentence=self._said(answers))
         here = text == self._text(leader, *answers)
@@ -173,7 +174,7 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         return "\n".join((f"upstream {options.upstream} {{", *(f"    {line};" for line in lines), "}"))
 
     def _answer(self, leader: Leader) -> str:
-        """What nginx says when it uses this upstream."""
+        """Return the response that nginx gives once it has loaded this upstream."""
         return f"{self._begin}{Mark.of(leader).text} {sha256(self._upstream(leader).encode()).hexdigest()[:16]}"
 
     def _body(self, leader: Leader, listen: str) -> str:
@@ -188,7 +189,10 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
     # ------------------------------------------------------------------ the running nginx
 
     async def _reload(self, before: str, text: str, *, runs: bool) -> None:
-        """Raises ActionError when nginx refuses, which is told from one that does not run yet: that one will begin with the new file."""
+        """Reload nginx. Raises ActionError if the command fails.
+
+        If nginx rejected the configuration, the previous file is restored. If it is not running yet, the new file is kept for its start.
+        """
         what = "the nginx reload command"
         ended = await run_command(what, self._options.reload, kept_environment(), self._options.timeout)
         if ended.code == 0:
@@ -200,15 +204,15 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         raise ActionError(f"{ended_badly(what, ended)}; nginx keeps its previous configuration, and {self._options.path} was restored")
 
     async def _until(self, wanted: Callable[[Answers], bool]) -> Answers:
-        """What nginx says once that is so, or when `timeout` has passed."""
+        """Poll nginx until its reports satisfy `condition` or `timeout` has passed, and return the last reports."""
         return await look_until(self._answers, wanted, self._options.timeout, POLL_S)
 
     def _is_taken(self, leader: Leader, answers: Answers) -> bool:
-        """Whether all workers that take clients use the upstream of this leader."""
+        """Return whether all workers that accept clients use this leader's upstream."""
         return [answer.text for answer in answers.values()] == [self._answer(leader)]
 
     def _said(self, answers: Answers) -> str:
-        """Where it sends clients, for people."""
+        """Describe where nginx routes clients."""
         options = self._options
         if not answers:
             missing = f"nginx is not running, or its {options.block} block does not include the file"
@@ -217,11 +221,11 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         return f"{self.name} routes clients to {' and '.join(nodes)}"
 
     async def _answers(self) -> Answers:
-        """By where they come from: none when it does not run with a file of ours, two while the workers of before leave."""
+        """Return the reports by listen address: none if nginx has not loaded quorate's file, two while old workers are exiting."""
         return {listen: answer for listen in self._options.listen if (answer := await self._ask(listen)) is not None}
 
     async def _ask(self, listen: str) -> LoadedUpstream | None:
-        """None: nobody listens there. ActionError: somebody else does, or nobody answers in time."""
+        """Return the report at one address, or None if nothing listens there. Raises ActionError for another server or a timeout."""
         said = await ask(listen, "GET / HTTP/1.0\r\n\r\n" * (self._options.block is Block.HTTP), self._options.timeout)
         if said is None:
             return None
@@ -231,7 +235,7 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
 
 
 async def ask(listen: str, request: str, timeout_s: float) -> str | None:
-    """The last line of the response. It is empty from a worker that is exiting, and None if nothing is listening."""
+    """Return the last line of the response. It is empty from a worker that is exiting, and None if nothing is listening."""
     found = bytearray()
     async with asking(f"nginx at {listen}", timeout_s):
         try:
@@ -250,7 +254,7 @@ async def ask(listen: str, request: str, timeout_s: float) -> str | None:
 
 
 def _reached(listen: str) -> tuple[str, int]:
-    """Where to ask a server that listens there: on all addresses, in a container, it is asked over loopback."""
+    """Return the host and port for connecting to a listen address. A wildcard address, as in a container, becomes loopback."""
     host, port = split_socket(listen)
-    everywhere = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - nobody listens here
+    everywhere = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - this does not bind a socket
     return everywhere.get(host, host), port

@@ -50,11 +50,11 @@ Socket = Annotated[str, AfterValidator(_socket)]
 """Where a server listens: `host:port`, `[v6]:port`, or the path of a Unix socket."""
 BaseUrl = Annotated[str, AfterValidator(_base_url)]
 Command = Annotated[tuple[Annotated[str, Field(min_length=1, max_length=4096)], ...], Field(min_length=1), AfterValidator(_program)]
-"""A program and its arguments; no shell."""
+"""A program and its arguments. No shell is used."""
 Word = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.:-]+$")]
-"""A name that other systems know: nothing in it that could end a command or a path."""
+"""A name in another system. It contains no character that could end a command or a path."""
 Folder = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*$")]
-"""The beginning of Consul's keys."""
+"""A prefix of Consul keys."""
 
 
 class EndpointOptions(BaseModel):

@@ -1,7 +1,7 @@
 """Helpers shared by the client routing types: addresses, update markers, files, fan-out to several servers, and error messages.
 
-This module knows no specific type. If the target system can store a little text beside its route, a `Mark` is kept there. A newer epoch
-then wins, and another group learns that the route is in use.
+This module knows no specific type. If the target system can store a little text beside its route, an `UpdateMark` is kept there. A newer
+epoch then wins, and another group learns that the route is in use.
 """
 
 from __future__ import annotations
@@ -26,29 +26,29 @@ from agent.toolkit.words import reason_of
 T = TypeVar("T")
 
 
-# ------------------------------------------------------------------ places
+# ------------------------------------------------------------------ addresses
 
 
 def split_socket(socket: str) -> tuple[str, int]:
-    """Host and port of a `Socket` that is no path."""
+    """Return the host and port of a `Socket` that is not a path."""
     host, _, port = socket.rpartition(":")
     return host.removeprefix("[").removesuffix("]"), int(port)
 
 
 def join_address(address: str, port: int) -> str:
-    """`host:port`, an IPv6 address in its brackets."""
+    """Return `host:port`, with an IPv6 address in brackets."""
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
 def port_of(leader: Leader, own: int | None) -> int:
-    """The signpost's own port if it has one, else the service's. ActionError when neither has."""
+    """Return the endpoint's configured port, or else the service's. Raises ActionError if there is neither."""
     port = own or leader.port
     if port is None:
         raise ActionError(f"the service of {leader.group} has no port; set `port` in this follows_leader entry")
     return port
 
 
-# ------------------------------------------------------------------ who turned it last
+# ------------------------------------------------------------------ the mark of the last update
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,12 +61,12 @@ class Mark:
 
     @classmethod
     def of(cls, leader: Leader) -> Mark:
-        """What this leader leaves."""
+        """Return the mark that this leader writes."""
         return cls(leader.group, leader.epoch, leader.node)
 
     @classmethod
     def read(cls, text: str) -> Mark | None:
-        """The mark that `text` is; None: it is none."""
+        """Parse a mark. Return None if the text is not a valid one."""
         try:
             raw = json.loads(text)
             return cls(str(raw["group"]), int(raw["epoch"]), str(raw["node"]))
@@ -75,12 +75,12 @@ class Mark:
 
     @property
     def text(self) -> str:
-        """One line."""
+        """The mark as one line of JSON."""
         return json.dumps(asdict(self))
 
 
 def may_turn(leader: Leader, mark: Mark | None, where: str) -> None:
-    """Raises Overtaken when a newer epoch stands there, ActionError when another group does. `where`: what a person finds it by."""
+    """Raise Superseded if the mark has a newer epoch, and ActionError if it belongs to another group. `label` names the route."""
     if mark is None:
         return
     if mark.group != leader.group:
@@ -107,19 +107,19 @@ class WholeFile:
         self._running: asyncio.Future[Any] | None = None
 
     async def read(self) -> str:
-        """What it holds; empty: there is none. ActionError when it cannot be read."""
+        """Return the content, or an empty string if the file does not exist. Raises ActionError if it cannot be read."""
         return await self._within_deadline(lambda: _read_text(self.path))
 
     async def write(self, text: str) -> None:
-        """Have it hold that. ActionError when it cannot be written."""
+        """Replace the content. Raises ActionError if the file cannot be written."""
         await self._within_deadline(lambda: _write_whole(self.path, text))
 
     async def _within_deadline(self, access: Callable[[], T]) -> T:
-        if self._running is not None and not self._running.done():  # whoever began it was cancelled, or gave up on it
+        if self._running is not None and not self._running.done():  # its caller was cancelled or timed out
             await asyncio.wait({self._running}, timeout=self._timeout_s)
             if not self._running.done():
                 raise ActionTimeout(f"an earlier access to {self.path} has not finished: its disk is not responding")
-            self._running.exception()  # nobody else asks for it
+            self._running.exception()  # retrieve it, so that asyncio does not log it
         self._running = running = in_thread(access, "file")
         async with asking(str(self.path), self._timeout_s):
             return await shielded(running)
@@ -134,17 +134,17 @@ class MarkedFile:
         self._file = WholeFile(path, timeout_s)
 
     async def read(self) -> tuple[str, Mark | None]:
-        """What it holds, and the mark in it. ActionError when it cannot be read."""
+        """Return the content and its mark. Raises ActionError if the file cannot be read."""
         text = await self._file.read()
         first = text.partition("\n")[0]
         return text, Mark.read(first.removeprefix(self._begin)) if first.startswith(self._begin) else None
 
     def text(self, leader: Leader, body: str) -> str:
-        """All that it holds when this leader has turned it."""
+        """Return the complete content of the file after an update by this leader."""
         return f"{self._begin}{Mark.of(leader).text}\n{body}"
 
     async def update(self, leader: Leader, body: str, guard: Guard) -> None:
-        """Have it hold that. Raises Overtaken, and ActionError when it is somebody else's file or cannot be written."""
+        """Write the body with this leader's mark. Raises Superseded, and ActionError if the file is not quorate's or cannot be written."""
         held, mark = await self.read()
         may_turn(leader, mark, str(self.path))
         if held.strip() and mark is None:
@@ -155,7 +155,7 @@ class MarkedFile:
 
 
 async def addresses_of(host: str, timeout_s: float) -> frozenset[str]:
-    """The IP addresses of a host's name; an address is its own. ActionError when it has none, or nobody says."""
+    """Resolve a host name or IP address to its IP addresses. Raises ActionError if the lookup fails or times out."""
     try:
         async with asyncio.timeout(timeout_s):
             return frozenset(await names.addresses_of(host))
@@ -166,7 +166,7 @@ async def addresses_of(host: str, timeout_s: float) -> frozenset[str]:
 
 
 def _read_text(path: Path) -> str:
-    """Empty: there is none."""
+    """Return the content of a file, or an empty string if it does not exist."""
     try:
         return path.read_text(encoding="utf-8")
     except FileNotFoundError:
@@ -176,7 +176,7 @@ def _read_text(path: Path) -> str:
 
 
 def _write_whole(path: Path, text: str) -> None:
-    """Replace it at once: whoever reads it finds the old or the new text, also after a crash. It keeps its mode and its owner."""
+    """Replace a file atomically, keeping its mode and owner. A reader sees the old or the new text, even after a crash."""
     target = path.resolve()
     half = target.with_name(f".{target.name}.half")
     try:
@@ -192,23 +192,26 @@ def _write_whole(path: Path, text: str) -> None:
         raise ActionError(f"cannot write {path}: {error.strerror}") from None
 
 
-# ------------------------------------------------------------------ asking, with an end
+# ------------------------------------------------------------------ requests with deadlines
 
 
 @asynccontextmanager
 async def asking(whom: str, timeout_s: float) -> AsyncIterator[None]:
-    """The deadline of one look or turn, and the failures of its connection as one sentence."""
+    """Enforce the deadline of one read or update, and convert connection errors to ActionError. `label` names the server."""
     try:
         async with asyncio.timeout(timeout_s):
             yield
-    except TimeoutError:  # an OSError, too: it goes first
+    except TimeoutError:  # a subclass of OSError, so it must be caught first
         raise ActionTimeout(f"{whom} did not respond within {timeout_s:g} s") from None
     except OSError as error:
         raise ActionError(f"{whom} is unreachable: {reason_of(error)}") from None
 
 
 async def look_until(look: Callable[[], Awaitable[T]], is_enough: Callable[[T], bool], patience_s: float, every_s: float) -> T:
-    """What it finds once that is enough, or when patience has ended: between looks, for one that is cut short may end a connection."""
+    """Poll until the result satisfies `is_done` or `timeout_s` has passed, and return the last result.
+
+    The timeout applies only between polls, because cancelling a poll may close its connection.
+    """
     is_over = asyncio.Event()
     patience = asyncio.get_running_loop().call_later(patience_s, is_over.set)
     try:
@@ -221,7 +224,10 @@ async def look_until(look: Callable[[], Awaitable[T]], is_enough: Callable[[T], 
 
 
 async def look_at_all(looks: Iterable[Awaitable[EndpointState]]) -> EndpointState:
-    """Several servers as one signpost: `here` when all are. One that cannot be asked is not; ActionError when none can be."""
+    """Combine the states of several servers. The route is current only if it is on all of them.
+
+    An unreachable server counts as not current. Raises ActionError if all are unreachable.
+    """
     found = await asyncio.gather(*looks, return_exceptions=True)
     failed = _failures(found)
     directions = [each for each in found if isinstance(each, EndpointState)]
@@ -234,7 +240,7 @@ async def look_at_all(looks: Iterable[Awaitable[EndpointState]]) -> EndpointStat
 
 
 async def turn_all(turns: Iterable[Awaitable[None]]) -> None:
-    """Turn several servers at once: one that fails holds up no other. Then ActionError names all that failed."""
+    """Update several servers concurrently, so that a failure of one delays no other. Then raise ActionError for all that failed."""
     failed = _failures(await asyncio.gather(*turns, return_exceptions=True))
     for error in failed:
         if isinstance(error, ActionTooLate | Overtaken):
@@ -244,7 +250,7 @@ async def turn_all(turns: Iterable[Awaitable[None]]) -> None:
 
 
 def _failures(outcomes: Iterable[object]) -> list[ActionError | Overtaken]:
-    """Those that are foreseen; the first other one is raised."""
+    """Return the expected errors among the outcomes, and raise the first unexpected one."""
     failed = [each for each in outcomes if isinstance(each, BaseException)]
     for error in failed:
         if not isinstance(error, ActionError | Overtaken):

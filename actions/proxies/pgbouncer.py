@@ -37,13 +37,13 @@ class DatabaseTargets:
     """Where one PgBouncer routes the clients of each database, by database name."""
 
     astray: Mapping[str, str]
-    """Those that lead elsewhere, and where."""
+    """The databases that are routed elsewhere, with their targets."""
     paused: tuple[str, ...]
-    """Those whose clients wait: cut off, or paused by hand."""
+    """The databases whose clients are waiting, after a KILL or a manual PAUSE."""
     lingering: tuple[str, ...]
-    """Those with a client that still talks to the old leader."""
+    """The databases with a client that is still connected to the old leader."""
     all_paused: bool | None = False
-    """Whether everybody waits: a PAUSE without a name, which no database shows. None: this PgBouncer does not tell (before 1.19)."""
+    """Whether a global PAUSE is in effect, which no database shows. None before PgBouncer 1.19, which does not report it."""
 
     @property
     def here(self) -> bool:
@@ -51,7 +51,7 @@ class DatabaseTargets:
 
     @property
     def sentence(self) -> str:
-        """What is not right."""
+        """A description of what differs from the desired state."""
         said = [f"routes {name} to {where}" for name, where in self.astray.items()]
         said += [f"has {name} paused" for name in (*self.paused, *(["all databases"] if self.all_paused else []))]
         said += [f"still has clients of {name} on the old leader" for name in self.lingering]
@@ -81,7 +81,7 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
 """
 
     def __init__(self, options: PgBouncerOptions) -> None:
-        from actions.proxies.pgbouncer_console import console_of  # noqa: PLC0415 - whoever judges a file needs no client of Postgres
+        from actions.proxies.pgbouncer_console import console_of  # noqa: PLC0415 - validating a configuration must not import psycopg
 
         super().__init__(options)
         self._console = partial(console_of, options)
@@ -129,18 +129,18 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
             if bearings.all_paused:
                 guard.permit()
                 await console.ask("RESUME")
-            elif bearings.all_paused is None:  # it does not say: it refuses where nothing is paused, and nothing is changed
+            elif bearings.all_paused is None:  # the state is unknown; if nothing is paused, RESUME fails harmlessly
                 with contextlib.suppress(ActionError):
                     await console.ask("RESUME")
             for name in bearings.paused:
                 guard.permit()
                 await console.tell("RESUME", name)
-            look = partial(self._bearings, console, leader)  # until nobody talks to the old leader any more
+            look = partial(self._bearings, console, leader)  # wait until no client uses the old leader
             bearings = await look_until(look, lambda found: not found.lingering, self._options.patience, POLL_S)
             for name in bearings.lingering:
                 guard.permit()
                 await console.tell("KILL", name)
-                await console.tell("RESUME", name)  # the same permission: KILL alone shuts everybody out
+                await console.tell("RESUME", name)  # no new permission check, because KILL alone would leave all clients blocked
             if bearings.lingering:
                 bearings = await self._bearings(console, leader)
             if not bearings.here:
@@ -170,7 +170,7 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
 
 
 async def _addresses(host: str, timeout_s: float) -> frozenset[str]:
-    """Of a host as PgBouncer's configuration has it, by name or address; none for what is no host, or not known any more."""
+    """Resolve a host from PgBouncer's configuration. Return an empty set for a socket path or a name that does not resolve."""
     try:
         return frozenset() if "/" in host or " " in host else await addresses_of(host, timeout_s)
     except ActionError:

@@ -32,27 +32,27 @@ class Console:
     timeout_s: float
 
     async def lead_by(self, file: str) -> None:
-        """Have it take its configuration from this file from now on."""
+        """Make PgBouncer read its configuration from this file from now on."""
         await self.ask(sql.SQL("SET conffile = {}").format(sql.Literal(file)))
 
     async def tell(self, command: LiteralString, database: str) -> None:
-        """A command about one database."""
+        """Run a command for one database."""
         await self.ask(sql.SQL(command + " {}").format(sql.Identifier(database)))
 
     async def all_paused(self) -> bool | None:
-        """Whether everybody waits; None: this PgBouncer does not tell."""
+        """Return whether all databases are paused, or None if this version does not report it."""
         if self.version < SHOWS_STATE:
             return None
         return any(row["value"] == "yes" for row in await self.ask("SHOW STATE") if row["key"] in {"paused", "suspended"})
 
     @property
     def version(self) -> tuple[int, ...]:
-        """As it greets: `1.18.0/bouncer`."""
+        """The version from the startup message, such as (1, 18, 0) for `1.18.0/bouncer`."""
         said = self.connection.info.parameter_status("server_version") or ""
         return tuple(int(number) for number in re.findall(r"\d+", said.partition("/")[0]))
 
     async def ask(self, command: LiteralString | sql.Composed) -> Sequence[Mapping[str, Any]]:
-        """Its rows by the names of their columns, which differ from version to version. Raises ActionError."""
+        """Run a command and return its rows by column name, because the columns differ between versions. Raises ActionError."""
         try:
             async with asking(self.name, self.timeout_s):
                 return await within(self.connection, self._rows(command), 2 * self.timeout_s)
@@ -67,7 +67,7 @@ class Console:
 
 @asynccontextmanager
 async def console_of(options: PgBouncerOptions, socket: str) -> AsyncIterator[Console]:
-    """The console of the PgBouncer there. Raises ActionError when it takes no connection."""
+    """Connect to the console at `socket`. Raises ActionError if the connection fails."""
     folder, _, number = socket.rpartition(f"/{SOCKET_NAME}")
     host, port = (folder, int(number)) if folder else split_socket(socket)
     password = secret_of("password_file", options.password_file)

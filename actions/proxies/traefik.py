@@ -5,7 +5,7 @@ on the leader's own host, for clients that connect there. Routers, middlewares a
 connections survive any configuration change, so clients leave an old leader only when it is fenced.
 
 Traefik rereads everything under its root in Consul whenever a key changes, and discards all of it if one key is unknown. The keys of one
-change are therefore written in ONE transaction, and the epoch is stored outside that root.
+change are therefore written in one transaction, and the epoch is stored outside that root.
 """
 
 from __future__ import annotations
@@ -46,12 +46,12 @@ class RouteOptions(EndpointOptions):
 
 
 def _section(protocol: Protocol) -> str:
-    """The part of Traefik's configuration in which the service stands."""
+    """Return the section of Traefik's configuration that contains the service."""
     return "tcp" if protocol is Protocol.TCP else "http"
 
 
 def _field(protocol: Protocol) -> str:
-    """What a server's address is called there."""
+    """Return the name of the field that holds a server's address."""
     return "address" if protocol is Protocol.TCP else "url"
 
 
@@ -68,7 +68,7 @@ class TraefikConsulOptions(RouteOptions, ConsulConfig):
 
     @model_validator(mode="after")
     def _apart(self) -> Self:
-        if self.epoch_root.startswith(self.root):  # Traefik asks for all that begins so, not for a folder
+        if self.epoch_root.startswith(self.root):  # Traefik reads every key with this prefix, even without a slash
             raise ValueError("expected an epoch_root that does not begin with root: Traefik would read it")
         return self
 
@@ -124,7 +124,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
             await self._client.write((key("cas", self._epoch_key, Mark.of(leader).text, index), *missing))
 
     async def _read(self) -> tuple[int, Mark | None, Mapping[str, str]]:
-        """Index and content of the epoch's key, and the service's own keys, from one moment."""
+        """Return the index and mark of the epoch's key, and the service's keys, from one transaction."""
         epoch, found = await self._client.read_keys(self._epoch_key, self._folder)
         return epoch.index, Mark.read(epoch.value), {each.name: each.value for each in found}
 
@@ -132,7 +132,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
         return f"{self._folder}loadbalancer/servers/0/{_field(self._options.protocol)}"
 
     def _missing(self, keys: Mapping[str, str], leader: Leader) -> Iterator[Operation]:
-        """What makes the leader the only server. Other settings of server 0 (`tls`) are the operator's and stay."""
+        """Yield the operations that make the leader the only server. Other settings of server 0 (`tls`) belong to the operator and stay."""
         wanted = _server(self._options, leader)
         for name in keys:
             if name != self._server_key() and self._is_of_another_server(name):
@@ -141,7 +141,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
             yield key("set", self._server_key(), wanted)
 
     def _parts(self, name: str) -> list[str]:
-        """The path below the service; Traefik does not tell great letters from small ones."""
+        """Return the key's path below the service, in lower case because Traefik ignores case."""
         return name.removeprefix(self._folder).lower().split("/")
 
     def _is_address(self, name: str) -> bool:
@@ -209,7 +209,7 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
         await self._file.update(leader, self._body(leader), guard)
 
     def _body(self, leader: Leader) -> str:
-        """JSON is YAML, too."""
+        """Return the configuration as JSON, which is valid YAML."""
         options = self._options
         servers = [{_field(options.protocol): _server(options, leader)}]
         service = {"loadBalancer": {**options.load_balancer, "servers": servers}}

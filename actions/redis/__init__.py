@@ -1,4 +1,4 @@
-"""The actions that CHANGE a Redis instance, through its processes, its files and its commands.
+"""The actions that change a Redis instance, through its processes, its files and its commands.
 
 | action | desired state | module |
 | --- | --- | --- |
@@ -10,5 +10,5 @@
 | StopReceiving | has no upstream, and its offset is final | replication |
 | Follow | replicates from its upstream, or a full synchronisation is in progress | replication |
 | Copy | the same, and the synchronised data is loaded | replication |
-| Promote | primary, in memory only; the ONLY action that makes it writable | replication |
+| Promote | primary, in memory only; the only action that makes it writable | replication |
 """

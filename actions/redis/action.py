@@ -17,7 +17,7 @@ class RedisAction(InstanceAction[ResultT]):
         return processes_of(self.instance.data_dir)
 
     def _strike(self, budget_s: float) -> None:
-        """What is noted is read afterwards: the disk may hang."""
+        """Kill the processes in the data directory, then the recorded one. Its record is read second, because the disk may hang."""
         super()._strike(budget_s)
         noted = noted_process(self.instance.data_dir)
         if noted is not None and is_alive(noted):

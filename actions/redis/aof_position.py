@@ -30,16 +30,19 @@ class AofPosition(NamedTuple):
 
 
 def newest_file(config_file: Path, data_dir: Path) -> Path | None:
-    """The append-only file that is being written: Redis 7 has several of increasing number in a folder, older ones have one."""
+    """Return the append-only file that is being written. Redis 7 has several numbered ones in a directory; older versions have one."""
     name = files.setting(config_file, "appendfilename") or "appendonly.aof"
     folder = data_dir / (files.setting(config_file, "appenddirname") or files.DATA["appenddirname"])
-    parts = [(int(number), part) for part in folder.glob(f"{name}.*.incr.aof") if (number := part.name.split(".")[-3]).isdecimal()]
+    numbered = ((part.name.split(".")[-3], part) for part in folder.glob(f"{name}.*.incr.aof"))
+    parts = [(int(number), part) for number, part in numbered if number.isdecimal()]
+    if parts:
+        return max(parts)[1]
     single = data_dir / name
-    return max(parts)[1] if parts else single if single.is_file() else None
+    return single if single.is_file() else None
 
 
 def note_date(config_file: Path, data_dir: Path, timeline: int, offset: int, unwritten_bytes: int, *, is_final: bool = False) -> None:
-    """Note that all up to `offset` is in the file once it has `unwritten_bytes` more than now. Durable."""
+    """Durably record that the file holds the stream up to `offset` once it has grown by `unwritten_bytes`."""
     file = newest_file(config_file, data_dir)
     if file is None:
         return
@@ -49,12 +52,12 @@ def note_date(config_file: Path, data_dir: Path, timeline: int, offset: int, unw
     if dates[-1:] == (date,):
         return
     still_true = [each for each in dates if each.inode == date.inode and each.bytes <= date.bytes and each[1:] != date[1:]]
-    rows = [each if each.is_final else each[:-1] for each in [*still_true, date][-KEPT_DATES:]]  # as earlier versions read them
+    rows = [each if each.is_final else each[:-1] for each in [*still_true, date][-KEPT_DATES:]]  # the format that earlier versions can read
     files.replace(data_dir / DATES_FILE, json.dumps(rows), durable=True)
 
 
 def last_date(config_file: Path, data_dir: Path) -> AofPosition | None:
-    """How far the file has come at least; None: nobody noted it."""
+    """Return the position that the file has at least reached, or None if no record applies to it."""
     try:
         file = newest_file(config_file, data_dir)
         now = None if file is None else file.stat()
@@ -67,7 +70,7 @@ def last_date(config_file: Path, data_dir: Path) -> AofPosition | None:
 
 
 def _read(data_dir: Path) -> tuple[AofPosition, ...]:
-    """Nothing when there is no such note or it makes no sense."""
+    """Return the recorded positions, or none if the file is missing or invalid."""
     try:
         return tuple(_date_of(*each) for each in json.loads(files.read(data_dir / DATES_FILE)))
     except (ActionError, ValueError, TypeError):

@@ -1,8 +1,8 @@
-"""Whose snapshots a repository contains, and what a group may therefore store, restore and delete there. Pure.
+"""Which group's snapshots a repository contains, and what a group may therefore store, restore and delete there. Pure.
 
 Groups with the same name can use the same repository: production, its copies, and its successor on new hosts. The entries of one of them
-form a lineage. A group finds its lineage through the members that each entry names, so it may replace them one by one.
-`create --from-backup` on new hosts begins a lineage that inherits the snapshots of its parent up to that time.
+form a lineage. A group finds its lineage through the members that each entry names, so it may replace them one by one. `create
+--from-backup` on new hosts begins a lineage that inherits the snapshots of its parent up to that time.
 """
 
 from __future__ import annotations
@@ -34,19 +34,22 @@ class Catalog:
         return next((each.lineage for each in reversed(self.entries) if each.members & members), None)
 
     def lineage_of(self, members: frozenset[str]) -> str | None:
-        """The lineage in which this group writes, or None if it may not. Any group may continue one that names no members."""
+        """Return the lineage in which this group writes, or None if it may not write. Any group may continue one that names no members."""
         if (lineage := self.lineage_naming(members)) is not None:
             return lineage
         is_taken = any(each.members for each in self.entries if each.lineage == FIRST_LINEAGE)
         return None if is_taken or (self.snapshots and FIRST_LINEAGE not in self.current_lineages()) else FIRST_LINEAGE
 
     def current_lineages(self) -> set[str]:
-        """Those that have snapshots, unless a successor has taken over."""
+        """Return the lineages that have snapshots and have not been replaced by a successor."""
         with_snapshots = {each.lineage for each in self.snapshots}
         return with_snapshots - {each.parent for each in self.entries if each.lineage in with_snapshots and self._has_ended_parent(each)}
 
     def restorable(self, lineage: str | None) -> tuple[Entry, ...]:
-        """Own and inherited snapshots, and those that name no members, because an agent of 0.2.0 in any group may have taken them."""
+        """Return the snapshots that a lineage may restore: its own, inherited ones, and those that name no members.
+
+        The last kind was taken by an agent of release 0.2.0, which may have been in any group.
+        """
         if lineage is None:
             return ()
         until = {lineage: math.inf} | {each.parent: each.snapshot.wall_s for each in self._beginnings(lineage)}
@@ -57,7 +60,7 @@ class Catalog:
         return max(restores, default=-math.inf) + RETENTION_HOLD_S
 
     def expired(self, lineage: str, keep_s: float, now_wall_s: float) -> tuple[Snapshot, ...]:
-        """What to delete now. A parent that has continued deletes its snapshots itself."""
+        """Return the snapshots to delete now. A parent that is still running deletes its own snapshots."""
         if now_wall_s < self.held_until_wall_s(lineage):
             return ()
         own: set[str | None] = {lineage}
@@ -68,7 +71,7 @@ class Catalog:
         return expired([each.snapshot for each in self.entries if each.lineage in own], keep_s, now_wall_s)
 
     def rival(self, lineage: str) -> Entry | None:
-        """The newest snapshot of another group, unless it is a day older than this group's newest."""
+        """Return the newest snapshot of another group, unless it is more than a day older than this group's newest."""
         own = self.restorable(lineage)
         since_wall_s = own[-1].snapshot.wall_s - DAY_S if own else -math.inf
         identities = {each.snapshot.identity for each in own}
@@ -76,11 +79,11 @@ class Catalog:
         return next((each for each in others if each.snapshot.wall_s > since_wall_s), None)
 
     def copy_of(self, snapshot: Snapshot) -> Entry | None:
-        """The same file, which has another ID in each repository."""
+        """Return the entry with the same content as `snapshot`. The same file has a different ID in each repository."""
         return next((each for each in self.snapshots if each.snapshot.has_content_of(snapshot)), None)
 
     def continuation(self, restored: Entry, members: frozenset[str], new_lineage: str, now_wall_s: float) -> Entry | None:
-        """The entry with which these members continue from a restored snapshot. None if this is the repository of an unrelated group."""
+        """Return the entry with which these members continue from a restored snapshot, or None in an unrelated group's repository."""
         here = self.copy_of(restored.snapshot)
         own = self.lineage_naming(members)
         parent = self.lineage_of(restored.members) if here is None else here.lineage
@@ -89,7 +92,7 @@ class Catalog:
         return None if parent is None else self.restore_entry(members, new_lineage, now_wall_s, parent)
 
     def restore_entry(self, members: frozenset[str], lineage: str, now_wall_s: float, parent: str | None = None) -> Entry:
-        """It follows every other entry, even if the clocks of their hosts were ahead."""
+        """Return an entry that records a restore. It sorts after every other entry, even if the clocks of their hosts were ahead."""
         wall_s = max((float(math.floor(now_wall_s)), *(each.snapshot.wall_s for each in self.entries[-1:])))
         return Entry(Snapshot(wall_s, 0, 0, 0), members, lineage, is_restore=True, parent=parent)
 
@@ -98,7 +101,7 @@ class Catalog:
         return beginning.parent is not None and all(each.lineage != beginning.parent for each in later)
 
     def _beginnings(self, lineage: str) -> Iterator[Entry]:
-        """The entry with which this lineage began, then that of its parent, and so on."""
+        """Yield the entry with which this lineage began, then that of its parent, and so on."""
         unvisited = {each.lineage: each for each in self.entries if each.parent is not None}
         beginning = unvisited.pop(lineage, None)
         while beginning is not None:

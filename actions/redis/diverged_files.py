@@ -24,7 +24,7 @@ KEPT_SETS = 3
 
 
 def keep_files(instance: RedisInstance) -> Path | None:
-    """Return the directory that has the present files; None if there are none. A repetition adds nothing. Raises ActionError."""
+    """Link the current data files into a new directory and return it, or None if there are none. Idempotent. Raises ActionError."""
     try:
         return _keep_files(instance)
     except OSError as error:
@@ -66,7 +66,7 @@ def _kept_sets(data_dir: Path) -> dict[int, Path]:
 
 
 def _data_files(directory: Path, names: tuple[str, ...]) -> dict[Path, tuple[int, int]]:
-    """The size and modification time of each file that Redis could load, by its relative path."""
+    """Return the size and modification time of each file that Redis could load, by its relative path."""
     found = {}
     for name in names:
         entry = directory / name

@@ -21,7 +21,7 @@ INFO_S = 30.0
 
 
 async def local_info(instance: RedisInstance) -> dict[str, str]:
-    """Raises ActionError."""
+    """Return the INFO fields of the local server. Raises ActionError."""
     try:
         async with asyncio.timeout(INFO_S), connected(instance.local) as session:
             return await session.info()
@@ -30,8 +30,9 @@ async def local_info(instance: RedisInstance) -> dict[str, str]:
 
 
 async def dump(instance: RedisInstance, tls: Tls | None, file: Path) -> Snapshot:
-    """Redis refuses this on a replica whose link is down. Raises ActionError."""
-    client, checker = [await asyncio.to_thread(programs.companion, instance, name) for name in ("cli", "check-rdb")]
+    """Write and check an RDB file. Redis refuses this on a replica whose link is down. Raises ActionError."""
+    client = await asyncio.to_thread(programs.companion, instance, "cli")
+    checker = await asyncio.to_thread(programs.companion, instance, "check-rdb")
     needed_bytes = int((await local_info(instance))["used_memory"]) + RESERVE_BYTES
     await asyncio.to_thread(file.unlink, missing_ok=True)
     await asyncio.to_thread(require_space, file.parent, needed_bytes, "a snapshot")

@@ -28,9 +28,9 @@ HISTORY_FILE = "quorate.history"
 ASIDE = ".before-quorate-promoted"
 UNLOADABLE = "quorate.unloadable"
 DATA = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir"}
-"""Settings that name what a server loads, and what they are when nothing is said."""
+"""The settings that name the data files, with their defaults."""
 HALF = re.compile(r"temp-(\d+(\.\d+)?\.rdb|rewriteaof-(bg-)?\d+\.aof)")
-"""What Redis calls a save, a copy or a rewritten append-only file until it is whole."""
+"""The names of Redis's temporary files during a save, a full synchronisation or a rewrite of the append-only file."""
 KEPT_BRANCHES = 32
 LEADER = "leader"
 STANDBY = "standby"
@@ -39,8 +39,10 @@ MOST_BYTES = 1 << 22
 _SEALING = threading.Lock()
 _NOTING_ROLE = threading.Lock()
 _NOTING_LINE = threading.Lock()
-"""One writer of each file at a time, in the order they came. A promotion and the reader of facts write from threads of their own, and
-where a disk hangs, the thread outlives the action that ran out of time."""
+"""Each file has one writer at a time, in order of arrival.
+
+A promotion and the status poll write from separate threads, and on a hung disk a thread outlives the action that timed out.
+"""
 
 
 class Line(NamedTuple):
@@ -56,13 +58,13 @@ class Line(NamedTuple):
 
 
 def is_sealed(config_file: Path) -> bool:
-    """Whether a start with this file, by anybody, comes up as a replica: the last word on it counts."""
+    """Return whether the server will start as a replica, whatever starts it. The last `replicaof` directive counts."""
     said = [words for words in map(_words, read(config_file).splitlines()) if words and words[0] in REPLICAOF]
     return bool(said) and said[-1][1:] != ["no", "one"]
 
 
 def seal(config_file: Path) -> None:
-    """Have the file say that the server follows nobody, and is a replica all the same. Durable; all other lines stay."""
+    """Durably configure the server as a replica without an upstream. All other lines are kept."""
     with _SEALING:
         before = read(config_file)
         kept = [line for line in before.splitlines() if _words(line)[:1] not in [[name] for name in REPLICAOF]]
@@ -75,20 +77,20 @@ def _words(line: str) -> list[str]:
     return line.lower().replace('"', "").split()
 
 
-# ------------------------------------------------------------------ who was told to lead
+# ------------------------------------------------------------------ the role of the process
 
 
 def note_role(data_dir: Path, role: str, process: Process) -> None:
-    """Say what this very process was told to be. It ends with the process, so it need not outlive the host."""
+    """Record the role that this exact process was given. The write is not durable, because the process does not survive a reboot."""
     with _NOTING_ROLE:
         replace(data_dir / ROLE_FILE, f"{role} {process.pid} {process.start_ticks}\n", durable=False)
 
 
-# ------------------------------------------------------------------ which id is which timeline
+# ------------------------------------------------------------------ replication IDs and timelines
 
 
 def read_history(data_dir: Path) -> tuple[Line, ...]:
-    """What is known of replication ids, the newest last; nothing when there is no such note or it makes no sense."""
+    """Return the known replication IDs, newest last, or none if the file is missing or invalid."""
     try:
         return tuple(Line(str(each[0]), int(each[1]), int(each[2]), int(each[3])) for each in json.loads(read(data_dir / HISTORY_FILE)))
     except (ActionError, ValueError, TypeError, LookupError):
@@ -96,20 +98,20 @@ def read_history(data_dir: Path) -> tuple[Line, ...]:
 
 
 def note_line(data_dir: Path, line: Line) -> None:
-    """Remember one more id, durably."""
+    """Durably add a replication ID to the history."""
     with _NOTING_LINE:
         others = [each for each in read_history(data_dir) if each.replication_id != line.replication_id]
         replace(data_dir / HISTORY_FILE, json.dumps([*others, line][-KEPT_BRANCHES:]), durable=True)
 
 
 def put_aside(snapshot: Path) -> None:
-    """Keep a snapshot for people alone: Redis does not load it any more."""
+    """Rename a snapshot so that Redis no longer loads it. It is kept for the operator."""
     with contextlib.suppress(FileNotFoundError):
         snapshot.rename(snapshot.with_name(f"{snapshot.name}{ASIDE}"))
 
 
 def sweep(data_dir: Path) -> None:
-    """Delete what killed servers had half written, each as large as the data. Only where none runs: Redis itself never does it."""
+    """Delete the temporary files of killed servers, each as large as the data. Redis never does that. No server may be running."""
     with os.scandir(data_dir) as entries:
         for entry in entries:
             if HALF.fullmatch(entry.name) and entry.is_file(follow_symlinks=False):
@@ -118,14 +120,15 @@ def sweep(data_dir: Path) -> None:
 
 
 def setting(config_file: Path, name: str) -> str:
-    """What the file says of a setting that has one value; empty: nothing."""
+    """Return the value of a single-valued setting in the file, or an empty string if it is not set."""
     said = {words[0].lower(): words[1].strip("\"'") for words in map(str.split, read(config_file).splitlines()) if len(words) == 2}
     return said.get(name, "")
 
 
 def take_away(config_file: Path, data_dir: Path) -> tuple[str, ...]:
-    """Move all that the server would load into a folder beside it, which has room for one such set; the names that were moved."""
-    names = tuple(name for key, usual in DATA.items() if (data_dir / (name := setting(config_file, key) or usual)).exists())
+    """Move the data files into a subdirectory, replacing any earlier set there, and return the names that were moved."""
+    configured = (setting(config_file, key) or usual for key, usual in DATA.items())
+    names = tuple(name for name in configured if (data_dir / name).exists())
     if names:
         shutil.rmtree(data_dir / UNLOADABLE, ignore_errors=True)
         (data_dir / UNLOADABLE).mkdir(0o700)
@@ -139,7 +142,7 @@ def take_away(config_file: Path, data_dir: Path) -> tuple[str, ...]:
 
 
 def put_back(data_dir: Path, names: tuple[str, ...]) -> None:
-    """Undo `take_away`, over what a server that did not start may have made."""
+    """Undo `move_data_aside`, replacing any files that a failed start has created."""
     for name in names:
         shutil.rmtree(data_dir / name, ignore_errors=True)
         (data_dir / UNLOADABLE / name).rename(data_dir / name)
@@ -149,7 +152,7 @@ def put_back(data_dir: Path, names: tuple[str, ...]) -> None:
 
 
 def read(path: Path) -> str:
-    """Its text. Raises ActionError."""
+    """Return the content of a file. Raises ActionError."""
     try:
         with path.open("rb") as file:
             return file.read(MOST_BYTES).decode("utf-8", "surrogateescape")
@@ -158,7 +161,7 @@ def read(path: Path) -> str:
 
 
 def replace(path: Path, text: str, *, durable: bool) -> None:
-    """Replace it, with the owner and mode of the file before, or of its folder's owner."""
+    """Replace a file, keeping its owner and mode. A new file gets the owner of its directory."""
     before = path.stat() if path.exists() else None
     mode = 0o640 if before is None else stat.S_IMODE(before.st_mode)
     replace_file(path, text.encode("utf-8", "surrogateescape"), before or path.parent.stat(), mode, durable=durable)

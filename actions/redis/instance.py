@@ -11,9 +11,9 @@ from actions.instance import Instance, Login
 
 LOOPBACK = "127.0.0.1"
 NOBODY = (LOOPBACK, 0)
-"""Where a replica is sent that shall follow nobody: nothing can listen on port 0, so it stays a replica and takes no writes."""
+"""The `replicaof` target for a replica without an upstream. Nothing can listen on port 0, so it stays a read-only replica."""
 EVERYBODY = Login("default")
-"""Whom Redis takes for who does not log in."""
+"""The user that Redis assigns to a client that does not authenticate."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,11 +44,11 @@ class RedisInstance(Instance):
 
     config_file: Path
     local: Address
-    """As `admin`, on this host."""
+    """The address of the local server, with the `admin` credentials."""
     program: str = "redis-server"
     replication: Login = EVERYBODY
     min_replicas: int | None = None
-    """So many replicas must have answered lately, or the leader itself refuses writes. None: as its own file says."""
+    """The primary rejects writes unless this many replicas have replied recently. None leaves the setting in redis.conf in effect."""
     min_replicas_max_lag_s: int = 10
-    """How lately; a replica answers once a second."""
+    """The maximum age of those replies. A replica replies once a second."""
     promote_timeout_s: float = 5.0

@@ -1,4 +1,4 @@
-"""Start, stop and fence one Redis instance. A start is ALWAYS read-only (sealed); nothing here can start a writable server.
+"""Start, stop and fence one Redis instance. A start is always read-only (sealed); nothing here can start a writable server.
 
 A clean stop of a primary blocks writes and waits until its replicas have caught up. Redis then saves as configured, unless that would take
 too long. If no replica has the data, it always saves, and keeps running if it cannot. A stop that takes too long is forced, but never if
@@ -27,12 +27,12 @@ from actions.redis.session import RedisRefused, RedisSession, connected
 
 KILL_BUDGET_S = 5.0
 CATCH_UP_S = 1.5
-"""How long members may need until they have what was written last."""
+"""How long a stop waits for the other members to receive the last writes."""
 ASK_S = 0.02
-"""Between two questions how far one has come."""
+"""The interval between two polls of a member's offset."""
 PAUSE_MS = 60_000
 _STAMP = re.compile(r"^\d+:\w \d+ \w+ \d+ [\d:.]+ [-.*#] ")
-"""Before each line of its log."""
+"""The prefix of each line in the Redis log."""
 
 
 class DoesNotStart(ActionError):
@@ -109,7 +109,7 @@ class StartAnew(Start):
 
 
 async def _launch(instance: RedisInstance) -> None:
-    """Run the server in its data directory, in a session of its own, as nobody's child: it outlives whoever started it."""
+    """Start the server in its data directory, detached and in its own session, so that it outlives the agent."""
     rights: Rights = {}
     if instance.os_user is not None and os.geteuid() == 0:
         rights = rights_of_user(instance.os_user, with_groups=False)
@@ -135,13 +135,13 @@ async def _launch(instance: RedisInstance) -> None:
 
 
 def _last_word(instance: RedisInstance) -> str:
-    """Of its own log, where redis.conf names one and it got that far."""
+    """Return the last line of the log file in redis.conf or of the startup output, whichever was written later."""
     own = files.setting(instance.config_file, "logfile")
     return _last_line(max(instance.log_file, instance.data_dir / own if own else instance.log_file, key=_changed_ns))
 
 
 def _changed_ns(log: Path) -> int:
-    """When somebody wrote to it last; 0: it is not there, or not for us."""
+    """Return the modification time of a file, or 0 if it is missing or inaccessible."""
     with contextlib.suppress(OSError):
         return log.stat().st_mtime_ns
     return 0
@@ -155,7 +155,7 @@ def _last_line(path: Path) -> str:
 
 
 class Stop(RedisAction[int | None]):
-    """Shut the server down and return its final offset after a clean stop. No process is left afterwards, or ActionError says why.
+    """Shut the server down and return its final offset after a clean stop. No process is left afterwards, or ActionError explains why.
 
     With `must_save`, its data is treated as the only copy.
     """
@@ -191,18 +191,21 @@ class Stop(RedisAction[int | None]):
         return None
 
     async def _shut_down(self, server: Process) -> None:
-        """At once: Redis itself would wait for those who are silent once more."""
+        """Shut down immediately. Without NOW, Redis would wait again for the unresponsive replicas."""
         try:
             async with connected(self.instance.local) as session:
                 info = await session.info()
                 save_s = max(int(info["rdb_last_bgsave_time_sec"]), int(info["rdb_current_bgsave_time_sec"]))
-                is_slow = info["role"] == "master" and save_s + 1 >= self.instance.stop_timeout_s  # it would be killed in the middle
+                is_slow = info["role"] == "master" and save_s + 1 >= self.instance.stop_timeout_s  # it would be killed during the save
                 await session.do("SHUTDOWN", *(["NOSAVE"] if is_slow else []), "NOW")
-        except ActionError:  # it ended, and the connection with it; or it lets nobody in
+        except ActionError:  # it has exited and closed the connection, or it accepts no connections
             signal_process(server, signal.SIGTERM)
 
     async def _save_and_end(self) -> None:
-        """Whatever it is configured to save: this is the only copy. Raises ActionError when it cannot; then it takes writes again."""
+        """Save and exit, whatever the save settings, because this is the only copy.
+
+        Raises ActionError if the save fails. The server then accepts writes again.
+        """
         async with connected(self.instance.local) as session:
             try:
                 await session.do("SHUTDOWN", "SAVE")
@@ -210,10 +213,13 @@ class Stop(RedisAction[int | None]):
                 await session.do("CLIENT", "UNPAUSE")
                 raise ActionError(f"Redis was not stopped: it cannot save its data, and no replica has all of it ({refused})") from None
             except ActionError:
-                return  # it ended, and the connection with it
+                return  # it has exited and closed the connection
 
     async def _last_words(self) -> tuple[int, bool]:
-        """Where it ends, and whether somebody else has all of it. One that does not say goes on: a fence asks nobody."""
+        """Pause writes on a primary, and return the final offset and whether another member has all the data.
+
+        Raises ActionError if the server does not respond. It then keeps running; only fencing kills it unconditionally.
+        """
         try:
             async with asyncio.timeout(CATCH_UP_S + self.instance.query_timeout_s), connected(self.instance.local) as session:
                 info = await session.info()
@@ -236,15 +242,15 @@ class Stop(RedisAction[int | None]):
         info = await session.info()
         offset = int(info["master_repl_offset"])
         if not is_led:
-            return offset, False  # it ran before the group was formed, which may begin with what its disk says next
+            return offset, False  # it predates the group's bootstrap, which may start from the data on its disk
         return offset, await _caught_up(self._members, info["master_replid"], offset)
 
 
 async def _caught_up(members: Collection[Address], replication_id: str, offset: int) -> bool:
-    """Whether a member has everything up to `offset`, and none that is alive lacks any of it: that one may lead next.
+    """Return whether at least one member has reached `offset` and no live member is behind it, since any of them may be promoted.
 
-    Each says so itself: whoever else receives from here (a copy that somebody made, a backup) leads nobody, whatever its address. Who is
-    silent is waited for, but for CATCH_UP_S alone.
+    Each member is queried directly, because other replicas, such as a manual copy or a backup, are never promoted, whatever their address.
+    An unresponsive member is awaited for at most CATCH_UP_TIMEOUT_S.
     """
     reached: dict[Address, int] = {}
 
@@ -257,7 +263,7 @@ async def _caught_up(members: Collection[Address], replication_id: str, offset: 
                     return
                 reached[member] = int(info["master_repl_offset"])
                 await asyncio.sleep(0 if reached[member] >= offset else ASK_S)
-        except (ActionError, KeyError, ValueError):  # it is gone, or lets nobody in who could ask
+        except (ActionError, KeyError, ValueError):  # it is down, or rejects the connection
             reached.pop(member, None)
 
     with contextlib.suppress(TimeoutError):
@@ -275,12 +281,12 @@ class Fence(RedisAction[None]):
         self.timeout_s = budget_s + 1.0
 
     async def _apply(self, guard: Guard) -> None:
-        del guard  # a fence needs no permission, and notes nothing before it
+        del guard  # fencing needs no permission, and is not journalled first
         await self._kill(self._budget_s)
 
 
 class Seal(RedisAction[None]):
-    """Make the server start as a replica, regardless of who restarts it. It does not have to be running."""
+    """Make the server start as a replica, whatever restarts it. It does not have to be running."""
 
     async def _apply(self, guard: Guard) -> None:
         await guard.step("seal")

@@ -23,13 +23,13 @@ class Persistence:
 
     dump_name: str
     names: tuple[str, ...]
-    """Of every file and directory that can hold data."""
+    """The names of every file and directory that can hold data."""
     is_append_only: bool
     lines: tuple[str, ...]
 
 
 def persistence_of(instance: RedisInstance) -> Persistence:
-    """Raises ActionError. Blocks."""
+    """Read the persistence settings from the configuration files. Raises ActionError. Blocks."""
     values = {**NAMES, "appendonly": "no"}
     lines = []
     for name, value, line in _directives(instance.config_file, instance.data_dir, []):

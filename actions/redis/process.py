@@ -15,20 +15,20 @@ from actions.instance_process import Process, all_pids, is_owners, life_of, work
 
 ROLE_FILE = "quorate.role"
 SERVERS = ("redis-server", "valkey-server")
-"""What the server's program may be called."""
+"""The possible names of the server's program."""
 CHILDREN = (b"redis-rdb", b"redis-aof", b"redis-module", b"valkey-rdb", b"valkey-aof", b"valkey-module")
-"""How the titles of its forked children begin."""
+"""The prefixes of the process titles of its forked children."""
 
 
 def program_in(folder: Path | None, name: str | None) -> str:
-    """The server's program in this folder or on PATH: the one of this name, else whichever is there."""
+    """Return the server's program in `directory` or on PATH: the one called `name`, or else whichever is installed."""
     names = SERVERS if name is None else (name,)
     found = next((each for each in names if shutil.which(each, path=folder)), names[0])
     return found if folder is None else str(folder / found)
 
 
 def noted_process(data_dir: Path) -> Process | None:
-    """The process that was noted last (files.note_role); whether it lives is not said."""
+    """Return the process that `files.record_role` recorded last, which may have exited since, or None."""
     try:
         _, pid, ticks = (data_dir / ROLE_FILE).read_bytes().split()
         return Process(int(pid), int(ticks))
@@ -37,21 +37,21 @@ def noted_process(data_dir: Path) -> Process | None:
 
 
 def processes_of(data_dir: Path) -> tuple[int, ...]:
-    """Every process of the service."""
+    """Return the pids of all processes of the service."""
     noted = noted_process(data_dir)
     return tuple(pid for pid in all_pids() if _belongs(pid, data_dir) or (noted is not None and pid == noted.pid and life_of(pid) == noted))
 
 
 def find_server(data_dir: Path) -> Process | None:
-    """The living server itself; None when there is none."""
+    """Return the running server's main process, or None if there is none."""
     noted = noted_process(data_dir)
     if noted is not None and life_of(noted.pid) == noted and _is_server(noted.pid):
-        return noted  # without a look at all processes
+        return noted  # avoids scanning all processes
     return next((life for pid in processes_of(data_dir) if _is_server(pid) and (life := life_of(pid)) is not None), None)
 
 
 def _belongs(pid: int, data_dir: Path) -> bool:
-    """It works there, for the directory's owner or as a server."""
+    """Return whether the process has this working directory, and runs as its owner or is a Redis server."""
     return works_in(pid, data_dir) and (is_owners(pid, data_dir) or _name(pid).startswith(SERVERS))
 
 

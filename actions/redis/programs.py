@@ -18,7 +18,7 @@ OUTPUT_BYTES = 1 << 16
 
 
 def companion(instance: RedisInstance, suffix: str) -> str:
-    """The path of redis-SUFFIX or valkey-SUFFIX, preferably from the server's own installation. Raises ActionError."""
+    """Return the path of redis-SUFFIX or valkey-SUFFIX, preferably from the server's own installation. Raises ActionError."""
     server = Path(shutil.which(instance.program) or instance.program)
     name = f"{Path(instance.program).name.partition('-')[0]}-{suffix}"
     for directory in (server.parent, server.resolve().parent, None) if server.is_absolute() else (None,):
@@ -51,7 +51,7 @@ async def run(
     environment: Mapping[str, str] | None = None,
     stdin: int = asyncio.subprocess.DEVNULL,
 ) -> int:
-    """The exit code. Raises ActionError."""
+    """Run a command as the server's user and return its exit code. Raises ActionError."""
     name = Path(command[0]).name
     variables = {"PATH": os.environ.get("PATH", os.defpath), **(environment or {})}
     try:

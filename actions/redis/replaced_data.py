@@ -34,7 +34,7 @@ def kept_directory(instance: RedisInstance, job: str) -> Path:
 
 
 async def keep(instance: RedisInstance, kept: Path) -> None:
-    """Save the running server's data into `kept`. A repetition updates that copy, unless the server has other data by then."""
+    """Save the running server's data into `kept_dir`. A retry updates that copy, unless the server has other data by then."""
     identity = (await local_info(instance))["master_replid"]
     if await asyncio.to_thread(lambda: (kept / ID_FILE).exists() and files.read(kept / ID_FILE) != identity):
         return
@@ -42,7 +42,8 @@ async def keep(instance: RedisInstance, kept: Path) -> None:
         async with asyncio.timeout(SAVE_S):
             await _wait_for_children(instance)
             async with connected(instance.local) as session:
-                name, save_points = await setting(session, "dbfilename"), await setting(session, "save")
+                name = await setting(session, "dbfilename")
+                save_points = await setting(session, "save")
                 await session.do("BGSAVE")
             info = await _wait_for_children(instance)
     except TimeoutError:
@@ -63,7 +64,7 @@ async def _wait_for_children(instance: RedisInstance) -> dict[str, str]:
 
 
 def _link(instance: RedisInstance, dump: Path, kept: Path, identity: str) -> None:
-    """Redis never changes a dump file, but renames a new one over it."""
+    """Hard-link the dump into `kept_dir`. This is safe because Redis never changes a dump file, but renames a new one over it."""
     programs.make_private(instance, kept)
     link = kept / f".{dump.name}.new"
     link.unlink(missing_ok=True)
@@ -74,7 +75,7 @@ def _link(instance: RedisInstance, dump: Path, kept: Path, identity: str) -> Non
 
 
 async def swap(instance: RedisInstance, finished: Path, kept: Path, on_stop: Callable[[], None]) -> None:
-    """Stop the server, move its files to `kept`, and install those in `finished`. It may be repeated from any point."""
+    """Stop the server, move its files to `kept_dir`, and install those in `restored_dir`. It can be retried after any interruption."""
     installing = finished.with_name("installing")
     if not await asyncio.to_thread(installing.exists):
         if not await asyncio.to_thread(finished.exists):
@@ -100,7 +101,7 @@ async def _save_and_stop(instance: RedisInstance) -> None:
 
 
 def _set_aside(instance: RedisInstance, kept: Path) -> None:
-    """A repetition finds only files that a server has written since, and these must not replace the kept ones."""
+    """Move the data files into `kept_dir`. A retry finds only files written since, and these must not replace the kept ones."""
     programs.make_private(instance, kept)
     persistence = persistence_of(instance)
     if (kept / ID_FILE).exists():

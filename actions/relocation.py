@@ -15,7 +15,7 @@ CHUNK_BYTES = 8 << 20
 
 
 def move(source: Path, target: Path) -> None:
-    """Repeat the call after an interruption. An existing `target` is always complete, so `source` is then only deleted."""
+    """Move `source` to `target`. It can be retried: an existing `target` is always complete, so `source` is then only deleted."""
     if not os.path.lexists(target):
         try:
             source.rename(target)
@@ -32,7 +32,7 @@ def move(source: Path, target: Path) -> None:
 
 
 def delete(path: Path) -> None:
-    """Links are not followed."""
+    """Delete a file or a directory tree if it exists. Symbolic links are not followed."""
     if path.is_dir() and not path.is_symlink():
         shutil.rmtree(path)
     else:
@@ -44,7 +44,7 @@ def is_same_file_system(one: Path, other: Path) -> bool:
 
 
 def make_directory(path: Path, like: os.stat_result) -> None:
-    """Create a directory that only the owner of `like` can use, unless it exists."""
+    """Create a directory that only the owner in `owner_stat` can use, unless it exists."""
     path.mkdir(mode=0o700, exist_ok=True)
     handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
@@ -54,7 +54,7 @@ def make_directory(path: Path, like: os.stat_result) -> None:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """Sockets and other special files are left out."""
+    """Copy a file, link or directory tree durably. Sockets and other special files are skipped."""
     status = source.lstat()
     if stat.S_ISLNK(status.st_mode):
         target.symlink_to(source.readlink())

@@ -11,8 +11,10 @@ from agent.toolkit.secrets import read_secret
 
 
 def secret_of(key: str, path: Path | None, variable: str = "") -> str | None:
-    """The secret in the file, without surrounding blanks, or else in the environment variable. `key` is the option that names the file."""
+    """Return the secret in the file, trimmed, or in the environment variable if `path` is None. `key` names the option in errors."""
     try:
-        return os.environ.get(variable) or None if path is None else read_secret(path, trim=True)
+        if path is None:
+            return os.environ.get(variable) or None
+        return read_secret(path, trim=True)
     except ConfigurationError as error:
         raise ActionError(f"{key}: {error}") from None

@@ -261,9 +261,9 @@ class Receiver(Enum):
 class Follow(PostgresAction[None]):
     """Replicate from `upstream`. Done when the standby is really streaming, on the upstream's timeline or on the way to it.
 
-    pg_stat_wal_receiver shows "streaming" before the upstream has even been sent the request, so the receiver must be seen in its main loop after it
-    has received something. (It is also there just before it learns that the requested WAL is gone.) If there is nothing to receive because
-    both servers are at the start of a segment, it must stay there for a while.
+    pg_stat_wal_receiver shows "streaming" before the request has even been sent, so the receiver must be seen in its main loop after it has
+    received something. (It is also there just before it learns that the requested WAL is gone.) If there is nothing to receive because both
+    servers are at the start of a segment, it must stay there for a while.
     """
 
     def __init__(self, instance: PostgresInstance, session: PostgresSession, upstream: Upstream) -> None:

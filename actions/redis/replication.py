@@ -1,6 +1,6 @@
 """Promote a Redis replica, and set or remove its upstream.
 
-Promote is the ONLY code in quorate that makes Redis accept writes: REPLICAOF NO ONE, in memory only, after the file has been sealed. It
+Promote is the only code in quorate that makes Redis accept writes: REPLICAOF NO ONE, in memory only, after the file has been sealed. It
 never runs CONFIG REWRITE, which would write the primary role to disk. Follow does, so that a restarted replica continues to replicate.
 Redis itself chooses between a partial resync and a full synchronisation.
 
@@ -34,25 +34,28 @@ _SAID = re.compile(r" timeline=(\d+) from=(\d+)/(\d+)$")
 
 
 async def publish(session: RedisSession, line: Line) -> None:
-    """Have a master say which timeline it writes, whatever its replication id is: Redis changes that with the first replica it has."""
+    """Publish a primary's timeline in its process title.
+
+    The replication ID is left out, because Redis changes it with the first replica.
+    """
     await session.do("CONFIG", "SET", TITLE, f"{PLAIN_TITLE} timeline={line.timeline} from={line.parent}/{line.switch}")
 
 
 async def remember(data_dir: Path, line: Line) -> None:
-    """Note the line if the disk takes it soon. Nothing depends on it yet: the reader asks the master again, and notes it then."""
+    """Record the history entry if the disk responds in time. Failure is harmless: the next status poll records it instead."""
     with contextlib.suppress(OSError, TimeoutError):
         async with asyncio.timeout(REMEMBER_S):
             await asyncio.to_thread(files.note_line, data_dir, line)
 
 
 async def setting(session: RedisSession, name: str) -> str:
-    """Empty: it is not set, or may not be read."""
+    """Return a setting of the running server, or an empty string if it is not set or may not be read."""
     answer = await session.do("CONFIG", "GET", name)
     return str(answer[1]) if isinstance(answer, list) and len(answer) > 1 else ""
 
 
 async def published(session: RedisSession) -> Line | None:
-    """Its replication id of this moment, and which timeline that is; None: it is no master, or says nothing."""
+    """Return the server's current replication ID with its published timeline, or None if it is not a primary or has published none."""
     found = _SAID.search(await setting(session, TITLE))
     info = await session.info()
     if found is None or info["role"] != "master":
@@ -61,7 +64,7 @@ async def published(session: RedisSession) -> Line | None:
 
 
 async def ask_timeline(address: Address, timeout_s: float) -> Line | None:
-    """The same of another member's server. Raises ActionError."""
+    """Like `read_published_timeline`, for another member's server. Raises ActionError."""
     try:
         async with asyncio.timeout(timeout_s), connected(address) as session:
             return await published(session)
@@ -120,17 +123,18 @@ class Follow(RedisAction[None]):
                 raise ActionError(f"cannot follow {self.upstream.node}: the local Redis is a primary")
             if not self._receives(info):
                 await guard.step("follow")
-                await session.do("REPLICAOF", *NOBODY)  # a login that changes in the middle of a handshake would hang it for repl-timeout
+                await session.do("REPLICAOF", *NOBODY)  # changing the credentials during a handshake would hang it for repl-timeout
                 if instance.replication.password is not None:
                     login = ("masteruser", instance.replication.user, "masterauth", instance.replication.password)
                     await session.do("CONFIG", "SET", *login)
-                lazily = ("replica-lazy-flush", "yes")  # else it answers nobody while it throws much data away for a whole copy
+                # Otherwise it is unresponsive while it discards a large data set for a full synchronisation.
+                lazily = ("replica-lazy-flush", "yes")
                 await session.do("CONFIG", "SET", "replica-read-only", "yes", TITLE, PLAIN_TITLE, *lazily)
                 await session.do("REPLICAOF", self.upstream.host, self.upstream.port)
             await _note_standby(instance)
             async with guard.patience.lasts():
                 await until(self.is_done)
-            with contextlib.suppress(RedisRefused):  # LOADING, or a file that only the agent may write: it is sealed all the same
+            with contextlib.suppress(RedisRefused):  # It is loading, or only the agent may write the file. The file is sealed either way.
                 await session.do("CONFIG", "REWRITE")
 
     def lateness(self) -> str:
@@ -157,9 +161,9 @@ class Copy(Follow):
 
 
 async def needs_restart_to_copy(instance: RedisInstance, upstream: Address) -> bool:
-    """Whether a running replica would keep its data if it were told to follow `upstream`, or cannot be told at all.
+    """Return whether a running replica would keep its data after REPLICAOF `upstream`, or does not respond at all.
 
-    Redis has no command that asks for a full synchronisation. It does one only if it cannot continue its own history.
+    Redis has no command that requests a full synchronisation. It does one only if it cannot continue its own history.
     """
     own = await _info_of(instance.local, instance.query_timeout_s)
     if own is None:
@@ -172,14 +176,13 @@ async def needs_restart_to_copy(instance: RedisInstance, upstream: Address) -> b
     leader = await _info_of(upstream, instance.query_timeout_s)
     if leader is None:
         return False
-    is_before_switch = own["master_replid"] == leader["master_replid2"] and int(own["master_repl_offset"]) < int(
-        leader["second_repl_offset"]
-    )
+    has_previous_id = own["master_replid"] == leader["master_replid2"]
+    is_before_switch = has_previous_id and int(own["master_repl_offset"]) < int(leader["second_repl_offset"])
     return is_before_switch or own["master_replid"] == leader["master_replid"]
 
 
 async def require_primary(instance: RedisInstance, node: str, upstream: Address) -> None:
-    """Raises ActionError unless `upstream` is a primary that accepts the replication login."""
+    """Raise ActionError unless `upstream` is a primary that accepts the replication login."""
     try:
         async with asyncio.timeout(instance.query_timeout_s):
             async with connected(upstream) as session:
@@ -212,7 +215,7 @@ class Promote(RedisAction[Line]):
         self._requested = False
 
     async def apply(self, guard: Guard) -> Line:
-        """As every action; but one that was asked for and is late is undone: nobody would mend that."""
+        """Promote the server, and kill it if the action fails after the promotion was requested. Nothing else would correct that."""
         try:
             return await super().apply(guard)
         except ActionError:
@@ -223,14 +226,14 @@ class Promote(RedisAction[Line]):
     async def _apply(self, guard: Guard) -> Line:
         instance = self.instance
         await guard.step("seal")
-        await asyncio.to_thread(files.seal, instance.config_file)  # so that it names no leader of before either
+        await asyncio.to_thread(files.seal, instance.config_file)  # this also removes any former leader from the file
         async with connected(instance.local) as session:
             info = await session.info()
             line = await published(session)
             if info["role"] != "master":
                 await guard.step("promote")
                 line = await self._promote(session, info, guard)
-            if line is None:  # whoever made it master said no more
+            if line is None:  # it was promoted without publishing a timeline
                 line = await self._begin_timeline(session, info["master_replid2"], int(info["second_repl_offset"]) - 1)
             line = await self._note_id(session, line)
         guard.permit()
@@ -246,7 +249,8 @@ class Promote(RedisAction[Line]):
         lag_s = self.instance.min_replicas_max_lag_s
         own_fence = () if needed is None else ("min-replicas-to-write", needed, "min-replicas-max-lag", lag_s)
         await session.do("CONFIG", "SET", *own_fence, "repl-backlog-ttl", 0)
-        if info["aof_enabled"] == "0" and not await setting(session, "save"):  # it would come back with the data of before, as if of now
+        # Without persistence, a restart would load an old snapshot as if it were current.
+        if info["aof_enabled"] == "0" and not await setting(session, "save"):
             await asyncio.to_thread(files.put_aside, self.instance.data_dir / await setting(session, "dbfilename"))
         line = await self._begin_timeline(session, info["master_replid"], int(info["master_repl_offset"]))
         await asyncio.to_thread(files.note_role, self.instance.data_dir, files.LEADER, server)
@@ -254,11 +258,11 @@ class Promote(RedisAction[Line]):
         self._requested = True
         await session.do("REPLICAOF", "NO", "ONE")
         guard.permit()
-        self.goes_on()  # it takes writes: what is left to do ends in time, and must not make it late
+        self.goes_on()  # It now accepts writes. The remaining steps have their own limits and must not make the action time out.
         return line
 
     async def _begin_timeline(self, session: RedisSession, parent_id: str, end: int) -> Line:
-        """Have the server say what it writes as master; a replica's word counts for nobody."""
+        """Publish the timeline that the server will write as primary. The title is ignored while it is still a replica."""
         instance = self.instance
         known = {each.replication_id: each.timeline for each in await asyncio.to_thread(files.read_history, instance.data_dir)}
         parent = known.get(parent_id, 0)
@@ -270,7 +274,10 @@ class Promote(RedisAction[Line]):
         return line
 
     async def _note_id(self, session: RedisSession, line: Line) -> Line:
-        """The line with the id that Redis chose for it; without one when the server does not say it soon, for the reader asks again."""
+        """Return the entry with the replication ID that Redis chose, and record it.
+
+        If the server does not respond in time, the entry is returned unchanged; the next status poll reads the ID.
+        """
         with contextlib.suppress(ActionError, TimeoutError):
             async with asyncio.timeout(REMEMBER_S):
                 line = line._replace(replication_id=(await session.info())["master_replid"])

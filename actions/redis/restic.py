@@ -41,7 +41,7 @@ _URL_LOGIN = re.compile(r"(?<=://)[^/\s]*@")
 
 
 class NoRepository(ActionError):
-    """restic found no repository, which it also says of one that it cannot reach."""
+    """restic found no repository, which it also reports for one that it cannot reach."""
 
 
 class Locked(ActionError):
@@ -75,7 +75,7 @@ class Restic:
         raise ActionError(f"restic is not installed on {self.instance.node}; install the package restic")
 
     def variables(self) -> dict[str, str]:
-        """The content of `env_file`. Blocks."""
+        """Return the variables in `env_file`. Blocks."""
         try:
             with open(self.env_file, "rb", opener=open_without_waiting) as file:
                 return parse_variables(file.read(ENV_FILE_BYTES).decode("utf-8-sig", "surrogateescape"))
@@ -92,7 +92,7 @@ class Restic:
             await self._run(number, ("init",), READ_S)
 
     async def identity(self, number: int) -> str:
-        """The random ID that the repository got when it was created."""
+        """Return the random ID that the repository got when it was created."""
         if match := re.search(r'"id": *"([0-9a-f]{64})"', await self._run(number, ("cat", "config", "--no-lock"), READ_S)):
             return match[1]
         raise ActionError("restic printed no ID for the repository")
@@ -106,7 +106,7 @@ class Restic:
             raise ActionError("restic's list of snapshots is invalid or too long; delete old ones with `restic forget`") from None
 
     def require_lineage(self, catalog: Catalog) -> str:
-        """The lineage in which this group writes."""
+        """Return the lineage in which this group writes. Raises ActionError if the repository belongs to another group."""
         if (lineage := catalog.lineage_of(self.members)) is not None:
             return lineage
         newest = (catalog.snapshots or catalog.entries)[-1].snapshot
@@ -116,7 +116,7 @@ class Restic:
         )
 
     async def store(self, number: int, file: Path, entry: Entry) -> Snapshot:
-        """The snapshot with its ID in this repository."""
+        """Store a file, and return the snapshot with its ID in this repository."""
         time = datetime.fromtimestamp(entry.snapshot.wall_s, UTC).strftime("%Y-%m-%d %H:%M:%S")
         name, timeout_s = (NOTE_NAME, READ_S) if entry.is_restore else (FILE_NAME, TRANSFER_S)
         source = ("--stdin", f"--stdin-filename={name}", f"--host={self.group}", f"--tag={entry.tags}", f"--time={time}")
@@ -126,7 +126,7 @@ class Restic:
         return replace(entry.snapshot, identity=match[1])
 
     async def store_restore(self, number: int, entry: Entry) -> None:
-        """The note is in the tags, but restic refuses an empty file."""
+        """Store an entry that records a restore. Its data is in the tags; the file exists only because restic rejects an empty one."""
         try:
             with tempfile.NamedTemporaryFile(buffering=0) as file:
                 file.write(b"quorate restored this group at the time of this snapshot.\n")
@@ -148,7 +148,10 @@ class Restic:
     async def _run_with_lock(
         self, number: int, arguments: tuple[str, ...], file: Path = Path(os.devnull), timeout_s: float = TRANSFER_S
     ) -> str:
-        """`unlock` removes only stale locks: those of a dead process on this host, and those that were not refreshed for 30 minutes."""
+        """Run a command that needs a lock. While the repository is locked, run `unlock` and retry.
+
+        `unlock` removes only stale locks: those of a dead process on this host, and those that were not refreshed for 30 minutes.
+        """
         for attempt in range(LOCKED_ATTEMPTS):
             with await asyncio.to_thread(file.open, "rb") as stdin:
                 try:
@@ -196,7 +199,7 @@ class Restic:
 
 
 def parse_variables(text: str) -> dict[str, str]:
-    """NAME=VALUE lines, with optional quotes around the value. Nothing is expanded. Raises ValueError, which quotes no value."""
+    """Parse NAME=VALUE lines, with optional quotes. Nothing is expanded. Raises ValueError, which never includes a value."""
     variables = {}
     for number, line in enumerate(map(str.strip, text.split("\n")), 1):
         if line and not line.startswith("#"):
@@ -210,7 +213,7 @@ def parse_variables(text: str) -> dict[str, str]:
 
 
 def failure_in(output: str, environment: Mapping[str, str]) -> str:
-    """The line that says what went wrong, without secrets."""
+    """Return the line of restic's output that describes the error, without secrets."""
     text = "\n".join(map(_message_in, output[-programs.OUTPUT_BYTES :].splitlines()))
     lines = [line for line in text.splitlines() if line.strip()] or ["it printed nothing"]
     line = next((each for each in lines if _CAUSE.match(each) or "Fatal: " in each or "already locked" in each), lines[-1])
@@ -222,7 +225,7 @@ def failure_in(output: str, environment: Mapping[str, str]) -> str:
 
 
 def _message_in(line: str) -> str:
-    """With --json, newer versions of restic print an error as an object."""
+    """Return the message of a line. With --json, newer versions of restic print an error as an object."""
     try:
         document = json.loads(line)
         return str(document.get("error", document)["message"])

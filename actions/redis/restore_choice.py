@@ -39,7 +39,7 @@ class Source:
 
 
 def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Search) -> tuple[Source | None, tuple[str, ...]]:
-    """The source, and what is wrong with other repositories. Raises ActionError if the operator has to choose."""
+    """Return the source, or None, and the problems of the other repositories. Raises ActionError if the operator has to choose."""
     found: list[Source] = []
     problems = []
     for number, catalog in catalogs.items():
@@ -65,7 +65,10 @@ def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Sea
 
 
 def _labelled(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:
-    """A group without a lineage is a copy, or has new addresses. It may name any snapshot."""
+    """Return the snapshot with the requested label, or the reason why it cannot be used.
+
+    A group without a lineage is a copy, or has new addresses. It may name any snapshot.
+    """
     entry = next((each for each in catalog.snapshots if search.label in (each.snapshot.label, each.snapshot.identity)), None)
     if entry is None:
         return f"has a damaged snapshot {search.label}" if search.label in catalog.unreadable else f"has no snapshot {search.label}"

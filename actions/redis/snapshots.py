@@ -28,7 +28,7 @@ class Snapshot:
     keys: int
     size_bytes: int
     memory_bytes: int
-    """What the server used when it wrote the file."""
+    """The server's memory usage when it wrote the file."""
     identity: Annotated[str, re.compile(r"[0-9a-f]*")] = ""
     """restic's ID, which differs in each repository. It is read from stored jobs, and becomes an argument of restic."""
 
@@ -49,13 +49,13 @@ class Entry:
     """What restic stores as a snapshot: an RDB file, or the note of a restore. Release 0.2.0 ignores a note, and the tags added here."""
 
     snapshot: Snapshot
-    """Of a note, only the time and the ID."""
+    """For a note, only the time and the ID are set."""
     members: frozenset[str] = frozenset()
     """The `member_tag` of each member of the group that stored it."""
     lineage: str = FIRST_LINEAGE
     is_restore: bool = False
     parent: str | None = None
-    """On the note that begins a lineage: the lineage of the restored snapshot."""
+    """The lineage of the restored snapshot. It is set only on the note that begins a lineage."""
 
     @property
     def is_of_successor(self) -> bool:
@@ -73,7 +73,7 @@ def member_tag(name: str, address: str, port: int) -> str:
 
 
 def parse_listing(output: str) -> tuple[Entry, ...]:
-    """From `restic snapshots --json`, oldest first. What quorate did not store is left out. Raises ValueError."""
+    """Parse the output of `restic snapshots --json`, oldest first. Snapshots that quorate did not store are skipped. Raises ValueError."""
     listing = next((line for line in reversed(output.splitlines()) if line.startswith(("[", "null"))), "")
     found = []
     try:
@@ -84,7 +84,8 @@ def parse_listing(output: str) -> tuple[Entry, ...]:
                 wall_s = datetime.fromisoformat(item["time"]).timestamp()
                 snapshot = Snapshot(wall_s, numbers.get("keys", 0), numbers.get("bytes", 0), numbers.get("memory", 0), item["id"])
                 pairs = [(match[1], match[2]) for tag in tags if (match := _NAME_TAG.fullmatch(tag))]
-                members, names = frozenset(value for name, value in pairs if name == "member"), dict(pairs)
+                members = frozenset(value for name, value in pairs if name == "member")
+                names = dict(pairs)
                 found.append(Entry(snapshot, members, names.get("lineage", FIRST_LINEAGE), len(numbers) < 3, names.get("parent")))
     except (TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f"unexpected {type(error).__name__}") from None
@@ -92,13 +93,13 @@ def parse_listing(output: str) -> tuple[Entry, ...]:
 
 
 def parse_unreadable(output: str) -> tuple[str, ...]:
-    """The labels that `restic snapshots` has left out of its list, although it succeeds. A file that was just pruned does not count."""
+    """Return the labels that `restic snapshots` skipped although it succeeded. A file that was just pruned does not count."""
     found = re.findall(r'^(?:could not load snapshot |Ignoring ")([0-9a-f]{8})(.*)', output, re.MULTILINE)
     return tuple(sorted({label for label, cause in found if not re.search(r"no such file|not exist|not found", cause, re.IGNORECASE)}))
 
 
 def parse_check(output: str, size_bytes: int) -> Snapshot:
-    """From the output of redis-check-rdb. Raises ValueError."""
+    """Parse the output of redis-check-rdb. Raises ValueError."""
     patterns = (r"AUX FIELD ctime = '(\d+)'", r"\[info\] (\d+) keys read", r"AUX FIELD used-mem = '(\d+)'")
     numbers = [int(match[1]) for pattern in patterns if (match := re.search(pattern, output))]
     if len(numbers) < len(patterns):
@@ -108,6 +109,9 @@ def parse_check(output: str, size_bytes: int) -> Snapshot:
 
 
 def expired(snapshots: Sequence[Snapshot], keep_s: float, newest_wall_s: float) -> tuple[Snapshot, ...]:
-    """What to delete now. Pruning is expensive, so it is nothing until the oldest has been expired for a day, or for `keep_s`."""
+    """Return the snapshots to delete now.
+
+    Pruning is expensive, so none are returned until the oldest has been expired for a day, or for `keep_s` if that is shorter.
+    """
     old = tuple(each for each in snapshots if each.wall_s < newest_wall_s - keep_s)
     return old if old and old[0].wall_s < newest_wall_s - keep_s - min(DAY_S, keep_s) else ()

@@ -27,7 +27,7 @@ LIFETIME_S = 3 * 86400.0
 STALLED_S = 3600.0
 MAX_SOCKET_BYTES = 107
 FINISHED_COPIES = 3
-"""On disk during `finish`: the snapshot, the dump file that replaces it, and the append-only file."""
+"""The number of copies on disk during `finish`: the snapshot, the dump file that replaces it, and the append-only file."""
 SETTINGS = (
     "port 0",
     "unixsocketperm 700",
@@ -56,7 +56,7 @@ class Stage:
         self._server: asyncio.Task[int] | None = None
 
     async def fetch(self, number: int, snapshot: Snapshot, progress: Progress, *, copies: int, reserve_bytes: int = RESERVE_BYTES) -> None:
-        """Start from scratch. The disk needs space for this many `copies` of the snapshot."""
+        """Fetch a snapshot into an empty stage. The disk must have space for `copies` times its size."""
         if len(os.fsencode(self.socket)) > MAX_SOCKET_BYTES:
             raise ActionError(f"the path {self.socket} is too long for a socket; use a shorter directory")
         await self.discard()
@@ -89,7 +89,7 @@ class Stage:
         return expired
 
     async def finish(self, snapshot: Snapshot, progress: Progress) -> None:
-        """Have the server write the files that the member's configuration expects, and stop it."""
+        """Make the server write the files that the member's configuration expects, and stop it."""
         if await asyncio.to_thread(self.finished.exists):
             return
         await self.load(snapshot, progress)
@@ -147,7 +147,7 @@ class Stage:
         raise ActionError(f"the restored copy did not {goal} within {STALLED_S:g} s")
 
     def _complaint(self) -> str:
-        """The last warnings in the server's log."""
+        """Return the last warnings in the server's log."""
         warnings = [line.partition(" # ")[2] for line in self._output.text.splitlines() if " # " in line]
         return clean("; ".join(warnings[-2:]) or programs.last_line(self._output), 300)
 

@@ -18,7 +18,7 @@ from actions.vip.netlink import Interface, InterfaceAddress, Netlink, conversati
 from actions.vip.packets import mac_text
 
 SHORTEST_S = 1
-"""The kernel counts in whole seconds, and takes 0 as an error."""
+"""The kernel counts in whole seconds, and rejects 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,16 +37,16 @@ class Vip:
 
 
 def valid_s(left_s: float | None) -> int | None:
-    """The lifetime that the kernel is given for what is left of a lease; None: for good.
+    """Return the address lifetime for the remaining time of a lease, or None for a permanent address.
 
-    Rounded UP, at least 1 s. Rounded down, a lease of 2 s would give the address 1 s, and a renewal that is late but still good would find
-    it gone. So it outlives the deadline by less than a second and the kernel's own slack: that is why it is the broom and not the cut.
+    It is rounded up, to at least 1 s. Rounded down, a lease of 2 s would give 1 s, and a late but valid renewal would find the address
+    gone. The address can therefore outlive the lease by up to a second plus the kernel's delay, so its expiry is a cleanup and not a fence.
     """
     return None if left_s is None else max(SHORTEST_S, math.ceil(left_s))
 
 
 class NetlinkVip:
-    """Manages one VIP through netlink. `answered` is the other host that answered for it at the last probe; its routes need that."""
+    """Manages one VIP through netlink. `conflicting_mac` is the other host that answered the last probe, which its routes need."""
 
     def __init__(self, vip: Vip) -> None:
         self.vip = vip
@@ -55,12 +55,12 @@ class NetlinkVip:
         self.answered: str | None = None
 
     async def points_here(self) -> bool:
-        """Whether the address stands on this host, wherever and with whatever prefix. Raises ActionError."""
+        """Return whether the address is assigned to this host, on any interface and with any prefix. Raises ActionError."""
         async with conversation() as kernel:
             return bool(_of(self.vip, await kernel.standings()))
 
     async def rival(self) -> str | None:
-        """The hardware address of another host that answers for the address; None: nobody does. Takes about 80 ms. Raises ActionError."""
+        """Return the MAC address of another host that answers for the address, or None. Takes about 80 ms. Raises ActionError."""
         async with conversation() as kernel:
             link = await _link(self.vip, kernel)
         mac = await rival_of(link, self.vip.address.ip)
@@ -68,7 +68,7 @@ class NetlinkVip:
         return self.answered
 
     async def renew(self, lifetime: Lifetime) -> bool:
-        """Give the address that stands a new lifetime; False: it does not stand here, and nothing was done. Raises ActionError."""
+        """Renew the address's lifetime. Return False, and change nothing, if it is not assigned here. Raises ActionError."""
         async with conversation() as kernel:
             link = await _link(self.vip, kernel)
             standings = await kernel.standings()
@@ -79,15 +79,15 @@ class NetlinkVip:
             return True
 
     async def announce(self) -> None:
-        """Announce the address, which stands here, on its link. Raises ActionError."""
+        """Announce the assigned address on its link. Raises ActionError."""
         async with conversation() as kernel:
             link = await _link(self.vip, kernel)
         announce(link, self.vip.address.ip)
 
     async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
-        """Add the address and announce it. Nobody else answers for it: that was just asked.
+        """Assign the address and announce it. The caller has just verified that no other host answers for it.
 
-        Raises ActionTooLate when the permission ended meanwhile.
+        Raises ActionTooLate if the permission has expired in the meantime.
         """
         guard.permit()
         async with conversation() as kernel:
@@ -100,17 +100,17 @@ class NetlinkVip:
         announce(link, self.vip.address.ip)
 
     async def drop(self) -> None:
-        """Take the address off every interface of this host. Asks for no permission: off is the safe state."""
+        """Remove the address from every interface of this host. This needs no permission, because it is always safe."""
         async with conversation() as kernel:
             await _remove_all(self.vip, kernel)
 
 
-# ------------------------------------------------------------------ small helps
+# ------------------------------------------------------------------ helpers
 
 
 @contextlib.asynccontextmanager
 async def _in_time(vip: Vip, kernel: Netlink, lifetime: Lifetime) -> AsyncIterator[None]:
-    """The clock is read before and after: an address that was armed too late is taken off at once."""
+    """Check the deadline again after the enclosed change, and remove the address immediately if it was assigned too late."""
     yield
     try:
         lifetime()
@@ -129,13 +129,13 @@ def _of(vip: Vip, standings: tuple[InterfaceAddress, ...]) -> list[InterfaceAddr
 
 
 def _is_covered(vip: Vip, link: Link, standings: tuple[InterfaceAddress, ...]) -> bool:
-    """Whether another address of that interface brings the route to the VIP's network along."""
+    """Return whether another address on the interface already provides the route to the VIP's network."""
     others = (standing.interface for standing in standings if standing.index == link.index and standing.interface.ip != vip.address.ip)
     return any(interface.network == vip.address.network for interface in others)
 
 
 async def _link(vip: Vip, kernel: Netlink) -> Link:
-    """The interface for the address. Raises ActionError with what to do."""
+    """Return the interface for the address. Raises ActionError if there is none."""
     links = await kernel.links()
     if vip.interface is not None:
         named = next((link for link in links if link.name == vip.interface), None)

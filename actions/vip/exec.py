@@ -15,9 +15,9 @@ from actions.vip.options import ExecVipOptions
 
 HERE = 0
 ELSEWHERE = 1
-"""What `check` says by its exit code."""
+"""The exit codes of `check`."""
 LOOK_S = 0.1
-"""A check that is quick has its say at once, each second; what a slow one says counts from the next look on."""
+"""How long a poll waits for `check`. The result of a slower run is used from the next poll on."""
 
 
 class ExecVip(ExternalVip):
@@ -33,12 +33,12 @@ class ExecVip(ExternalVip):
         self._seen: bool | None = None
 
     async def is_here(self) -> bool:
-        """What `check` says; while it takes its time, what it said last."""
+        """Return the result of `check`, or its previous result while it is still running."""
         if self._looking is None:
             self._looking = asyncio.create_task(self._look(), name=f"look at {self.name}")
         looking = self._looking
         await asyncio.wait({looking}, timeout=LOOK_S)
-        if looking.done() and self._looking is looking:  # else a change went on before it
+        if looking.done() and self._looking is looking:  # otherwise a change has superseded this run
             self._looking = self._seen = None
             self._seen = looking.result()
         if self._seen is None:
@@ -54,7 +54,7 @@ class ExecVip(ExternalVip):
         await self._want(here=False, after=f"down {self._options.down[0]}")
 
     async def _want(self, *, here: bool, after: str) -> None:
-        """Ask anew: an answer that is on its way may be older than the change."""
+        """Run `check` again, and raise ActionError unless it confirms the change. A run in progress may predate the change."""
         if self._looking is not None:
             self._looking.cancel()
             self._looking = None

@@ -15,7 +15,7 @@ from actions.base import ActionError, Guard, Lifetime
 from actions.vip.address import Vip
 
 WAIT_S = 0.25
-"""A program that only changes an address takes tens of milliseconds, and so does keepalived to let go."""
+"""A program that only changes an address takes tens of milliseconds, and so does keepalived to release one."""
 
 Work = Callable[[], Coroutine[object, object, None]]
 
@@ -26,7 +26,7 @@ class ExternalVip(abc.ABC):
     def __init__(self, vip: Vip) -> None:
         self.vip = vip
         self.name = f"vip {vip.text}"
-        self.address = str(vip.address)  # the watchdog takes off what it finds; whether it stays off is for whoever put it there
+        self.address = str(vip.address)  # The watchdog removes this address, but the external manager may assign it again.
         self.problem = ""
         self._work: Work | None = None
         self._working: asyncio.Task[None] | None = None
@@ -53,11 +53,11 @@ class ExternalVip(abc.ABC):
             raise
 
     async def rival(self) -> str | None:
-        """Nobody has to be asked before it is raised: whoever moves it settles who has it."""
+        """Return None. No probe is needed, because the external manager decides which host has the address."""
         return None
 
     async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
-        """It has no lifetime: it stays until somebody takes it away."""
+        """Assign the address. It has no lifetime, and stays until it is removed."""
         lifetime()
         guard.permit()
         await self._do(self.bring)
@@ -65,6 +65,7 @@ class ExternalVip(abc.ABC):
             raise ActionError(self.problem)
 
     async def renew(self, lifetime: Lifetime) -> bool:  # noqa: ARG002 - it has none
+        """the address has no lifetime"""
         return True
 
     async def drop(self) -> None:
@@ -75,10 +76,10 @@ class ExternalVip(abc.ABC):
             raise ActionError(f"{self.name} is still being removed")
 
     async def announce(self) -> None:  # noqa: B027 - whoever moves it tells the neighbours
-        """Nothing."""
+        """the external manager announces the address"""
 
     async def _do(self, work: Work) -> None:
-        """Begin it, or go on with it; wait for a moment. What stands in its way is ended first."""
+        """Start the work unless it is already running, and wait briefly for it. Any other running work is cancelled first."""
         if self._working is not None and self._work != work:
             self._working.cancel()
             await asyncio.wait({self._working})

@@ -15,10 +15,10 @@ from actions.vip.external import ExternalVip
 from actions.vip.options import KeepalivedVipOptions
 
 FILE_TIMEOUT_S = 0.5
-"""It is in memory (/run). Renewals of the lease wait behind whoever reads it."""
+"""Short, because the file is in memory (/run), and lease renewals wait while it is read."""
 LOOK_EVERY_S = 0.05
 RELEASE_S = 1.0
-"""keepalived is told of a change of its file at once, and lets go within tens of milliseconds."""
+"""keepalived is notified of a change to its file immediately, and releases the address within tens of milliseconds."""
 
 
 class KeepalivedVip(ExternalVip):
@@ -31,7 +31,10 @@ class KeepalivedVip(ExternalVip):
         self._file = WholeFile(options.track_file, FILE_TIMEOUT_S)
 
     async def is_here(self) -> bool:
-        """File and address agree on it. Where they do not, that is told: a leader then asks anew, and everybody else forbids it anew."""
+        """Return whether the address is assigned here. Raises ActionError if the track file disagrees.
+
+        After that error, the leader requests the address again, and every other node forbids it again.
+        """
         value = (await self._file.read()).strip()
         does_stand = await self._netlink.points_here()
         if value == str(self._options.leader if does_stand else self._options.others):
@@ -40,7 +43,7 @@ class KeepalivedVip(ExternalVip):
         raise ActionError(f"{self.vip.text} {where}, although {self._file.path} contains {value or 'nothing'}")
 
     async def rival(self) -> str | None:
-        """VRRP settles who raises it, but it has no quorum: cut off from each other, two do."""
+        """Probe for a conflict while the address is assigned here. VRRP has no quorum, so in a partition two hosts assign it."""
         return await self._netlink.rival() if await self._netlink.points_here() else None
 
     async def bring(self) -> None:
@@ -50,7 +53,7 @@ class KeepalivedVip(ExternalVip):
             raise ActionTimeout(f"{late}, although {self._file.path} contains {self._options.leader}. See keepalived's log")
 
     async def send_away(self) -> None:
-        """One that keepalived does not let go of is taken off: it may be dead."""
+        """Make keepalived release the address. If it does not, it may be dead, so remove the address and raise ActionError."""
         await self._say(self._options.others)
         if not await self._comes_to_stand(here=False, within_s=RELEASE_S):
             await self._netlink.drop()
@@ -62,10 +65,10 @@ class KeepalivedVip(ExternalVip):
             await self._file.write(f"{value}\n")
 
     async def _comes_to_stand(self, *, here: bool, within_s: float) -> bool:
-        """Whether it does so in time."""
+        """Return whether the address reaches the expected state within `timeout_s`."""
         try:
             async with asyncio.timeout(within_s):
-                while await self._netlink.points_here() is not here:  # noqa: ASYNC110 - the kernel rings no bell of ours
+                while await self._netlink.points_here() is not here:  # noqa: ASYNC110 - there is no event to wait for
                     await asyncio.sleep(LOOK_EVERY_S)
         except TimeoutError:
             return False

@@ -26,14 +26,14 @@ from actions.vip.packets import (
 )
 
 WAITS_S = (0.02, 0.02, 0.04)
-"""After each question."""
+"""How long to wait after each probe packet."""
 PROBE_S = sum(WAITS_S)
-"""From the first question to the end of listening: a neighbour that is awake answers within a millisecond, one under load within tens."""
+"""The total duration of a probe. An idle neighbour replies within a millisecond, and a loaded one within tens of milliseconds."""
 
 _ICMP6_FILTER = 1
 _LARGEST_FRAME = 2048
 _MOST_FRAMES = 64
-"""Frames looked at after one question: a storm of ARP must not hold up a failover."""
+"""The most frames that are read after one probe packet, so that an ARP storm cannot delay a failover."""
 
 Address = IPv4Address | IPv6Address
 
@@ -46,11 +46,11 @@ class Link:
     name: str
     mac: bytes | None
     own_macs: frozenset[bytes]
-    """The hardware addresses of ALL interfaces of this host: one may answer for an address of another."""
+    """The MAC addresses of all interfaces of this host, because one may answer for an address of another."""
 
 
 def announce(link: Link, address: Address) -> None:
-    """Tell every host on the link that the address is here. Takes microseconds; raises ActionError."""
+    """Announce to every host on the link that the address is here. Takes microseconds. Raises ActionError."""
     if link.mac is None:
         return
     try:
@@ -65,7 +65,7 @@ def _announcements(mac: bytes, address: Address) -> tuple[bytes, ...]:
 
 
 async def rival_of(link: Link, address: Address) -> bytes | None:
-    """Who else on the link answers for this address; None: nobody within PROBE_S. Raises ActionError when it cannot be asked."""
+    """Return the MAC address of another host that answers for the address within PROBE_S, or None. Raises ActionError."""
     if link.mac is None:
         return None
     probe = arp_probe(link.mac, address) if isinstance(address, IPv4Address) else neighbour_probe(link.mac, address)
@@ -85,7 +85,10 @@ async def rival_of(link: Link, address: Address) -> bytes | None:
 
 
 def _first_rival(listener: socket.socket, link: Link, address: Address) -> bytes | None:
-    """Of what has come by now. No deadline cuts it short: an agent that stood still must not take an unread answer for silence."""
+    """Return the first conflicting MAC address among the frames received so far, or None.
+
+    There is no deadline: an agent that was stalled must not mistake an unread reply for no reply.
+    """
     for _ in range(_MOST_FRAMES):
         try:
             frame = listener.recv(_LARGEST_FRAME)
@@ -102,9 +105,9 @@ def _first_rival(listener: socket.socket, link: Link, address: Address) -> bytes
 
 @functools.cache
 def _sender() -> socket.socket:
-    """For every link, and kept for the life of the process: the kernel takes 10 ms and more to close a packet socket.
+    """Return the socket that sends on every link. Its protocol is 0, so it receives nothing.
 
-    Protocol 0: it receives nothing.
+    It stays open for the life of the process, because the kernel takes 10 ms or more to close a packet socket.
     """
     return socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC, 0)
 
@@ -114,12 +117,12 @@ def _send(link: Link, frame: bytes) -> None:
 
 
 def _close(listener: socket.socket) -> None:
-    """Not on the event loop: see above."""
+    """Close the socket in a thread, because that takes 10 ms or more."""
     asyncio.get_running_loop().run_in_executor(None, listener.close)
 
 
 def _listener(link: Link, address: Address) -> socket.socket:
-    """Hears ARP on the link; for IPv6 the advertisements alone, which go to all nodes when nobody in particular asked."""
+    """Open a socket that receives ARP on the link or, for IPv6, only neighbour advertisements. Replies to a probe go to all nodes."""
     kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
     if isinstance(address, IPv4Address):
         listener = socket.socket(socket.AF_PACKET, kind, 0)
@@ -138,7 +141,7 @@ def _listener(link: Link, address: Address) -> socket.socket:
 
 
 def _only(wanted: int) -> bytes:
-    """A filter that lets one type of ICMPv6 message through: a set bit blocks."""
+    """Return an ICMPv6 filter that passes only one message type. A set bit blocks a type."""
     words = [0xFFFFFFFF] * 8
     words[wanted >> 5] &= ~(1 << (wanted & 31)) & 0xFFFFFFFF
     return struct.pack("8I", *words)

@@ -3,7 +3,7 @@
 Importing all of pyroute2 costs 10 MB and 0.2 s, and this part of it 3 MB, so only this part is imported, and only on a node that manages a
 VIP.
 
-These pitfalls were all reproduced. Adding an IPv6 address with a lifetime gives that lifetime to the host's OWN route for the same prefix,
+These pitfalls were all reproduced. Adding an IPv6 address with a lifetime gives that lifetime to the host's own route for the same prefix,
 which then disappears with the VIP, so the VIP adds no prefix route if the host has one. `replace` adds a missing address, for both IPv4 and
 IPv6, so a renewal checks first. IPv6 duplicate address detection makes an address unusable for a second or two; quorate has already probed,
 so it is disabled.
@@ -31,10 +31,10 @@ from actions.vip.link import Link
 
 
 def _leave_the_rest_out() -> None:
-    """Have parts of pyroute2 imported without the package itself, which does nothing but import all its parts."""
+    """Allow importing parts of pyroute2 without running the package's __init__, which only imports all of them."""
     spec = None if "pyroute2" in sys.modules else find_spec("pyroute2")
     if spec is not None:
-        sys.modules["pyroute2"] = module_from_spec(spec)  # and not run
+        sys.modules["pyroute2"] = module_from_spec(spec)  # registered, but not executed
 
 
 _leave_the_rest_out()
@@ -43,8 +43,10 @@ from pyroute2 import iproute  # noqa: E402 - only after the line above
 from pyroute2.netlink.exceptions import NetlinkError  # noqa: E402 - the same
 
 TIMEOUT_S = 0.5
-"""An exchange with the kernel takes less than a millisecond, unless it is taking other networks down (containers that end): it lets all
-wait, and who leads asks again at the next look."""
+"""A netlink request takes less than a millisecond, unless the kernel is removing network namespaces, as when containers exit.
+
+All requests then wait, and the leader retries at its next poll.
+"""
 FOREVER_S = 0xFFFFFFFF
 
 _ETHERNET = 1
@@ -54,7 +56,7 @@ _NOT_THERE = 99
 _NO_SUCH_ROUTE = 3
 _EXISTS = 17
 _OUR_ROUTES = 81
-"""Who added a route, as `ip route show proto 81` asks for it: so nobody else's is ever touched."""
+"""The protocol number of quorate's routes (`ip route show proto 81`). Other routes are never touched."""
 _MAC_LENGTH = 6
 
 Interface = IPv4Interface | IPv6Interface
@@ -82,21 +84,21 @@ class Route:
 
 
 def _keep_the_others(index: int) -> None:
-    """Linux takes off with an address all that were added after it in its network, another group's VIP too, unless it is told not to."""
-    with contextlib.suppress(OSError):  # it may have gone, or this may not be allowed: the other group's agent puts its own back
+    """Enable promote_secondaries. Otherwise, removing an address also removes later ones in its network, such as another group's VIP."""
+    with contextlib.suppress(OSError):  # If the interface is gone or this is not permitted, the other group's agent restores its own VIP.
         switch = Path(f"/proc/sys/net/ipv4/conf/{if_indextoname(index)}/promote_secondaries")
         if switch.read_text(encoding="ascii").strip() == "0":
             switch.write_text("1", encoding="ascii")
 
 
 class Netlink:
-    """An open netlink connection for one short task, created by `conversation`. All methods raise ActionError."""
+    """An open netlink connection for one short task, created by `open_netlink`. All methods raise ActionError."""
 
     def __init__(self, route: iproute.AsyncIPRoute) -> None:
         self._route = route
 
     async def links(self) -> tuple[Link, ...]:
-        """Every interface, those that are up first."""
+        """Return all interfaces, those that are up first."""
         found = [message async for message in await self._route.link("dump")]
         found.sort(key=lambda message: message["state"] != "up")
         macs = {message["index"]: _mac(message) for message in found}
@@ -104,13 +106,14 @@ class Netlink:
         return tuple(Link(message["index"], message.get_attr("IFLA_IFNAME"), macs[message["index"]], own) for message in found)
 
     async def standings(self) -> tuple[InterfaceAddress, ...]:
-        """Every address of every interface."""
+        """Return all addresses of all interfaces."""
         return tuple([_standing(message) async for message in await self._route.addr("dump")])
 
     async def put(self, index: int, interface: Interface, valid_s: int | None, *, covered: bool, label: str | None = None) -> None:
-        """Add the address, or give the one that stands a new lifetime. `covered`: the host has a route to its network already.
+        """Add the address, or renew its lifetime. `has_prefix_route` means that the host already has a route to its network.
 
-        It is deprecated from the start: the host's own connections go out from its own address. An address that stands keeps its label.
+        The address is deprecated from the start, so that outgoing connections use the host's own address. An existing address keeps its
+        label.
         """
         labelled = {"label": label} if label is not None and interface.version == 4 else {}
         flags = (_NODAD | (_NO_PREFIX_ROUTE if covered else 0)) if interface.version == 6 else 0
@@ -129,7 +132,7 @@ class Netlink:
         )
 
     async def remove(self, standing: InterfaceAddress) -> None:
-        """Remove it; harmless when it is gone already."""
+        """Remove the address. It is not an error if it is already gone."""
         try:
             await self._route.addr(
                 "del", index=standing.index, address=str(standing.interface.ip), prefixlen=standing.interface.network.prefixlen
@@ -139,12 +142,12 @@ class Netlink:
                 raise
 
     async def routes(self, version: int, table: int) -> tuple[Route, ...]:
-        """Those of ours in one table. The kernel picks them out: a table may be long."""
+        """Return quorate's routes in one table. The kernel filters them, because a table may be large."""
         found = await self._route.route("dump", family=_FAMILIES[version], table=table, proto=_OUR_ROUTES)
         return tuple([_route(message) async for message in found])
 
     async def put_route(self, route: Route, valid_s: int | None, *, anew: bool) -> None:
-        """Add it, or if not `anew` give the one that stands a new lifetime (IPv6). Never replaces one that is not ours: ActionError."""
+        """Add the route if `is_new`, and otherwise renew its lifetime (IPv6). Raises ActionError instead of replacing a foreign route."""
         ends = {"expires": struct.pack("=I", valid_s)} if valid_s is not None and route.to.version == 6 else {}
         try:
             await self._route.route("add" if anew else "replace", prefsrc=str(route.source), oif=route.index, **_key(route), **ends)
@@ -156,7 +159,7 @@ class Netlink:
             ) from None
 
     async def remove_route(self, route: Route) -> None:
-        """Remove it; harmless when it is gone already."""
+        """Remove the route. It is not an error if it is already gone."""
         try:
             await self._route.route("del", **_key(route))
         except NetlinkError as error:
@@ -166,7 +169,7 @@ class Netlink:
 
 @contextlib.asynccontextmanager
 async def conversation() -> AsyncIterator[Netlink]:
-    """Talk to the kernel, for TIMEOUT_S at most. What it refuses is an ActionError."""
+    """Open a netlink connection for at most TIMEOUT_S. Kernel errors are raised as ActionError."""
     try:
         async with asyncio.timeout(TIMEOUT_S), iproute.AsyncIPRoute(strict_check=True) as route:
             yield Netlink(route)
@@ -184,7 +187,7 @@ _NOWHERE = {4: ip_address(0), 6: IPv6Address(0)}
 
 
 def _key(route: Route) -> dict[str, object]:
-    """What the kernel knows it by."""
+    """Return the attributes by which the kernel identifies a route."""
     priority = {"priority": route.metric} if route.metric else {}
     to = str(route.to)
     family = _FAMILIES[route.to.version]
@@ -192,8 +195,8 @@ def _key(route: Route) -> dict[str, object]:
 
 
 def _route(message: dict[str, object]) -> Route:
-    """A route as the kernel tells it. One without a destination is a default route."""
-    attribute = message.get_attr  # type: ignore[attr-defined]  # a pyroute2 message is a dict with more to it
+    """Parse a route message. One without a destination is a default route."""
+    attribute = message.get_attr  # type: ignore[attr-defined]  # a pyroute2 message is a dict with additional methods
     version = 4 if message["family"] == AF_INET else 6
     to = ip_network(f"{attribute('RTA_DST') or _NOWHERE[version]}/{message['dst_len']}")
     source = attribute("RTA_PREFSRC")
@@ -209,8 +212,8 @@ def _route(message: dict[str, object]) -> Route:
 
 
 def _mac(message: dict[str, object]) -> bytes | None:
-    """The hardware address of an interface with neighbours; None for loopback and tunnels."""
-    text = message.get_attr("IFLA_ADDRESS")  # type: ignore[attr-defined]  # a pyroute2 message is a dict with more to it
+    """Return the MAC address of an Ethernet interface, or None for loopback and tunnels."""
+    text = message.get_attr("IFLA_ADDRESS")  # type: ignore[attr-defined]  # a pyroute2 message is a dict with additional methods
     if message["ifi_type"] != _ETHERNET or not isinstance(text, str):
         return None
     mac = bytes.fromhex(text.replace(":", ""))
@@ -218,7 +221,7 @@ def _mac(message: dict[str, object]) -> bytes | None:
 
 
 def _standing(message: dict[str, object]) -> InterfaceAddress:
-    attribute = message.get_attr  # type: ignore[attr-defined]  # the same
+    attribute = message.get_attr  # type: ignore[attr-defined]  # as in _parse_mac
     address = attribute("IFA_LOCAL") or attribute("IFA_ADDRESS")
     cache = attribute("IFA_CACHEINFO")
     valid_s = FOREVER_S if cache is None else cache["ifa_valid"]

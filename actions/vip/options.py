@@ -15,7 +15,7 @@ from agent.toolkit.option_types import AbsolutePath, Duration, parsed
 
 DEFAULT_ROUTE = "default"
 LONGEST_LABEL = 15
-"""IFNAMSIZ without its end."""
+"""IFNAMSIZ without the terminating NUL."""
 MAIN_TABLE = 254
 
 
@@ -75,7 +75,7 @@ class GatewayOptions(BaseModel):
 
     @property
     def version(self) -> int:
-        """4 or 6."""
+        """The IP version, 4 or 6."""
         return ip_address(self.via).version
 
     @model_validator(mode="after")
@@ -101,7 +101,7 @@ class VipOptions(BaseModel):
 
     @property
     def addresses(self) -> tuple[IPv4Interface | IPv6Interface, ...]:
-        """All of them."""
+        """The configured addresses, parsed."""
         return tuple(ip_interface(text) for text in ((self.address,) if isinstance(self.address, str) else self.address))
 
 
@@ -165,7 +165,7 @@ class ExecVipOptions(VipOptions):
 
 
 def mode(given: object) -> str:
-    """Which of the models reads an entry. Its name is the key's, for whoever explains a mistake."""
+    """Return the mode that selects an entry's model. The function is named after the key, because validation errors show its name."""
     found = given.get("mode", Mode.NETLINK) if isinstance(given, Mapping) else getattr(given, "mode", Mode.NETLINK)
     return str(found)
 

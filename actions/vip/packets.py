@@ -24,7 +24,7 @@ _REQUEST = 1
 _REPLY = 2
 _ICMPV6 = 58
 _HOP_LIMIT = 255
-"""Only neighbours may speak of neighbours: a router would have lowered it."""
+"""Neighbour discovery requires this value. It proves that the packet has passed no router, which would have decremented it."""
 _OVERRIDE = 0x20000000
 _ALL_NODES = IPv6Address("ff02::1")
 _SOLICITED = int(IPv6Address("ff02::1:ff00:0"))
@@ -32,7 +32,7 @@ _TARGET_LINK_ADDRESS = 2
 
 
 def mac_text(mac: bytes) -> str:
-    """`02:00:00:00:00:01`."""
+    """Format a MAC address as in `02:00:00:00:00:01`."""
     return mac.hex(":")
 
 
@@ -40,12 +40,12 @@ def mac_text(mac: bytes) -> str:
 
 
 def arp_probe(mac: bytes, address: IPv4Address) -> bytes:
-    """Who has this address? Asked by nobody, so that nobody learns anything from the question."""
+    """Build an ARP probe for the address. Its sender address is 0.0.0.0, so it changes no neighbour cache."""
     return _arp(_REQUEST, mac, _NOBODY, _UNKNOWN, address.packed)
 
 
 def arp_announcements(mac: bytes, address: IPv4Address) -> tuple[bytes, bytes]:
-    """This address is here: as a request, and as a reply that nobody asked for."""
+    """Build the gratuitous ARP request and reply that announce the address."""
     return (
         _arp(_REQUEST, mac, address.packed, _UNKNOWN, address.packed),
         _arp(_REPLY, mac, address.packed, _BROADCAST, address.packed),
@@ -53,7 +53,7 @@ def arp_announcements(mac: bytes, address: IPv4Address) -> tuple[bytes, bytes]:
 
 
 def arp_rival(frame: bytes, address: IPv4Address, own: frozenset[bytes]) -> bytes | None:
-    """The hardware address of somebody else who has this address, or is about to take it (a probe for it); None: it says no such thing."""
+    """Return the MAC address of another host that claims or probes for the address in this frame, or None."""
     if len(frame) < 14 + _ARP.size or frame[12:14] != struct.pack("!H", ETHERTYPE_ARP):
         return None
     *kind, _, sender_mac, sender, _, target = _ARP.unpack_from(frame, 14)
@@ -77,23 +77,23 @@ def _ethernet(to: bytes, sender: bytes, ethertype: int) -> bytes:
 
 
 def neighbour_probe(mac: bytes, address: IPv6Address) -> bytes:
-    """Who has this address? As duplicate address detection asks it: from `::`, to the group of those whose address ends like this one."""
+    """Build a neighbour solicitation as in duplicate address detection: from `::` to the address's solicited-node multicast group."""
     group = IPv6Address(_SOLICITED | (int(address) & 0xFFFFFF))
     message = struct.pack("!BBHI", NEIGHBOUR_SOLICITATION, 0, 0, 0) + address.packed
     return _icmpv6(mac, IPv6Address("::"), group, message)
 
 
 def neighbour_announcement(mac: bytes, address: IPv6Address) -> bytes:
-    """This address is here, whoever had it before: an advertisement that nobody asked for, with the override flag."""
+    """Build an unsolicited neighbour advertisement with the override flag, which replaces any cached entry."""
     option = struct.pack("!BB", _TARGET_LINK_ADDRESS, 1) + mac
     message = struct.pack("!BBHI", NEIGHBOUR_ADVERTISEMENT, 0, 0, _OVERRIDE) + address.packed + option
     return _icmpv6(mac, address, _ALL_NODES, message)
 
 
 def neighbour_rival(message: bytes, address: IPv6Address, own: frozenset[bytes]) -> bytes | None:
-    """The hardware address of somebody else who advertises this address (zeros: it does not say which); None: no such thing.
+    """Return the MAC address of another host that advertises the address (zeros if the message has none), or None.
 
-    `message` begins with the ICMPv6 header, as a raw socket hands it over.
+    `message` begins with the ICMPv6 header, as a raw socket delivers it.
     """
     if len(message) < 24 or message[0] != NEIGHBOUR_ADVERTISEMENT or message[8:24] != address.packed:
         return None
@@ -102,7 +102,7 @@ def neighbour_rival(message: bytes, address: IPv6Address, own: frozenset[bytes])
 
 
 def _link_address(options: bytes) -> bytes:
-    """The target's hardware address among the options."""
+    """Return the target's MAC address from the options, or zeros if there is none."""
     while len(options) >= 8 and options[1] > 0:
         if options[0] == _TARGET_LINK_ADDRESS:
             return options[2:8]
@@ -111,7 +111,7 @@ def _link_address(options: bytes) -> bytes:
 
 
 def _icmpv6(mac: bytes, source: IPv6Address, to: IPv6Address, message: bytes) -> bytes:
-    """A whole frame to a multicast group."""
+    """Build a complete Ethernet frame with an ICMPv6 message to a multicast group."""
     checksum = _checksum(source.packed + to.packed + struct.pack("!II", len(message), _ICMPV6) + message)
     body = message[:2] + struct.pack("!H", checksum) + message[4:]
     header = struct.pack("!IHBB", 6 << 28, len(body), _ICMPV6, _HOP_LIMIT) + source.packed + to.packed
@@ -119,7 +119,7 @@ def _icmpv6(mac: bytes, source: IPv6Address, to: IPv6Address, message: bytes) ->
 
 
 def _checksum(data: bytes) -> int:
-    """The internet's: the complement of the sum of its 16-bit words."""
+    """Return the Internet checksum: the one's complement of the sum of the 16-bit words."""
     total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)

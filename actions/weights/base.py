@@ -31,24 +31,24 @@ class WeightOptions(BaseModel):
 
     @property
     def measures(self) -> frozenset[str]:
-        """What `counters` can tell: errors, latency."""
+        """The measurements that `counters` can provide: errors, latency."""
         return frozenset()
 
 
 @dataclass(frozen=True, slots=True)
 class ProxyState:
-    """What the running proxy does with the split."""
+    """The running proxy's state for a traffic split."""
 
     weights: Weights = field(default_factory=dict)
-    """Empty if it has none."""
+    """Empty if the proxy has no weights."""
     missing: Mapping[str, str] = field(default_factory=dict)
-    """For each side that cannot be given traffic, the reason."""
+    """The reason for each side that cannot receive traffic."""
     down: Mapping[str, str] = field(default_factory=dict)
-    """The same for a side that fails the proxy's own health check. It keeps its weight, because a side at 0 is no longer checked."""
+    """The reason for each side that fails the proxy's health check. It keeps its weight, because a side at 0 is no longer checked."""
     outage: str = ""
     """Why the proxy itself answers clients with an error."""
     open_requests: Mapping[str, int] = field(default_factory=dict)
-    """By side, if the proxy reports them."""
+    """The number of requests in progress on each side, if the proxy reports it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class WeightedProxy(ABC, Generic[Options]):
 
     @abstractmethod
     async def read(self) -> ProxyState:
-        """Ask the running proxy."""
+        """Read the state of the running proxy."""
 
     @abstractmethod
     async def update(self, weights: Weights) -> None:
@@ -94,7 +94,7 @@ class WeightedProxy(ABC, Generic[Options]):
 
     @abstractmethod
     async def counters(self, slow_s: float | None) -> Reading:
-        """A request is slow if it took longer than `slow_s`."""
+        """Read the request counters. A request is slow if it took longer than `slow_s`."""
 
 
 def percentages(shares: Mapping[str, int]) -> Weights:
@@ -103,13 +103,13 @@ def percentages(shares: Mapping[str, int]) -> Weights:
 
 
 def server_weights(weights: Weights, servers: Mapping[str, tuple[str, ...]]) -> Mapping[str, int]:
-    """The weight of each server, so that each side gets its share however many servers it has."""
+    """Return the weight of each server, so that each side gets its share however many servers it has."""
     (first, ones), (second, others) = servers.items()
     return {**dict.fromkeys(ones, weights[first] * len(others)), **dict.fromkeys(others, weights[second] * len(ones))}
 
 
 async def read_own(file: WholeFile) -> str:
-    """The text of a file that quorate may replace. Raises ActionError for any other."""
+    """Return the text of a file that quorate may replace. Raises ActionError if quorate did not write it."""
     text = await file.read()
     if text.strip() and not text.startswith(HEADER):
         raise ActionError(f"{file.path} was not written by quorate. Configure a dedicated file, which does not have to exist yet")

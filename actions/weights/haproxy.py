@@ -99,7 +99,7 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
         return Reading(sides, ("gRPC statuses, which HAProxy does not count; `counts` can query Prometheus",))
 
     async def _statistics(self) -> Mapping[str, dict[str, str]]:
-        """The rows of `show stat`, by server."""
+        """Return the rows of `show stat`, by server."""
         options = self._options
         async with asking(named(options.socket), options.timeout):
             answer = await ask(options.socket, f"show stat {options.backend} 4 -1")
@@ -115,7 +115,10 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
             return {server.name: server for server in await read_servers(options.socket, options.backend)}
 
     def _commands(self, weights: Weights, servers: Mapping[str, Server]) -> Iterator[str]:
-        """Servers are added before others are removed. A side's share is divided among its servers that are not drained."""
+        """Return the commands that apply the weights. Servers are enabled before others are disabled.
+
+        A side's share is divided among its servers that are not drained.
+        """
         options = self._options
         drained = {name for name, server in servers.items() if _is_drained(server)}
         usable = {side: tuple(name for name in names if name not in drained) or names for side, names in options.servers.items()}
@@ -143,7 +146,7 @@ def _putting_in(server: Server, weight: int) -> Iterator[str]:
 
 
 def _taking_out(server: Server) -> Iterator[str]:
-    """A drained server whose configured weight is 0 cannot be marked, so it is left as it is."""
+    """Yield the commands that disable a server. A drained one whose configured weight is 0 cannot be marked, so it is left as it is."""
     if server.admin_state & _SET_TO_MAINT:
         return
     if not _is_drained(server):
@@ -156,7 +159,7 @@ def _taking_out(server: Server) -> Iterator[str]:
 
 
 def _within_range(weights: Mapping[str, int]) -> Mapping[str, int]:
-    """The same proportions as exactly as HAProxy's range allows."""
+    """Scale the weights into HAProxy's range, keeping their proportions as exactly as possible."""
     divisor = 1 if max(weights.values()) <= MAX_WEIGHT else max(math.gcd(*weights.values()), max(weights.values()) / MAX_WEIGHT)
     return {name: weight and max(1, round(weight / divisor)) for name, weight in weights.items()}
 
@@ -169,7 +172,7 @@ def _total(rows: list[dict[str, str]], *columns: str) -> int:
 
 
 def _counters(rows: list[dict[str, str]]) -> Counters:
-    """A response that breaks off (`srv_abrt`) is counted twice: with its status, and in `eresp`."""
+    """Sum the servers' counters. An aborted response (`srv_abrt`) is subtracted, because it counts with its status and in `eresp`."""
     return Counters(
         requests=_total(rows, *_ANSWERED, *_UNANSWERED) - _total(rows, "srv_abrt"),
         errors=_total(rows, "hrsp_5xx", *_UNANSWERED),

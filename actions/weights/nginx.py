@@ -82,7 +82,7 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
 
     async def update(self, weights: Weights) -> None:
         options = self._options
-        (text, answer) = self._text(weights)
+        text, answer = self._text(weights)
         before = await read_own(self._file)
         if before != text:
             await self._file.write(text)
@@ -102,7 +102,10 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         return Reading(sides, ("responses without Content-Length that break off, which nginx logs as complete",))
 
     async def _reload(self, before: str) -> None:
-        """A file that nginx rejects would keep it from starting, so it is restored. A stopped nginx will start with the new one."""
+        """Reload nginx. If it rejects the file, restore the previous one, because it could not start with the new one.
+
+        If nginx is merely stopped, the new file is kept for its start.
+        """
         what = "the nginx reload command"
         ended = await run_command(what, self._options.reload, kept_environment(), self._options.timeout)
         if ended.code == 0:
@@ -112,7 +115,7 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         raise ended_badly(what, ended)
 
     def _text(self, weights: Weights) -> tuple[str, str]:
-        """The file, and what nginx answers once it has loaded it."""
+        """Return the file's text, and the report that nginx gives once it has loaded it."""
         options = self._options
         lines = [f"server {name} weight={weight}" for name, weight in server_weights(weights, options.servers).items() if weight]
         lines += [f"{name} {value}".strip() for name, value in options.settings.items()]

@@ -53,7 +53,7 @@ class AccessLog:
         self._reading: asyncio.Future[None] | None = None
 
     async def counters(self, serving: Collection[str], slow_s: float | None) -> Mapping[str, Counters]:
-        """`serving` are the sides that have a weight."""
+        """Return the counters of each side. `serving` are the sides that have a weight."""
         try:
             async with asyncio.timeout(self._timeout_s):
                 sides = await self._sides_by_address(serving)
@@ -67,7 +67,7 @@ class AccessLog:
         return {side: Counters(**totals) for side, totals in self._totals.items()}
 
     async def _sides_by_address(self, serving: Collection[str]) -> Mapping[str, Collection[str]]:
-        """Nginx logs IP addresses, or the name of the upstream if it considers all servers down."""
+        """Map each logged address to its sides. nginx logs IP addresses, or the upstream's name if it considers all servers down."""
         sides = {self._upstream: serving}
         for side in serving:
             for server in self._servers[side]:
@@ -117,7 +117,7 @@ async def _addresses(server: str) -> list[str]:
 
 
 def _attempts(value: str) -> list[str]:
-    """A variable has one value for each server that nginx has tried."""
+    """Split a variable that has one value for each server that nginx has tried."""
     return re.split(", | : ", value)
 
 

@@ -167,7 +167,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         return Reading(sides, (f"{unobserved}, unless they are frequent in a step below 100 %",))
 
     async def _why_shares_differ(self) -> str:
-        """Why the sides' requests need not be in proportion to their weights; empty if they must be."""
+        """Return why the sides' requests may not be proportional to their weights, or an empty string if they must be."""
         if self._options.sticky:
             return "clients are sticky"
         sides = set(self._services.values())
@@ -179,7 +179,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         return ""
 
     async def _router_problem(self, split: _Service) -> str:
-        """Empty if a working router leads to the split, directly or through other services."""
+        """Return why no working router leads to the split, directly or through other services; empty if one does."""
         problem = f"no router of Traefik uses the service {self._name}"
         services = None
         users = [split]
@@ -209,7 +209,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         return await self._api(_SERVICES, f"services?per_page={MAX_SERVICES}") or ()
 
     async def _api(self, model: TypeAdapter[T], path: str) -> T | None:
-        """None if Traefik has no such router or service."""
+        """Read an object from Traefik's API. Return None if it has no such router or service."""
         api = self._options.api
         response = await self._get(f"Traefik's API at {api}", f"{api}/api/http/{path}")
         if response.status == 404 and ("service not found" in response.text or "router not found" in response.text):

@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
 DURATIONS = "traefik_service_request_duration_seconds"
 STREAMS = ("websocket", "sse")
-"""A stream is counted when it ends, and its duration says nothing about latency."""
+"""A stream is counted when it ends, and its duration reveals nothing about latency."""
 
 
 def counters_in(metrics: str, services: Mapping[str, str], slow_s: float | None) -> Mapping[str, Counters]:
-    """A service has no series before its first request."""
+    """Return the counters of each side from the metrics. A service has no series before its first request."""
     from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415 - only during a rollout
 
     labels = [f'service="{name}"' for name in services.values()]

@@ -41,7 +41,7 @@ class _Requests:
         self._url = url
 
     async def reset(self) -> None:
-        """Nothing is stored."""
+        """Do nothing, because an HTTP service stores no writes."""
 
     async def write(self, number: int) -> None:
         del number

@@ -21,12 +21,12 @@ class Ledger:
         return next(reversed(self.acknowledged.values()), float("-inf"))
 
     def outage_s(self, after_s: float) -> float:
-        """The longest time between two consecutive acknowledgements, the second of which came after `after_s`."""
+        """Return the longest time between two consecutive acknowledgements, the second of which came after `after_s`."""
         gaps = [late - early for early, late in pairwise(self.acknowledged.values()) if late >= after_s]
         return max(gaps, default=float("inf"))
 
     def is_steady(self, from_s: float, to_s: float, longest_gap_s: float) -> bool:
-        """Whether writes were acknowledged throughout this period, which must not end before the newest of them."""
+        """Return whether writes were acknowledged throughout this period, which must not end before the newest of them."""
         later_s = to_s
         for at_s in reversed(self.acknowledged.values()):
             if later_s - at_s > longest_gap_s:
@@ -37,6 +37,6 @@ class Ledger:
         return False
 
     def span_s(self, numbers: Collection[int]) -> float:
-        """The time from the first to the last of these acknowledged writes."""
+        """Return the time from the first to the last of these acknowledged writes."""
         times = [self.acknowledged[number] for number in numbers]
         return max(times, default=0.0) - min(times, default=0.0)

@@ -40,7 +40,7 @@ class PostgresServer:
             await connection.close()
 
     async def _log_in(self) -> Connection:
-        """The name is resolved here, because psycopg would use the event loop's threads for it."""
+        """Connect to the first address that works. The name is resolved here, because psycopg would use the event loop's threads."""
         host = self.parameters.get("hostaddr") or self.parameters["host"]
         problem = ""
         for address in [""] if host.startswith(("/", "@")) else await addresses_of(host):
@@ -53,7 +53,7 @@ class PostgresServer:
 
 
 def servers_of(dsn: str, password: str | None = None, table: str = DRILL_TABLE) -> tuple[PostgresServer, ...]:
-    """One server for each host of a connection string. Raises ValueError, which does not quote the string."""
+    """Return one server for each host of a connection string. Raises ValueError, which does not quote the string."""
     try:
         given = {key: str(value) for key, value in conninfo_to_dict(dsn).items() if value}
     except psycopg.Error:

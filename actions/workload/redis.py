@@ -50,7 +50,7 @@ class _Set:
         await self._session.do("SADD", KEY, number)
 
     async def stored(self) -> set[int]:
-        """In pages, so that neither Redis nor the event loop is held up."""
+        """Read the set in pages, so that neither Redis nor the event loop is blocked."""
         numbers: set[int] = set()
         cursor = "0"
         while True:

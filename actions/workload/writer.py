@@ -23,13 +23,13 @@ class Connection(Protocol):
     """A connection to a server that accepts writes. Methods raise ActionError or OSError, and end when they are cancelled."""
 
     async def reset(self) -> None:
-        """Create the place for the writes if it is missing, and empty it."""
+        """Create the table or key for the writes if it is missing, and empty it."""
 
     async def write(self, number: int) -> None:
         """Return once the server has acknowledged the write."""
 
     async def stored(self) -> set[int] | None:
-        """The numbers that the server has. None if it does not store them."""
+        """Return the numbers that the server has, or None if it does not store them."""
 
 
 class Server(Protocol):
@@ -37,7 +37,7 @@ class Server(Protocol):
 
     @property
     def name(self) -> str:
-        """For messages. It contains no secret."""
+        """The server's name in messages. It contains no secret."""
 
     def connect(self) -> contextlib.AbstractAsyncContextManager[Connection]:
         """Resolve the name and connect, without blocking. Raises ActionError or OSError, also if the server is a standby."""
@@ -56,11 +56,11 @@ class Writer:
         self._number = self._abandoned = 0
 
     def now_s(self) -> float:
-        """Seconds of CLOCK_BOOTTIME, as in the agents' events."""
+        """Return the time in seconds of CLOCK_BOOTTIME, as in the agents' events."""
         return self._clock.now().boot_ns / NANOSECONDS
 
     def shorten_timeouts(self) -> None:
-        """Wait four times as long as the slowest response so far, because a wait for a dead server adds to the measured outage."""
+        """Set the timeouts to four times the slowest response so far, because waiting for a dead server adds to the measured outage."""
         self.connect_timeout_s = min(max(SHORTEST_TIMEOUT_S, 4 * self._slowest_connect_s), TIMEOUT_S)
         self.write_timeout_s = min(max(SHORTEST_TIMEOUT_S, 4 * self._slowest_write_s), TIMEOUT_S)
 
@@ -79,7 +79,7 @@ class Writer:
             await asyncio.sleep(self.every_s)
 
     async def _keep_writing(self, name: str, connection: Connection) -> None:
-        """The timeout doubles with each write in a row that is abandoned.
+        """Write until an error occurs. The timeout doubles with each consecutive write that is abandoned.
 
         A commit that waits for a standby keeps its Postgres backend after the client has left, so a fixed timeout would use up all
         connections during a long stall. Waiting longer adds nothing to the outage, because the commit returns when the stall ends.
@@ -106,7 +106,7 @@ class Writer:
             await connection.reset()
 
     async def missing(self) -> tuple[int, ...] | None:
-        """The acknowledged writes that the current primary lacks. None if the service stores nothing. Raises ActionError."""
+        """Return the acknowledged writes that the current primary lacks, or None if the service stores nothing. Raises ActionError."""
         acknowledged = set(self.ledger.acknowledged)  # the query may not see what is written from now on
         async with self._connected(TIMEOUT_S) as (name, connection), _bounded(name, READ_BACK_TIMEOUT_S):
             stored = await connection.stored()

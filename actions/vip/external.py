@@ -64,8 +64,7 @@ class ExternalVip(abc.ABC):
         if self.problem:
             raise ActionError(self.problem)
 
-    async def renew(self, lifetime: Lifetime) -> bool:  # noqa: ARG002 - it has none
-        """the address has no lifetime"""
+    async def renew(self, lifetime: Lifetime) -> bool:  # noqa: ARG002 - the address has no lifetime
         return True
 
     async def drop(self) -> None:
@@ -75,8 +74,8 @@ class ExternalVip(abc.ABC):
         if self._working is not None:
             raise ActionError(f"{self.name} is still being removed")
 
-    async def announce(self) -> None:  # noqa: B027 - whoever moves it tells the neighbours
-        """the external manager announces the address"""
+    async def announce(self) -> None:  # noqa: B027 - deliberately empty
+        """Do nothing, because the external manager announces the address."""
 
     async def _do(self, work: Work) -> None:
         """Start the work unless it is already running, and wait briefly for it. Any other running work is cancelled first."""

@@ -63,7 +63,7 @@ class Coordinator(Protocol):
         """Run a transaction. Raises `CoordinationError` on a timeout or a lost response, in which case it may have committed."""
 
     async def read(self, folder: str, timeout_s: float) -> Snapshot:
-        """Return all entries whose key starts with `folder`. The result is never stale."""
+        """Return all entries whose key starts with `key_prefix`. The result is never stale."""
 
     async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:
         """Like `read`, but block until the prefix's index differs from `index` or `timeout_s` has passed."""

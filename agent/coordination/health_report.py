@@ -1,4 +1,4 @@
-"""Node health reports (bulletins), one key per node, with which all agents evaluate gates alike and can show every node's checks.
+"""Node health reports, one key per node, with which all agents evaluate gates alike and can show every node's checks.
 
 A report gives durations, never timestamps, because the clocks of different hosts are never compared. It counts only while its node is
 reachable.
@@ -16,16 +16,16 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.base import Status
 
 FOLDER = "_checks/"
-"""Beside the groups' folders; no group's name begins with `_`."""
+"""Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
 MAX_SENTENCE = 150
-"""Of what a check says; a bulletin has to fit into one value."""
+"""The limit on a check's message. A whole report must fit into one value."""
 
 
 MOST_ILL = 20
 
 
 def bulletin_key(node: str) -> str:
-    """Where a node writes its bulletin."""
+    """Return the key of a node's health report."""
     return f"{FOLDER}{node}"
 
 
@@ -73,10 +73,10 @@ class NodeHealthReport:
     beat: int
     incarnation: str
     checks: Mapping[str, ReportedCheck] = field(default_factory=dict)
-    """Those that a gate needs, and parts of them."""
+    """The checks that a gate depends on, and their components."""
     cloudspaces: Mapping[str, ReportedCloudspace] = field(default_factory=dict)
     ill: Mapping[str, ReportedCheck] = field(default_factory=dict)
-    """Those that are not healthy, for people: the MOST_ILL most urgent."""
+    """The most urgent checks that are not healthy, at most MAX_UNHEALTHY_CHECKS. For display only."""
     healthy_checks: int = 0
     version: str = ""
     wants_overviews: bool = False
@@ -87,18 +87,18 @@ class NodeHealthReport:
 
 @dataclass(frozen=True, slots=True)
 class ReceivedHealthReport:
-    """A node's latest report and its arrival time. `at` is None if it predates this agent's first read and may be stale."""
+    """A node's latest report and its arrival time. `received_at` is None if it predates this agent's first read."""
 
     bulletin: NodeHealthReport
     at: Instant | None
 
     def age_s(self, now: Instant) -> float | None:
-        """How old it is; None: nobody knows."""
+        """Return the age of the report, or None if it is unknown. Such a report may be stale."""
         return None if self.at is None else max(0.0, observer_elapsed_s(self.at, now))
 
 
 def hear(before: Mapping[str, ReceivedHealthReport] | None, snapshot: Snapshot, arrived: Instant) -> dict[str, ReceivedHealthReport]:
-    """The bulletin of each node after one more reading; `before` None: it is the first one. What comes late says nothing."""
+    """Return each node's latest report after a new read. `previous` is None for the first read. A delayed older report is ignored."""
     heard = {}
     for key, entry in snapshot.entries.items():
         node = key.removeprefix(FOLDER)

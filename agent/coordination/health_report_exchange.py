@@ -18,11 +18,11 @@ from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import wait_for_event
 
 TELL_S = 5.0
-"""Between two bulletins of a node for which nothing changes."""
+"""The interval between a node's reports while nothing changes."""
 SILENT_AFTER_S = 3 * TELL_S
-"""Who was heard last so long ago says nothing any more."""
+"""A report that was received longer ago than this no longer counts."""
 SETTLE_S = 0.2
-"""Between two bulletins at least."""
+"""The minimum interval between two reports."""
 READ_GAP_PER_NODE_S = 0.02
 MAX_READ_GAP_S = 2.0
 """Each read returns all reports. If every node read after every write, the traffic would grow with the cube of the number of nodes."""
@@ -34,13 +34,13 @@ Own = Callable[[], NodeHealthReport]
 
 
 def is_current(received: ReceivedHealthReport, now: Instant) -> bool:
-    """Whether the report is recent enough to count."""
+    """Return whether the report is recent enough to count."""
     age_s = received.age_s(now)
     return age_s is not None and age_s < SILENT_AFTER_S
 
 
 class HealthReportExchange:
-    """Exchanges one node's health reports. `own` returns its current report; `on_news` is called when reports have been read."""
+    """Exchanges one node's health reports. `build_report` returns its current report; `on_reports` is called after each read."""
 
     def __init__(self, node: str, clock: Clock, coordinator: Coordinator, own: Own, on_news: Callable[[], None]) -> None:
         self._node = node
@@ -54,22 +54,22 @@ class HealthReportExchange:
         self._heard: dict[str, ReceivedHealthReport] | None = None
         self._listens = asyncio.Event()
         self.is_cut_off = False
-        """The coordinator did not answer when it was asked last."""
+        """Whether the last read from the coordinator failed."""
         self._tasks: tuple[asyncio.Task[None], ...] = ()
 
     def heard(self) -> Mapping[str, ReceivedHealthReport]:
-        """The newest bulletin of each other node, however old."""
+        """Return the latest report of each other node, regardless of its age."""
         return {node: heard for node, heard in (self._heard or {}).items() if node != self._node}
 
     def start(self) -> None:
-        """Begin to speak and to listen."""
+        """Start publishing and reading reports."""
         if not self._tasks:
             self._listens.clear()
             self._bell.set()
             self._tasks = (start_loop(self._speak, "tell checks"), start_loop(self._listen, "hear checks"))
 
     async def stop(self) -> None:
-        """Fall silent; the others notice by themselves."""
+        """Stop publishing and reading. The other nodes notice when this node's report becomes stale."""
         tasks = self._tasks
         self._tasks = ()
         self._heard = None
@@ -80,12 +80,12 @@ class HealthReportExchange:
             await asyncio.wait(tasks, timeout=STOP_S)
 
     def tell_soon(self) -> None:
-        """Something changed."""
+        """Publish a report without waiting for the interval, because something has changed."""
         self._bell.set()
 
     async def _speak(self) -> None:
         trouble = RepeatedWarning("checks.not_told", "", self._clock)
-        await self._listens.wait()  # for the answers
+        await self._listens.wait()  # read first, so that the reports sent in reply count as fresh
         while True:
             await wait_for_event(self._bell, TELL_S)
             self._bell.clear()
@@ -127,5 +127,5 @@ class HealthReportExchange:
             await asyncio.sleep(min(MAX_READ_GAP_S, READ_GAP_PER_NODE_S * len(self._heard)))
 
     def _lives(self) -> set[str]:
-        """Who speaks; whoever is new is answered at once, for what it finds may be old."""
+        """Return the incarnations of the other agents. A new one is sent a report at once, because the stored report may be stale."""
         return {heard.bulletin.incarnation for heard in self.heard().values()}

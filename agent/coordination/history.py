@@ -16,13 +16,13 @@ from agent.decision.transaction import Operation, Verb
 from agent.toolkit.errors import CoordinationError
 
 KEPT = 1000
-"""Entries of one group that are kept: the latest."""
+"""The number of entries that are kept for each group. Older ones are deleted."""
 CLEARED_AT_ONCE = 60
 HIGHEST_EPOCH_DIGITS = 10
 VACATED = "vacated"
-"""The step that both the old and the new leader see: the lease was given up."""
+"""The step that both the old and the new leader record: the release of the lease."""
 HALF = "-before"
-"""Behind an epoch's key: what the leader before it did."""
+"""The suffix, after an epoch's key, of the key that holds the previous leader's steps."""
 
 
 class HistoryReason(StrEnum):
@@ -30,28 +30,28 @@ class HistoryReason(StrEnum):
 
     FORMED = "formed"
     CRASHED = "crashed"
-    """The predecessor's service crashed and its agent gave up."""
+    """The previous leader's service crashed, and its agent released the lease."""
     FENCED = "fenced"
-    """The predecessor's agent or watchdog killed its service; the entry's sentence says why."""
+    """The previous leader's agent or watchdog killed its service. The entry's message gives the reason."""
     EXPIRED = "expired"
-    """The predecessor fell silent and a quorum saw its service down."""
+    """The previous leader stopped renewing, and a quorum found its service down."""
     FORCED = "forced"
-    """The predecessor renewed, but a quorum could not use its service: it was replaced, or stepped down at that call."""
+    """The previous leader kept renewing, but a quorum could not use its service. It was replaced, or stepped down because of the votes."""
     SWITCHOVER = "switchover"
     FAILOVER = "failover"
     """An operator promoted a member that was not eligible."""
     RECOVERED = "recovered"
-    """An operator formed the group again. Its epoch may skip numbers."""
+    """An operator ran `quorate recover`. The epoch may skip numbers."""
     RESUMED = "resumed"
-    """The same holder, fenced meanwhile, took the next epoch of its own."""
+    """The same leader was fenced, and then started the next epoch itself."""
     SENTINEL = "sentinel"
-    """Redis Sentinel chose another master; its epochs skip numbers."""
+    """Redis Sentinel chose another primary. Its epochs skip numbers."""
     PAUSED = "paused"
-    """An operator paused the group: no new epoch, and the leader stays."""
+    """An operator paused the group. The epoch and the leader are unchanged."""
     UNPAUSED = "unpaused"
     """An operator ended the pause."""
     BACK = "back"
-    """The leader takes writes again: no new epoch."""
+    """The leader accepts writes again, in the same epoch."""
     LEASE_REWRITTEN = "lease_rewritten"
     """An operator recovered the group while its primary kept running: no new epoch."""
     REINIT = "reinit"
@@ -61,7 +61,7 @@ class HistoryReason(StrEnum):
 PAUSES = frozenset({HistoryReason.PAUSED, HistoryReason.UNPAUSED})
 WITHOUT_DOWNTIME = PAUSES | {HistoryReason.LEASE_REWRITTEN, HistoryReason.REINIT}
 LED_ANEW = tuple(reason for reason in HistoryReason if reason not in WITHOUT_DOWNTIME | {HistoryReason.BACK})
-"""With these an epoch began."""
+"""The reasons that start a new epoch."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,28 +90,28 @@ class HistoryEntry:
     """Acknowledged WAL that the new primary lacks, measured against the last renewal, so a lower bound. None: not known."""
     sentence: str
     steps: tuple[HistoryStep, ...] = ()
-    """On the way to this leader, in the order in which they happened; empty: not known."""
+    """The steps that led to this leader, in chronological order. Empty if they are unknown."""
     moved_to: str = ""
     """The site to whose own coordinator a switchover took the lease. Such a switchover skips epochs, as a recovery does."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Half:
-    """The steps of the leader before, counted from when it gave up: nobody compares the clocks of two hosts."""
+    """The previous leader's steps, timed relative to its release of the lease, because clocks on different hosts are never compared."""
 
     may_grow: ClassVar[bool] = True
     steps: tuple[HistoryStep, ...]
 
 
 async def append(coordinator: Coordinator, group: str, entry: HistoryEntry, timeout_s: float = 5.0) -> None:
-    """Write the entry of its epoch, over an older one of that epoch, and clear the oldest beyond the last 1000. May be done twice.
+    """Write the entry, replacing any earlier one for its epoch, and delete the oldest entries beyond MAX_ENTRIES. Idempotent.
 
-    What happens within an epoch has a key of its own behind it.
+    An event within an epoch gets a separate key, which sorts after the epoch's key.
     """
     within = "" if entry.reason in LED_ANEW else f"-{entry.ended_wall_s:.3f}"
     write = Operation(Verb.SET, f"{history_key(group, entry.epoch)}{within}", value=encode(entry))
     await coordinator.transact((write,), timeout_s)
-    with contextlib.suppress(CoordinationError):  # the entry is stored; the next one clears
+    with contextlib.suppress(CoordinationError):  # the entry is stored, and the next append retries the cleanup
         snapshot = await coordinator.read(_folder(group), timeout_s)
         surplus = sorted(snapshot.entries)[:-KEPT][:CLEARED_AT_ONCE]
         if surplus:
@@ -121,12 +121,12 @@ async def append(coordinator: Coordinator, group: str, entry: HistoryEntry, time
 
 
 async def append_half(coordinator: Coordinator, group: str, epoch: int, steps: tuple[HistoryStep, ...], timeout_s: float = 5.0) -> None:
-    """Write what the leader before `epoch` did until it gave up; `at_s` counts from there."""
+    """Write the steps that the leader before `epoch` took until it released the lease. Each `at_s` is relative to that release."""
     await coordinator.transact((Operation(Verb.SET, f"{history_key(group, epoch)}{HALF}", value=encode(_Half(steps))),), timeout_s)
 
 
 async def read_history(coordinator: Coordinator, group: str, timeout_s: float = 5.0) -> tuple[HistoryEntry, ...]:
-    """All entries that can be read, oldest first."""
+    """Return all readable entries, oldest first."""
     snapshot = await coordinator.read(_folder(group), timeout_s)
     values = {key: stored.value for key, stored in snapshot.entries.items()}
     entries = (_whole(decode(HistoryEntry, value), values.get(f"{key}{HALF}")) for key, value in values.items() if not key.endswith(HALF))
@@ -134,7 +134,7 @@ async def read_history(coordinator: Coordinator, group: str, timeout_s: float = 
 
 
 def _whole(entry: HistoryEntry | None, half: bytes | None) -> HistoryEntry | None:
-    """The entry with the steps of both sides; of one that both saw the earlier."""
+    """Return the entry with the previous leader's steps merged in. A step that both leaders recorded gets the earlier time."""
     gave_up_s = None if entry is None else next((step.at_s for step in entry.steps if step.name == VACATED), None)
     before = None if half is None else decode(_Half, half)
     if entry is None or before is None or gave_up_s is None:
@@ -146,7 +146,7 @@ def _whole(entry: HistoryEntry | None, half: bytes | None) -> HistoryEntry | Non
 
 
 def in_order(at_s: Mapping[str, float]) -> tuple[HistoryStep, ...]:
-    """The steps as they happened."""
+    """Return the steps in chronological order."""
     return tuple(HistoryStep(name, at_s[name]) for name in sorted(at_s, key=at_s.__getitem__))
 
 

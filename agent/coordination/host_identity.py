@@ -11,12 +11,12 @@ from collections.abc import Iterable
 from checks.network import RESOLVER, ProbeFailed
 
 LOOKUP_S = 0.1
-"""For all names together: an agent that starts has a lease to renew."""
+"""The total time for resolving all names. It is short because a starting agent may have a lease to renew."""
 ANY_PORT = 9
 
 
 async def whereabouts(others: Iterable[str]) -> str:
-    """Host name, process, and the address from which this host reaches the first of the `others` that it knows a way to."""
+    """Return the host name, the process ID, and this host's source address for the first of `peers` to which it has a route."""
     address = ""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(LOOKUP_S):
@@ -26,7 +26,7 @@ async def whereabouts(others: Iterable[str]) -> str:
 
 
 async def _address_towards(other: str) -> str:
-    """Empty: there is no way. Nothing is sent: a datagram socket that is connected knows its own address."""
+    """Return the local address used to reach `peer`, or "" if there is no route. Connecting a UDP socket sends nothing."""
     with contextlib.suppress(ProbeFailed, OSError):
         for found in await RESOLVER.resolve(other):
             with socket.socket(socket.AF_INET6 if ":" in found else socket.AF_INET, socket.SOCK_DGRAM) as asked:

@@ -21,9 +21,9 @@ from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import Instant
 
 MAX_OPEN = 50
-"""Intents of one group that may be open; the next one is refused."""
+"""The maximum number of pending requests for one group. Further requests are refused."""
 KEPT_FINISHED = 20
-"""Finished intents of one group that stay readable."""
+"""The number of finished requests that are kept for each group."""
 MAX_TEXT = 500
 CLEARED_AT_ONCE = 30
 
@@ -36,7 +36,7 @@ class StoredIntent:
     kind: IntentKind
     node: str | None
     epoch: int
-    """The group's epoch when it was written: it speaks of this epoch and the next."""
+    """The group's epoch when the request was written. The request applies to that epoch and the next."""
     who: str
     why: str
     created_wall_s: float
@@ -45,7 +45,7 @@ class StoredIntent:
 
 
 def decode_intent(identity: str, index: int, value: bytes, seen: Instant) -> Intent | None:
-    """The open intent in a stored value; None when it is none, or finished."""
+    """Decode a pending request. Return None if the value is unreadable or the request has finished."""
     stored = decode(StoredIntent, value)
     if stored is None or stored.outcome is not None:
         return None
@@ -55,7 +55,10 @@ def decode_intent(identity: str, index: int, value: bytes, seen: Instant) -> Int
 async def submit(
     coordinator: Coordinator, clock: Clock, group: str, kind: IntentKind, node: str | None, who: str, why: str, timeout_s: float = 5.0
 ) -> str:
-    """Store a new intent; its identity. Raises `CoordinationRefused` when too many are open, `CoordinationError` when unknown."""
+    """Store a new request and return its ID.
+
+    Raises `CoordinationRefused` if too many requests are pending, and `CoordinationError` if the outcome is unknown.
+    """
     identity = clock.nonce()
     epoch = _epoch_in(await coordinator.read(lease_key(group), timeout_s), group)
     stored = StoredIntent(kind, node, epoch, who[:MAX_TEXT], why[:MAX_TEXT], clock.wall_s())
@@ -69,13 +72,13 @@ async def submit(
         raise CoordinationRefused(f"the request was not stored: {outcome.reason}")
     surplus = sorted(finished, key=lambda key: finished[key].index)[:-KEPT_FINISHED][:CLEARED_AT_ONCE]
     if surplus:
-        with contextlib.suppress(CoordinationError):  # the intent is stored; the next submission clears
+        with contextlib.suppress(CoordinationError):  # the request is stored, and the next submission retries the cleanup
             await coordinator.transact(tuple(Operation(Verb.DELETE_CAS, key, index=finished[key].index) for key in surplus), timeout_s)
     return identity
 
 
 def finishing(group: str, identity: str, index: int, stored: StoredIntent, outcome: IntentOutcome, sentence: str) -> Transaction:
-    """Record how the intent ended and so take it off the list; only if nobody else did."""
+    """Build the transaction that stores the request's outcome. It is refused if another node has finished the request first."""
     value = encode(replace(stored, outcome=outcome, sentence=sentence[:MAX_TEXT]))
     return (Operation(Verb.CAS, intent_key(group, identity), index=index, value=value),)
 
@@ -87,6 +90,6 @@ def _epoch_in(snapshot: Snapshot, group: str) -> int:
 
 
 def _is_done(entry: Entry) -> bool:
-    """Finished, or nothing that anybody can read: both may be cleared away."""
+    """Return whether the entry is a finished or unreadable request. Both kinds may be deleted."""
     stored = decode(StoredIntent, entry.value)
     return stored is None or stored.outcome is not None

@@ -36,6 +36,6 @@ class Access:
         self.token()
 
     def token(self) -> str | None:
-        """The current token. None is Consul's anonymous token."""
+        """Return the current token, or None to use Consul's anonymous token."""
         file = self._place.token_file
         return self._place.token if file is None else current_secret(file, trim=True)

@@ -32,12 +32,12 @@ from agent.toolkit.words import size_text
 
 MAX_ANSWER_BYTES = 64 << 20
 LEAST_SHARE_S = 0.5
-"""What a reading gives one address at least, if it has so much: with many addresses a slow Consul would else never be heard out."""
+"""The minimum timeout of a read at one address, if that much time is left. With many addresses, a slow Consul would always time out."""
 LOOKUP_S = 0.3
-"""How long a name is looked up whose last address is known: the question's own deadline goes on meanwhile."""
+"""The timeout for resolving a name whose last address is cached. The lookup counts against the request's own timeout."""
 LONGEST_QUOTE = 200
 KNOCK_S = 0.5
-"""How long a silent address has for an answer, and how long it is then left alone."""
+"""The timeout of a probe of an unresponsive address, and the interval between probes."""
 _NO_ANSWER = (aiohttp.ClientError, OSError, TimeoutError, ValueError)
 _NOTHING_WAS_DONE = (
     "No cluster leader",
@@ -46,7 +46,7 @@ _NOTHING_WAS_DONE = (
     "rpc error getting client",
     "rate limit exceeded",
 )
-"""What Consul says when it did nothing, and another server may do it."""
+"""Error messages with which Consul reports that it did not execute a request, so another server can be tried."""
 _NOT_ALLOWED = frozenset({401, 403})
 _JUDGED_BY_READER = frozenset({404, 409})
 
@@ -54,19 +54,19 @@ T = TypeVar("T")
 
 
 class _Nothing(CoordinationError):
-    """Nothing was sent, or nothing was done: any question may be asked elsewhere."""
+    """The request was not sent or not executed, so it can always be retried at another address."""
 
 
 class _Denied(CoordinationRefused):
-    """This address may not do it for this token: a session belongs to the node that is asked. Another one may."""
+    """This address denies the request for this token. Another may allow it, because a session belongs to the Consul node that is used."""
 
 
 class _Unknown(CoordinationError):
-    """Sent, and no answer that says whether it was done."""
+    """The request was sent, but no response shows whether it was executed."""
 
 
 class _Flight:
-    """One question under way to one address: until it is connected, nothing has been sent."""
+    """One attempt to send a request to one address. Nothing has been sent until it is connected."""
 
     def __init__(self, repeat: Repeat, limit: asyncio.Timeout, more_s: float) -> None:
         self.connected = False
@@ -75,7 +75,7 @@ class _Flight:
         self._more_s = more_s
 
     def refuse_to_send_again(self) -> None:
-        """The HTTP library begins another connection for the same question."""
+        """Raise ConnectionResetError if the HTTP library opens a second connection for a request that must not be repeated."""
         if self.connected and self._repeat is Repeat.NEVER:
             raise ConnectionResetError("the connection was closed before a response arrived")
 
@@ -93,21 +93,21 @@ class Addresses:
     def __init__(self, urls: tuple[str, ...]) -> None:
         self._urls = list(urls)
         self.silent: set[str] = set()
-        """Those that gave no answer of any kind when they were asked last."""
+        """The addresses that gave no response at all to their last request."""
 
     @property
     def in_order(self) -> tuple[str, ...]:
         return tuple(sorted(self._urls, key=self.silent.__contains__))
 
     def failed(self, url: str) -> None:
-        """Ask it last from now on; the next one is asked first until it fails, too."""
+        """Move the address to the end of the list. The next address is then tried first until it also fails."""
         self._urls.remove(url)
         self._urls.append(url)
 
     def next_after(self, asked: list[str], *, was_denied: bool = False) -> str | None:
-        """Whom to ask when all these failed; None: nobody.
+        """Return the address to try after those in `tried` have failed, or None if no other is worth trying.
 
-        A silent one has its turn only while all that were asked are silent, too, or when the last one denied what another may allow.
+        An unresponsive address is tried only if all tried addresses are unresponsive too, or if the last one denied access.
         """
         left = next((url for url in self.in_order if url not in asked), None)
         is_no_use = left in self.silent and not was_denied and not self.silent.issuperset(asked)
@@ -129,12 +129,12 @@ class ConsulClient:
         self._knocks: dict[str, asyncio.Task[None]] = {}
 
     async def ask(self, request: Request[T], timeout_s: float) -> T:
-        """The answer, from whichever address gives one within `timeout_s`."""
+        """Send the request, and return the parsed response of the first address that answers within `timeout_s`."""
         session = self._questions if request.method == "GET" else self._writes
         return await self._ask(session, request, timeout_s)
 
     async def wait(self, request: Request[T], timeout_s: float) -> T:
-        """The same for a question that is answered when something changes: on connections of its own, from the first address alone."""
+        """Send a blocking query, which Consul answers when something changes. It uses separate connections and only the first address."""
         return await self._ask(self._waits, request, timeout_s, addresses=1)
 
     async def close(self) -> None:
@@ -165,7 +165,10 @@ class ConsulClient:
         raise CoordinationError("no Consul address is configured")
 
     async def _ask_one(self, session: aiohttp.ClientSession, url: str, request: Request[T], deadline: Instant, shares: int) -> T:
-        """Ask one address. It may take its share of what is left; a question that may not be repeated has all of it once connected."""
+        """Send the request to one address, with its share of the remaining time as the timeout.
+
+        A request that must not be repeated gets all of the remaining time once it is connected.
+        """
         left_s = remaining_s(deadline, self._clock.now())
         share_s = left_s / shares if request.repeat is Repeat.NEVER else max(left_s / shares, min(left_s, LEAST_SHARE_S))
         flight: _Flight | None = None
@@ -182,7 +185,7 @@ class ConsulClient:
         return _value(url, request, answer)
 
     def _leave_out(self, url: str) -> None:
-        """Until it answers anything."""
+        """Skip the address until it responds again, and start probing it in the background."""
         self.addresses.silent.add(url)
         if url not in self._knocks and len(self.addresses.in_order) > 1 and not self._questions.closed:
             self._knocks[url] = asyncio.create_task(self._knock(url), name=f"knocking at {url}")
@@ -250,7 +253,7 @@ def _failure(url: str, error: Exception, waited_s: float, *, sent: bool) -> _Not
 
 
 def _value(url: str, request: Request[T], answer: ConsulResponse) -> T:
-    """What the answer says, or the error that it is."""
+    """Return the parsed response, or raise the error that it represents."""
     _refuse_filtered(url, answer)
     if not 200 <= answer.status < 300 and answer.status not in _JUDGED_BY_READER:
         raise _error_of(url, answer)
@@ -261,7 +264,10 @@ def _value(url: str, request: Request[T], answer: ConsulResponse) -> T:
 
 
 def _refuse_filtered(url: str, answer: ConsulResponse) -> None:
-    """Consul leaves out what a token may not read, as if it were not there. A missing key must never mean a missing right."""
+    """Raise CoordinationRefused if Consul omitted keys that the token cannot read.
+
+    A missing permission must not look like a missing key.
+    """
     if answer.headers.get("X-Consul-Results-Filtered-By-ACLs") == "true":
         raise CoordinationRefused(f"Consul at {url}: the ACL token cannot read all of quorate's keys")
 

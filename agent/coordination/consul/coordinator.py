@@ -32,16 +32,16 @@ from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s
 
 OWN_TIMEOUT_S = 5.0
-"""For calls that name no deadline of their own."""
+"""The timeout of calls that have no timeout parameter."""
 NOTES_TIMEOUT_S = 1.0
 LAST_READ_S = 1.0
-"""What a wait allows its last reading at least: with Consul away it is late by up to twice this much."""
+"""The minimum timeout of the read that ends a wait. While Consul is down, a wait can overrun by up to twice this time."""
 IDENTITY_KEY = "_identity"
-"""Beside the groups' folders; no group's name begins with `_`."""
+"""Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
 CONSULS_JITTER = 1 / 16
-"""Consul answers a waiting question later than asked for, by up to this share."""
+"""Consul extends the wait time of a blocking query by up to this fraction."""
 ELECTION_S_PER_MULTIPLIER = 3.0
-"""Measured: how long after its leader's death Consul takes writes again, for each unit of raft_multiplier (1: 3 s, 5: 14 s)."""
+"""The measured time from the death of Consul's leader to the next write, per unit of raft_multiplier (1: 3 s, 5: 14 s)."""
 
 
 class ConsulCoordinator:
@@ -62,7 +62,7 @@ class ConsulCoordinator:
         return "; ".join((sentence, *self._weaknesses()))
 
     def _weaknesses(self) -> Iterator[str]:
-        """What leaves Consul without a leader for longer than need be, each with the setting that mends it."""
+        """Yield a warning for each Consul setting that leaves it without a leader for longer than necessary."""
         if self._multiplier is not None and self._multiplier > 1:
             slow_s = self._multiplier * ELECTION_S_PER_MULTIPLIER
             yield (
@@ -76,7 +76,10 @@ class ConsulCoordinator:
             )
 
     async def identity(self) -> str:
-        """A name that lies beside the data: restored with it, it is the same store (epochs say how old); made anew, it is another one."""
+        """Return the store's ID, creating it if necessary.
+
+        The ID is stored with the data. A restored store therefore keeps it (the epochs show its age), and a recreated store gets a new one.
+        """
         await self._learn_about_servers()
         found = await self._client.ask(get_key(self._place.prefix, IDENTITY_KEY), OWN_TIMEOUT_S)
         if found is None:
@@ -89,7 +92,10 @@ class ConsulCoordinator:
         return found.decode("utf-8", errors="replace")
 
     async def _learn_about_servers(self) -> None:
-        """How well they survive a fault, for people. What the token may not read is not said; of elections only a server speaks."""
+        """Read the Consul settings that affect fault tolerance, for display only.
+
+        Settings that the token cannot read stay unknown. Only a Consul server, not a client agent, reports its election timeout.
+        """
         if self._multiplier is None:
             with contextlib.suppress(CoordinationError):
                 self._multiplier = await self._client.ask(raft_multiplier(), NOTES_TIMEOUT_S)
@@ -98,7 +104,7 @@ class ConsulCoordinator:
                 self._cleans_up = await self._client.ask(cleans_up(), NOTES_TIMEOUT_S)
 
     async def servers(self) -> tuple[str, ...]:
-        """The hosts of Consul's servers."""
+        """Return the hosts of the Consul servers."""
         return tuple(each.rpartition(":")[0].strip("[]") for each in await self._client.ask(server_addresses(), OWN_TIMEOUT_S))
 
     async def open_session(self, name: str) -> str:
@@ -116,7 +122,10 @@ class ConsulCoordinator:
         return await self._client.ask(transaction(self._place.prefix, operations, stamp), timeout_s)
 
     async def read(self, folder: str, timeout_s: float) -> Snapshot:
-        """All below `folder`. An empty folder has the index of the latest change anywhere, so a wait for it may be woken by others."""
+        """Return all entries under `key_prefix`.
+
+        An empty prefix has the index of the latest change to any key, so unrelated writes can end a wait on it.
+        """
         deadline = self._clock.now().after(timeout_s)
         snapshot = await self._client.ask(list_folder(self._place.prefix, folder), timeout_s)
         if not snapshot.entries:
@@ -124,11 +133,17 @@ class ConsulCoordinator:
         return snapshot
 
     async def _refuse_if_hidden(self, folder: str, timeout_s: float) -> None:
-        """To whom nothing may be read Consul shows an empty folder; asked for one key of it, it says that it refuses."""
+        """Raise CoordinationRefused if the token has no read access.
+
+        Consul lists such a prefix as empty, but denies a read of a single key.
+        """
         await self._client.ask(get_key(self._place.prefix, folder), timeout_s)
 
     async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:
-        """Consul rings; but when it answers that nothing has changed it tells what it knew when it was asked, so then it is read anew."""
+        """Wait for a change with a blocking query.
+
+        If Consul reports no change, its response shows the state from when the query began, so the prefix is read again.
+        """
         deadline = self._clock.now().after(timeout_s)
         question = list_folder(self._place.prefix, folder, index, timeout_s / (1 + CONSULS_JITTER))
         try:
@@ -136,12 +151,12 @@ class ConsulCoordinator:
         except CoordinationRefused:
             raise
         except CoordinationError:
-            snapshot = None  # that address is asked last from now on, and the reading goes to another one
+            snapshot = None  # the client has moved that address to the end, so the read below uses another
         if snapshot is not None and snapshot.index != index and snapshot.entries:
             return snapshot
         return await self.read(folder, max(LAST_READ_S, remaining_s(deadline, self._clock.now())))
 
     async def close(self) -> None:
-        """Close the connections and renew no more. Sessions stay for what is left of their time."""
+        """Close the connections and stop renewing the sessions, which remain until their TTL expires."""
         await self._sessions.close()
         await self._client.close()

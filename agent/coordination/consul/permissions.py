@@ -11,7 +11,7 @@ NO_SUCH_INDEX = 1 << 62
 
 
 async def check_permissions(coordinator: Coordinator, group: str, node: str) -> None:
-    """Raises CoordinationRefused if Consul denies access, and CoordinationError if it does not answer. Changes nothing.
+    """Raise CoordinationRefused if Consul denies access, and CoordinationError if it does not respond. Nothing is changed.
 
     Consul checks the ACL before it compares the index, so a write that can never match tests the write permission.
     """

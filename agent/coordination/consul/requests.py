@@ -21,12 +21,12 @@ from agent.decision.transaction import Entry, Operation, Transaction
 from agent.toolkit.errors import CoordinationRefused
 
 SESSION_TTL_S = 10
-"""The shortest that Consul takes; it ends a session between one and two of these after its last renewal."""
+"""The shortest TTL that Consul accepts. A session ends between one and two TTLs after its last renewal."""
 _CONFLICT = 409
 _NOT_FOUND = 404
 
 NO_ANSWER_OF_CONSUL = (ValueError, KeyError, TypeError, IndexError, AttributeError)
-"""What `Request.read` raises for an answer that is none of Consul's."""
+"""The exceptions that `Request.parse` raises for a response that is not valid for Consul."""
 
 T = TypeVar("T")
 
@@ -35,9 +35,9 @@ class Repeat(Enum):
     """Retry policy of a request whose outcome is unknown."""
 
     SAFE = auto()
-    """It changes nothing, or twice is the same as once."""
+    """The request is read-only or idempotent."""
     NEVER = auto()
-    """Asked twice it might be done twice, or be refused because it was done."""
+    """If repeated, the request could be executed twice, or be refused because the first attempt succeeded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,11 +51,11 @@ class ConsulResponse:
 
 @dataclass(frozen=True, slots=True)
 class Request(Generic[T]):
-    """One request. `read` parses the response, and raises one of NO_ANSWER_OF_CONSUL if it is invalid."""
+    """One request. `parse` converts the response, and raises one of PARSE_ERRORS if it is invalid."""
 
     method: str
     path: str
-    """With its parameters."""
+    """The path, including the query string."""
     body: bytes
     repeat: Repeat
     read: Callable[[ConsulResponse], T]
@@ -74,7 +74,7 @@ def _path(path: str, parameters: Mapping[str, str | int]) -> str:
 
 
 def _json(answer: ConsulResponse) -> Any:
-    """What was answered; None where there is nothing. What is read of it raises NO_ANSWER_OF_CONSUL when it is of another shape."""
+    """Return the decoded JSON body, or None for a 404. Accessing a body of an unexpected shape raises one of PARSE_ERRORS."""
     if answer.status == _NOT_FOUND:
         return None
     if not _is_done(answer):
@@ -83,7 +83,7 @@ def _json(answer: ConsulResponse) -> Any:
 
 
 def _list(answer: ConsulResponse) -> list[dict[str, Any]]:
-    """Consul says null, or 404, for a list without anything."""
+    """Return the body as a list. Consul sends null or a 404 for an empty list."""
     found = _json(answer)
     if not isinstance(found, list | None):
         raise TypeError("no list")
@@ -98,7 +98,10 @@ def _is_done(answer: ConsulResponse) -> bool:
 
 
 def list_folder(prefix: str, folder: str, index: int | None = None, wait_s: float = 0.0) -> Request[Snapshot]:
-    """All entries below a folder. With `index`: answered when the folder's index is higher, or after about `wait_s`."""
+    """Build a request for all entries under a key prefix.
+
+    With `index`, it blocks until the index is higher or about `wait_s` has passed.
+    """
     start = f"{prefix}/"
     wait: dict[str, str | int] = {} if index is None else {"index": index, "wait": f"{max(1, round(wait_s * 1000))}ms"}
 
@@ -110,7 +113,7 @@ def list_folder(prefix: str, folder: str, index: int | None = None, wait_s: floa
 
 
 def get_key(prefix: str, key: str) -> Request[bytes | None]:
-    """One key's value; None: there is none. Unlike a folder's reading it is refused to whom may not read it."""
+    """Build a request for one key's value, which is None if the key does not exist. Unlike a listing, it fails without read access."""
 
     def value(answer: ConsulResponse) -> bytes | None:
         found = _list(answer)
@@ -126,10 +129,11 @@ def _entry(item: dict[str, Any]) -> Entry:
 
 
 def transaction(prefix: str, operations: Transaction, stamp: int) -> Request[Committed | Refused]:
-    """All operations or none. One of checks alone is a question, and asked with the same care as a reading.
+    """Build a request that applies all operations or none. A transaction with only checks is sent as a consistent read.
 
-    `stamp`: a number that no other transaction has, kept in each written key's flags. Without it Consul skips a write that changes nothing,
-    the key's index stays, and a late write over that index would still succeed: a vote would come back after it was withdrawn.
+    `stamp` is a number that is unique to this transaction, and is stored in the flags of each written key. Without it, Consul would skip a
+    write that changes nothing and keep the key's index. A delayed write that expects that index would then still succeed, so a vote could
+    reappear after its withdrawal.
     """
     body = [{"KV": _operation(prefix, each, stamp)} for each in operations]
     if not writes(operations):
@@ -166,39 +170,39 @@ def _outcome(answer: ConsulResponse) -> Committed | Refused:
 
 @dataclass(frozen=True, slots=True)
 class KnownSession:
-    """One living session: its id and its name."""
+    """The ID and name of a live session."""
 
     identity: str
     name: str
 
 
 def create_session(name: str) -> Request[str]:
-    """A session without node checks and without lock delay, which ends SESSION_TTL_S to twice that after its last renewal.
+    """Build a request for a session without node checks or lock delay, which ends one to two TTLs after its last renewal.
 
-    Its locks are released when it ends: that is Consul's default. Its other defaults would refuse the holder its own key for 15 s after a
-    session's end, and end the session whenever gossip doubts the host.
+    Its locks are released when it ends, which is Consul's default. The other defaults would deny the leader its own key for 15 s after the
+    session ends, and would end the session whenever gossip suspects that the host has failed.
     """
     body = {"name": name, "checks": [], "lockdelay": "0s", "ttl": f"{SESSION_TTL_S}s"}
     return _put("session/create", body, Repeat.NEVER, lambda answer: str(_json(answer)["ID"]))
 
 
 def destroy_session(session: str) -> Request[bool]:
-    """End it; one that has ended is no error."""
+    """Build a request that ends the session. It is not an error if the session has already ended."""
     return _put(f"session/destroy/{session}", None, Repeat.SAFE, _is_done)
 
 
 def renew_session(session: str) -> Request[bool]:
-    """Move its end; False: it has ended."""
+    """Build a request that renews the session. Its result is False if the session has ended."""
     return _put(f"session/renew/{session}", None, Repeat.SAFE, lambda answer: answer.status != _NOT_FOUND)
 
 
 def session_exists(session: str) -> Request[bool]:
-    """Whether it lives."""
+    """Build a request that checks whether the session exists."""
     return _get(f"session/info/{session}", lambda answer: bool(_list(answer)), consistent=1)
 
 
 def list_sessions() -> Request[tuple[KnownSession, ...]]:
-    """All living sessions of the datacentre that the token may see."""
+    """Build a request for all live sessions in the data centre that the token can read."""
 
     def sessions(answer: ConsulResponse) -> tuple[KnownSession, ...]:
         return tuple(KnownSession(str(each["ID"]), str(each.get("Name", ""))) for each in _list(answer))
@@ -206,21 +210,21 @@ def list_sessions() -> Request[tuple[KnownSession, ...]]:
     return _get("session/list", sessions, consistent=1)
 
 
-# ------------------------------------------------------------------ the servers themselves
+# ------------------------------------------------------------------ server status and settings
 
 
 def current_leader() -> Request[str]:
-    """Where the server that is asked thinks that the leader is; empty: there is none. It asks nobody else for it, and needs no right."""
+    """Build a request for the Consul leader's address, which is empty if there is no leader. It is answered locally and needs no ACL."""
     return _get("status/leader", lambda answer: str(_json(answer)))
 
 
 def server_addresses() -> Request[tuple[str, ...]]:
-    """HOST:PORT of each server. It needs no permission."""
+    """Build a request for the HOST:PORT of each server. It needs no ACL."""
     return _get("status/peers", lambda answer: tuple(map(str, _json(answer))))
 
 
 def raft_multiplier() -> Request[int | None]:
-    """How slow the answering server's elections are, as a multiple of the fastest; None: it is no server, or does not say."""
+    """Build a request for the server's raft_multiplier. Its result is None if the agent is not a server or does not report the setting."""
 
     def multiplier(answer: ConsulResponse) -> int | None:
         raw = _json(answer)
@@ -233,5 +237,8 @@ def raft_multiplier() -> Request[int | None]:
 
 
 def cleans_up() -> Request[bool]:
-    """Whether a server that was dead for some seconds loses its vote, until it has been back for 10 s: Consul's default."""
+    """Build a request for autopilot's CleanupDeadServers setting, which is on by default.
+
+    With it, a server that is down for a few seconds loses its vote until it has been back for 10 s.
+    """
     return _get("operator/autopilot/configuration", lambda answer: bool(_json(answer).get("CleanupDeadServers")))

@@ -34,10 +34,10 @@ log = structlog.get_logger()
 MAX_NAME_LENGTH = 200
 RENEW_EVERY_S = SESSION_TTL_S / 3
 RENEW_AGAIN_S = 1.0
-"""After a renewal that failed: three more fit into what is left."""
+"""The delay after a failed renewal. Three more attempts fit into the rest of the TTL."""
 RENEW_TIMEOUT_S = 2.0
 MARK = "quorate "
-"""How the names of all our sessions begin."""
+"""The prefix of the name of every session that quorate opens."""
 
 
 class Sessions:
@@ -54,7 +54,7 @@ class Sessions:
         self._renewals: asyncio.Task[None] | None = None
 
     async def open(self, name: str, timeout_s: float) -> str:
-        """A new session; sessions of this name that nobody owns any more are ended."""
+        """Open a session and return its ID. Orphaned sessions with the same name are destroyed."""
         if not 0 < len(name) <= MAX_NAME_LENGTH:
             raise CoordinationRefused(f"a session name must have 1 to {MAX_NAME_LENGTH} characters")
         async with self._opening:
@@ -62,17 +62,17 @@ class Sessions:
             self._open.add(session)
             if self._renewals is None:
                 self._renewals = start_loop(self._renew_for_ever, "consul sessions")
-            with contextlib.suppress(CoordinationError):  # they end by themselves when nobody renews them
+            with contextlib.suppress(CoordinationError):  # orphans expire anyway, because they are not renewed
                 await self._sweep(name, timeout_s)
         return session
 
     async def close_session(self, session: str, timeout_s: float) -> None:
-        """End it; its locks are released at once."""
+        """Destroy the session, which releases its locks immediately."""
         self._open.discard(session)
         await self._client.ask(destroy_session(session), timeout_s)
 
     async def close(self) -> None:
-        """Renew no more. The sessions stay for what is left of their time."""
+        """Stop renewing the sessions. They remain until their TTL expires."""
         if self._renewals is not None:
             self._renewals.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -88,7 +88,10 @@ class Sessions:
                 await self._client.ask(destroy_session(session.identity), timeout_s)
 
     def _is_orphan(self, session: KnownSession, name: str) -> bool:
-        """Opened under this name on this machine, by a process that is gone or by this very client, which does not know it."""
+        """Return whether the session was opened under this name on this machine and has no owner.
+
+        That is the case if its process has exited, or if this client opened it but never received its ID.
+        """
         try:
             their_name, machine, nonce, *life = json.loads(session.name.removeprefix(MARK))
             theirs = Life(*life)
@@ -108,7 +111,10 @@ class Sessions:
             pause_s = RENEW_EVERY_S if all(results) else RENEW_AGAIN_S
 
     async def _renew(self, session: str) -> bool:
-        """Whether Consul answered. A session that has ended is forgotten: whoever uses it finds out by `session_is_alive`."""
+        """Renew the session, and return whether Consul responded.
+
+        An expired session is dropped; its user detects that by `session_is_alive`.
+        """
         try:
             if not await self._client.ask(renew_session(session), RENEW_TIMEOUT_S):
                 self._open.discard(session)

@@ -6,7 +6,7 @@ abandoned. One that has is UNKNOWN and is read back, as after a lost response. A
 and no node can lead until it continues or is killed. Consul has no such lock.
 
 It never silently creates a second store (a deleted or replaced file is a permanent error), never runs on a network file system, and never
-lets a session outlive its process: the next agent to look releases its locks.
+lets a session outlive its process: the next agent that notices releases its locks.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ from agent.toolkit.instant import remaining_s
 from agent.toolkit.threads import LateAnswer, Ticket, Withdrawn, Worker
 
 OWN_TIMEOUT_S = 5.0
-"""For calls that name no deadline of their own."""
+"""The timeout of calls that have no timeout parameter."""
 LAST_READ_S = 1.0
-"""What a wait allows its readings at least: with a hung disk it is late by this much, at most."""
+"""The minimum timeout of each read during a wait. With a hung disk, a wait overruns by at most this time."""
 WATCH_S = 0.02
-"""Between two looks of a waiting agent at the store's version."""
+"""The interval at which a waiting agent polls the store's version."""
 SWEEP_LOOKS = 25
-"""Looks between two searches for sessions whose process is gone, and for a file that is gone: twice a second while somebody waits."""
+"""The number of polls between checks for dead sessions and for a deleted file: twice a second while there are waiters."""
 MAX_NAME_LENGTH = 200
 
 T = TypeVar("T")
@@ -58,7 +58,7 @@ class Watcher:
 
     @contextlib.contextmanager
     def bell(self) -> Iterator[asyncio.Event]:
-        """An event that is set at every change of the store while the block lasts."""
+        """Yield an event that is set on every change of the store, until the block ends."""
         entry = (asyncio.get_running_loop(), asyncio.Event())
         with self._lock:
             self._bells.add(entry)
@@ -72,7 +72,7 @@ class Watcher:
                     self._wanted.clear()
 
     def stop(self) -> None:
-        """End the thread; it closes its connection."""
+        """Stop the thread, which then closes its connection."""
         with self._lock:
             self._stopped = True
             self._wanted.set()
@@ -86,12 +86,12 @@ class Watcher:
                 if looks % SWEEP_LOOKS == 0 and self._store.has_dead_sessions():
                     self._on_dead_session()
             except CoordinationError:
-                seen = version + 1  # whoever waits shall read, and hear of it
+                seen = version + 1  # wake the waiters, so that their own read reports the error
             if seen != version:
                 self._ring()
             looks = looks + 1
             version = seen
-            time.sleep(WATCH_S)  # half the price of an event's wait, fifty times a second
+            time.sleep(WATCH_S)  # costs half as much as Event.wait, and runs fifty times a second
             self._wanted.wait()
         self._store.close()
 
@@ -116,7 +116,7 @@ class LocalCoordinator:
 
     @classmethod
     async def open(cls, path: Path, clock: Clock) -> LocalCoordinator:
-        """Open the store at `path`, making it when there is none (for this user only: mode 0600). Raises `CoordinationRefused`."""
+        """Open the store at `path`, creating it with mode 0600 if it does not exist. Raises `CoordinationRefused`."""
         writer = Worker("quorate-local-write")
         reader = Worker("quorate-local-read")
 
@@ -167,13 +167,14 @@ class LocalCoordinator:
         left_s = timeout_s
         with self._watcher.bell() as bell:
             while True:
-                bell.clear()  # before reading: a change that comes after the reading rings anew
+                bell.clear()  # clear before reading, so that a change after the read sets it again
                 snapshot = await self.read(folder, max(left_s, LAST_READ_S))
                 left_s = remaining_s(deadline, self._clock.now())
                 if snapshot.index != index or left_s <= 0:
                     return snapshot
                 try:
-                    async with asyncio.timeout(left_s):  # not wait_for: on 3.11 it loses a cancellation that meets the bell
+                    # Not wait_for, which on Python 3.11 loses a cancellation that coincides with the wakeup.
+                    async with asyncio.timeout(left_s):
                         await bell.wait()
                 except TimeoutError:
                     return snapshot

@@ -64,7 +64,7 @@ NOTADB = 26
 
 
 def sentence(error: sqlite3.Error, path: Path) -> str:
-    """What went wrong, for a person."""
+    """Return an operator-readable message for an SQLite error."""
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if code in {BUSY, LOCKED}:
         return f"timed out waiting for another process to unlock {path}"
@@ -80,14 +80,14 @@ def sentence(error: sqlite3.Error, path: Path) -> str:
 
 
 def refuse_network(folder: Path) -> None:
-    """Raise `CoordinationRefused` when `folder` lies on a file system that other hosts may share."""
+    """Raise `CoordinationRefused` if `directory` is on a file system that other hosts may share."""
     kind = NETWORK_FILE_SYSTEMS.get(file_system(folder))
     if kind is not None:
         raise CoordinationRefused(f"{folder} is on a network file system ({kind}), but the local coordinator needs a local disk")
 
 
 def file_system(folder: Path) -> int:
-    """The f_type of statfs(2). Raises OSError."""
+    """Return the f_type of statfs(2). Raises OSError."""
     buffer = ctypes.create_string_buffer(512)
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.statfs(os.fsencode(folder), buffer) != 0:
@@ -97,7 +97,10 @@ def file_system(folder: Path) -> int:
 
 
 def make_if_absent(path: Path, identity: str, name: str) -> None:
-    """Make the store under a name of its own and link it in: whoever comes second finds a whole one. Raises `CoordinationRefused`."""
+    """Create the store unless it exists. Raises `CoordinationRefused`.
+
+    It is built under a temporary name and then linked into place, so a concurrent agent never finds a partial store.
+    """
     draft = path.with_name(f".{path.name}.{name}.new")
     try:
         _make_directory(path.parent)
@@ -140,7 +143,7 @@ def _fill(draft: Path, identity: str) -> None:
 
 
 def connect(path: Path, busy_s: float) -> sqlite3.Connection:
-    """A connection to an existing store, usable from any one thread at a time. Raises `CoordinationRefused`."""
+    """Return a connection to an existing store, which one thread at a time may use. Raises `CoordinationRefused`."""
     db = None
     try:
         uri = f"file:{quote(str(path))}?mode=rw"
@@ -169,11 +172,11 @@ class FileGuard:
 
     @classmethod
     def of(cls, path: Path) -> FileGuard:
-        """Call it while a connection that has read is open: from then on the three files stay."""
+        """Record the inodes of the store. Call this after a read on an open connection, because only then do all three files exist."""
         return cls(path, _inodes(path))
 
     def check(self) -> None:
-        """Raise `CoordinationError` when the path shows another file, or none: else two stores would stand side by side."""
+        """Raise `CoordinationError` if a file was replaced or deleted. Otherwise the agents could use two different stores."""
         if _inodes(self.path) != self.inodes:
             raise CoordinationError(f"{self.path} was deleted or replaced while in use; restart every agent that uses it")
 
@@ -184,7 +187,7 @@ def _inodes(path: Path) -> tuple[tuple[int, int] | None, ...]:
 
 def _inode(path: str) -> tuple[int, int] | None:
     try:
-        stat = os.stat(path)  # noqa: PTH116 - fifty times a second: a Path costs more than the call
+        stat = os.stat(path)  # noqa: PTH116 - this runs fifty times a second, and building a Path costs more than the call
     except OSError:
         return None
     return stat.st_dev, stat.st_ino

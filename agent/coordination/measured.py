@@ -38,7 +38,7 @@ RequestObserver = Callable[[Request, RequestOutcome, float], None]
 
 
 class MeasuredCoordinator:
-    """Implements Coordinator by delegation. `told` is called after each request and must not block."""
+    """Implements Coordinator by delegation. `observer` is called after each request and must not block."""
 
     def __init__(self, inner: Coordinator, clock: Clock, told: RequestObserver) -> None:
         self._inner = inner

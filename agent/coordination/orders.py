@@ -28,13 +28,13 @@ async def submit(coordinator: Coordinator, group: str, order: Order, timeout_s: 
 
 
 async def read(coordinator: Coordinator, group: str, identity: str, timeout_s: float = 5.0) -> Order | None:
-    """None if it is unknown, or a later order has replaced it."""
+    """Return the order with this ID, or None if it is unknown or a later order has replaced it."""
     found = await _find(coordinator, group, identity, timeout_s)
     return None if found is None else found[0]
 
 
 async def withdraw(coordinator: Coordinator, group: str, identity: str, who: str, timeout_s: float = 5.0) -> Order | None:
-    """Close an order unless it has ended already, and return it as it stands then. A rebuild that has begun continues."""
+    """Close an order unless it has already ended, and return its resulting state. A rebuild that has begun continues."""
     found = await _find(coordinator, group, identity, timeout_s)
     if found is not None and found[0].outcome is None:
         order, index = found
@@ -44,7 +44,7 @@ async def withdraw(coordinator: Coordinator, group: str, identity: str, who: str
 
 
 def closing(group: str, order: Order, index: int, outcome: IntentOutcome, sentence: str) -> Operation:
-    """Record the outcome. It fails if the order was closed since it was read at `index`."""
+    """Build the operation that stores the order's outcome. It fails if the order was closed after it was read at `index`."""
     value = encode(replace(order, outcome=outcome, sentence=sentence[:MAX_TEXT]))
     return Operation(Verb.CAS, order_key(group, slot_of(order.request)), index=index, value=value)
 

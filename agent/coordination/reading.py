@@ -1,7 +1,7 @@
 """Parses one read of a group's keys into typed values. Pure: it reads no clock.
 
-`Sightings` keeps the reader's own timing (when a heartbeat last advanced, how long the lease has been unchanged), based on when each read
-ARRIVED.
+`ObservedTimes` keeps the reader's own timing (when a heartbeat last advanced, how long the lease has been unchanged), based on when each
+response arrived.
 """
 
 from __future__ import annotations
@@ -25,13 +25,16 @@ T = TypeVar("T")
 V = TypeVar("V")
 
 LONG_AGO_S = 3600.0
-"""Whose heartbeat is seen for the first time counts as silent for so long."""
+"""A heartbeat that already exists at this agent's first read is treated as this old."""
 KEPT_LIVES = 8
-"""Lives of a node's agent that are remembered, to know their heartbeats when they come late."""
+"""The number of a node's agent incarnations that are remembered, so that their delayed heartbeats are recognised."""
 RETURNS = 3
-"""So often one life is heard again after another one until two agents have one name. After a restart a last heartbeat may come late."""
+"""Two agents share a name if one incarnation reappears this often after another. Once is not enough: a last heartbeat may be late."""
 RETURNS_WITHIN_S = 60.0
-"""An agent whose address is taken by the other one starts over and over, and says a word each time."""
+"""The window for counting reappearances.
+
+An agent whose address is in use by the other one restarts repeatedly, with a heartbeat each time.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,20 +44,23 @@ class Heard:
     index: int
     at: Instant
     beats: tuple[tuple[str, int], ...]
-    """The number of the newest heartbeat of each life, the one that was heard last at the end."""
+    """The highest beat of each incarnation. The most recently seen incarnation is last."""
     host: str = ""
-    """Where the life runs that was heard last."""
+    """The host of the most recently seen incarnation."""
     other_host: str = ""
-    """The same of the life that was heard before that one."""
+    """The host of the incarnation that was seen before that one."""
     returns: tuple[tuple[str, Instant], ...] = ()
-    """Which life was heard again after another one, and when: the last few."""
+    """The last few times that an incarnation reappeared after a different one, each with that incarnation."""
 
     def is_beyond(self, value: MemberValue) -> bool:
-        """Whether that one is a copy of an earlier heartbeat, or the store has gone back."""
+        """Return whether `value` repeats an earlier heartbeat, because it was delayed or the store was restored."""
         return any(life == value.incarnation and value.beat <= beat for life, beat in self.beats)
 
     def next(self, index: int, value: MemberValue, at: Instant) -> Heard:
-        """With a newer heartbeat. Its life may have been taken for ended: by an earlier one's, which came late and was not known."""
+        """Return the state after a newer heartbeat.
+
+        Its incarnation may have seemed to be over, if a delayed heartbeat from an earlier, unknown incarnation arrived in between.
+        """
         others = [each for each in self.beats if each[0] != value.incarnation]
         beats = (*others[1 - KEPT_LIVES :], (value.incarnation, value.beat))
         if value.incarnation == self.beats[-1][0]:
@@ -63,7 +69,7 @@ class Heard:
         return Heard(index, at, beats, value.host, self.host, returns)
 
     def namesakes(self, now: Instant) -> str:
-        """That two agents have this node's name, where they are and what to do; empty: one has it."""
+        """Return a warning that names both hosts if two agents use this node's name, or "" otherwise."""
         if len(self.returns) < RETURNS:
             return ""
         lately = [life for life, at in self.returns if observer_elapsed_s(at, now) <= RETURNS_WITHIN_S]
@@ -81,7 +87,7 @@ class Sightings:
     moved: Mapping[str, Heard] = field(default_factory=dict)
     intents: Mapping[str, Instant] = field(default_factory=dict)
     forced: tuple[tuple[int, Instant], ...] = ()
-    """The epochs that the record says were ended by force, each with when that was first seen."""
+    """The epochs that the lease record lists as ended by a forced takeover, each with the time at which this node first saw that."""
     answered: Instant | None = None
 
 
@@ -101,13 +107,16 @@ class GroupReading:
 
 
 NOTHING = GroupReading(0, LeaseView(), {}, {}, {}, ())
-"""An empty folder."""
+"""The reading of a group that has no keys."""
 
 
 def read_group(
     group: str, snapshot: Snapshot, before: Sightings, arrived: Instant, last: GroupReading | None = None
 ) -> tuple[GroupReading, Sightings]:
-    """Take a snapshot apart. `last`: the reading before, which came with `before`; what is the same entry is not read again."""
+    """Parse a snapshot, and return the reading with the updated times.
+
+    `last` is the previous reading, which was returned with `previous_times`. Entries that have not changed since are not parsed again.
+    """
     folder = _Folder(group, snapshot, last)
     entry = snapshot.entries.get(lease_key(group))
     record = None if entry is None else folder.record(entry)
@@ -134,13 +143,16 @@ def read_group(
 
 
 def _forced(record: LeaseRecord, before: Sightings, arrived: Instant) -> tuple[tuple[int, Instant], ...]:
-    """One that was said before this node began to read counts as said just now: a restart only makes a hold longer."""
+    """Return when each forced takeover was first seen.
+
+    One from before this agent started counts as new, which only extends the cooldown.
+    """
     known = dict(before.forced)
     return tuple((epoch, known.get(epoch, arrived)) for epoch in record.forced_epochs)
 
 
 class _Folder:
-    """One snapshot beside the reading before it. `changed`: the kinds of which an entry came, went or is another one."""
+    """Compares a snapshot with the previous reading. `changed_kinds` are the kinds of key with an added, removed or changed entry."""
 
     def __init__(self, group: str, snapshot: Snapshot, last: GroupReading | None) -> None:
         self.last = last
@@ -151,7 +163,7 @@ class _Folder:
         self.changed = {_place(group, key)[0] for key in self._new | (before.keys() - snapshot.entries.keys())}
 
     def below(self, kind: str) -> Iterator[tuple[str, Entry, bool]]:
-        """The entries of one kind by their names, each with whether the reading before had this very entry."""
+        """Yield the name and entry of each key of one kind, and whether the entry is unchanged since the previous reading."""
         for key, entry in self._entries.items():
             place, name = _place(self._group, key)
             if place == kind and name:
@@ -165,16 +177,17 @@ class _Folder:
 
 @lru_cache(1024)
 def _place(group: str, key: str) -> tuple[str, str]:
-    """Of which kind an entry is, and its name there. Keys are few, and read again with each change."""
+    """Return a key's kind and its name within that kind. Cached, because the same few keys are read after every change."""
     folder = group_folder(group)
     kind, _, name = key.removeprefix(folder).partition("/")
     return (kind, name) if key.startswith(folder) else ("", "")
 
 
 def _members(folder: _Folder, before: Sightings, arrived: Instant) -> tuple[dict[str, MemberView], dict[str, Heard]]:
-    """A heartbeat that is seen for the first time counts as moved long ago: the node may be dead since yesterday.
+    """Return each node's view and latest heartbeat.
 
-    What comes late says nothing, neither that the node lives nor what it sees: what was heard last stands.
+    A heartbeat that exists at the first read counts as very old, because the node may have been dead for a long time. A delayed heartbeat
+    is ignored: it shows neither that the node is alive nor what it sees now, so the last one stays in effect.
     """
     members: dict[str, MemberView] = {}
     moved: dict[str, Heard] = {}
@@ -202,7 +215,7 @@ def _members(folder: _Folder, before: Sightings, arrived: Instant) -> tuple[dict
 
 
 def member_view(name: str, value: MemberValue, heard: Heard) -> MemberView:
-    """A node's published facts, with when they moved."""
+    """Return the view of a node from its heartbeat and the time at which that was seen."""
     namesakes = heard.namesakes(heard.at)
     return MemberView(
         name=name,
@@ -252,7 +265,7 @@ def member_view(name: str, value: MemberValue, heard: Heard) -> MemberView:
 
 
 def published(member: MemberView, beat: int, standing: tuple[str, ...], host: str) -> MemberValue:
-    """The way back: a node's own facts as it publishes them. `standing`: the fences that stand there. `host`: where its agent runs."""
+    """Convert this node's view of itself to the heartbeat that it publishes. This is the inverse of `member_view`."""
     routes = tuple(VipValue(route.name, route.present, route.rival, route.sentence) for route in member.routes)
     return MemberValue(
         beat=beat,
@@ -319,7 +332,7 @@ def _consent_view(node: str, index: int, value: ConsentValue) -> FormationConsen
 
 
 def _read(folder: _Folder, place: str, last: Mapping[str, T], kind: type[V], view_of: Callable[[str, int, V], T]) -> dict[str, T]:
-    """Each node's entry below `place`. One that has not changed is taken from the `last` reading."""
+    """Return the view of each node's entry of one kind. Unchanged entries are copied from `last`."""
     found: dict[str, T] = {}
     for name, entry, is_known in folder.below(place):
         if is_known and name in last:

@@ -15,7 +15,7 @@ from agent.decision.transaction import Operation, Verb
 from agent.policies.remediation import Verdict
 
 FOLDER = "_remediation/"
-"""Beside the groups' folders; no group's name begins with `_`."""
+"""Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
 PAUSE_KEY = f"{FOLDER}pause"
 TURN_KEY = f"{FOLDER}turn"
 """Written by each step and each pause. A step starts only if this key is unchanged since its conditions were evaluated."""
@@ -49,16 +49,16 @@ class StoredRun:
     may_grow: ClassVar[bool] = True
     identity: str
     alert: str
-    """The name of the alert that called for it."""
+    """The name of the alert that triggered the run."""
     arrived_wall_s: float
     next_step: int = 0
     taken_by: str = ""
-    """The node that is taking the step now."""
+    """The node that is executing the current step."""
     is_asking: bool = False
-    """A person has to agree before it goes on."""
+    """The run is waiting for an operator's approval."""
     approved_by: str = ""
     end: Verdict | None = None
-    """None: it is open."""
+    """The outcome, or None while the run is open."""
     sentence: str = ""
     past: tuple[StoredPast, ...] = ()
 
@@ -72,7 +72,7 @@ class KeptRun:
 
 
 def runs_in(snapshot: Snapshot) -> dict[tuple[str, str], KeptRun]:
-    """By remediation and node."""
+    """Return the runs in the snapshot, keyed by remediation and node."""
     found = {}
     for key, entry in snapshot.entries.items():
         name, _, node = key.removeprefix(FOLDER).partition("/")
@@ -83,23 +83,23 @@ def runs_in(snapshot: Snapshot) -> dict[tuple[str, str], KeptRun]:
 
 
 def pause_in(snapshot: Snapshot) -> StoredPause | None:
-    """Who paused all remediations; None: nobody."""
+    """Return the pause of all remediations, or None if they are not paused."""
     entry = snapshot.entries.get(PAUSE_KEY)
     return None if entry is None else decode(StoredPause, entry.value)
 
 
 def writing(name: str, node: str, run: StoredRun, index: int) -> Operation:
-    """Write it if its key still has this index; 0: if there is none."""
+    """Build the operation that writes the run if its key still has `index`. An index of 0 requires that the key does not exist."""
     return Operation(Verb.CAS, run_key(name, node), index=index, value=encode(run))
 
 
 def run_key(name: str, node: str) -> str:
-    """Where it stands."""
+    """Return the key of a remediation's run on one node."""
     return f"{FOLDER}{name}/{node}"
 
 
 def opened(kept: Mapping[tuple[str, str], KeptRun], called: tuple[str, str], fresh: StoredRun) -> tuple[StoredRun, int] | None:
-    """The run to write, and over which index; None: one is open already."""
+    """Return the new run to write and the index that its key must have, or None if a run is already open."""
     before = kept.get(called)
     if before is None:
         return fresh, 0

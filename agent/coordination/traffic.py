@@ -22,7 +22,7 @@ class ProxyReport:
 
     may_grow: ClassVar[bool] = True
     serial: int = 0
-    """Of the record that the node follows."""
+    """The serial number of the traffic record that the node is applying."""
     wanted: Weights = field(default_factory=dict)
     actual: Weights = field(default_factory=dict)
     """Empty if unknown."""
@@ -45,7 +45,7 @@ class ProxyReport:
     """The failures that `counts` does not include. An agent of version 0.2.0 does not report them."""
 
     def unavailable(self, side: str) -> str:
-        """Why the proxy has no server for this side; empty if it has one."""
+        """Return why the proxy has no server for this side, or "" if it has one."""
         return self.missing.get(side) or self.down.get(side, "")
 
 
@@ -85,7 +85,7 @@ class SplitStore:
         return keys_in(self._split, await self._coordinator.read(f"{TRAFFIC_FOLDER}{self._split}/", TIMEOUT_S))
 
     async def write(self, record: TrafficRecord, index: int) -> bool:
-        """False if the record has changed since it had this index."""
+        """Write the record if its key still has `index`, and return whether it was written."""
         operation = Operation(Verb.CAS, f"{TRAFFIC_FOLDER}{self._split}/wanted", index=index, value=encode(record))
         return isinstance(await self._coordinator.transact((operation,), TIMEOUT_S), Committed)
 

@@ -11,7 +11,7 @@ from agent.toolkit.words import size_text
 
 MAX_OPERATIONS = 64
 MAX_VALUES_BYTES = 256 * 1024
-"""All values of one transaction together."""
+"""The limit on the total size of the values in one transaction."""
 MAX_KEY_LENGTH = 512
 
 _NEEDS = {
@@ -30,7 +30,7 @@ WRITE_VALUES = frozenset({Verb.CAS, Verb.LOCK, Verb.UNLOCK, Verb.SET})
 
 
 def check_shape(transaction: Transaction) -> None:
-    """Raise `CoordinationRefused` for a transaction that no store takes."""
+    """Raise `CoordinationRefused` if the transaction is malformed or exceeds the limits."""
     if not 0 < len(transaction) <= MAX_OPERATIONS:
         raise CoordinationRefused(f"a transaction must have 1 to {MAX_OPERATIONS} operations, not {len(transaction)}")
     for number, operation in enumerate(transaction):
@@ -48,10 +48,10 @@ def check_shape(transaction: Transaction) -> None:
 
 
 def _is_locked_again(key: str, later: Transaction) -> bool:
-    """Whether a later operation writes the key for certain, so that nobody ever sees what UNLOCK left there."""
+    """Return whether a later operation always overwrites the key, so that the empty value that UNLOCK leaves is never visible."""
     return any(each.key == key and each.verb in (Verb.LOCK, Verb.SET) for each in later)
 
 
 def writes(transaction: Transaction) -> bool:
-    """Whether anything is written: a transaction of checks alone is a question."""
+    """Return whether the transaction writes anything. One that has only checks is a read."""
     return any(operation.verb not in CHECKS for operation in transaction)

@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class ActiveSiteCoordinator:
-    """Implements Coordinator by delegation. An answer that arrives after a move is dropped, because its indexes mean nothing any more."""
+    """Implements Coordinator by delegation. A response that arrives after a move is dropped, because its indexes no longer apply."""
 
     def __init__(self, by_site: Mapping[str, Coordinator], active_site: str) -> None:
         self.by_site = by_site

@@ -17,7 +17,7 @@ from agent.decision.view import Branch, EndpointView, Inventory, PrimarySighting
 from agent.toolkit.codec import CodecError, dumps, loads
 
 KEPT = 128
-"""How many values are kept as they were read. All are frozen, so they may be shared."""
+"""The number of decoded values that are cached. All are frozen, so they can be shared."""
 
 T = TypeVar("T")
 
@@ -34,7 +34,7 @@ class VipValue:
 
 @dataclass(frozen=True, slots=True)
 class MemberValue:
-    """A node's heartbeat: `beat` grows with every write. The facts are the node's own about its own service; MemberView explains them."""
+    """A node's heartbeat, which describes its own service. `beat` increases with every write. `MemberView` documents the fields."""
 
     may_grow: ClassVar[bool] = True
     beat: int
@@ -49,7 +49,7 @@ class MemberValue:
     problem: str = ""
     paused_epoch: int | None = None
     standing: tuple[str, ...] = ()
-    """Fences that stand there."""
+    """The fences that are armed on that node."""
     routes: tuple[VipValue, ...] = ()
     signposts: tuple[EndpointView, ...] = ()
     version: str = ""
@@ -69,7 +69,7 @@ class MemberValue:
     pending_restore: str = ""
     archive_gap: str = ""
     host: str = ""
-    """Where its agent runs, for people: a copied file or a cloned host gives two agents one name."""
+    """The agent's host, for display. A copied file or a cloned host can give two agents the same name."""
     last_error: str = ""
     refusal_cause: str = ""
     replay_lag_bytes: int | None = None
@@ -108,23 +108,23 @@ class ConsentValue:
 
 
 def writing_heartbeat(group: str, node: str, value: MemberValue) -> Operation:
-    """What puts a node's heartbeat where the others read it."""
+    """Build the operation that publishes a node's heartbeat."""
     return Operation(Verb.SET, member_key(group, node), value=encode(value))
 
 
 def encode(value: object) -> bytes:
-    """A stored value as JSON."""
+    """Encode a value as JSON for storage."""
     return dumps(value)
 
 
 def decode(kind: type[T], value: bytes) -> T | None:
-    """The stored value, or None when it is not one of this kind."""
+    """Decode a stored value. Return None if it is not a valid value of this type."""
     return cast("T | None", _decoded(cast("Hashable", kind), value))
 
 
 @lru_cache(KEPT)
 def _decoded(kind: type[object], value: bytes) -> object | None:
-    """Of a folder that is read anew with each change, all but one value was read before."""
+    """Decode with a cache. All keys under a prefix are read after each change, but usually only one value is new."""
     try:
         return loads(kind, value)
     except CodecError:
@@ -133,7 +133,7 @@ def _decoded(kind: type[object], value: bytes) -> object | None:
 
 @lru_cache(KEPT)
 def decode_lease(value: bytes) -> LeaseRecord | None:
-    """The lease's record; None: the value is none that this agent can read."""
+    """Decode a lease record. Return None if this agent cannot read it."""
     try:
         return decode_record(value)
     except UnreadableRecord:

@@ -1,4 +1,4 @@
-"""Change detection: tells routine progress from changes that require a new decision or an immediate heartbeat. Pure.
+"""Change detection: separates routine progress from changes that need a new decision or an immediate heartbeat. Pure.
 
 The decision core runs at least once a second anyway, so heartbeats, renewals and advancing positions do not wake it. They would otherwise
 cause three out of four runs.
@@ -16,16 +16,16 @@ from agent.decision.view import LeaseView, MemberView, Replica, ServiceState, Se
 from agent.toolkit.instant import observer_elapsed_s
 
 _terms = attrgetter(*(field.name for field in fields(LeaseRecord) if field.name not in ("sequence", "nonce", "wrote_to", "acknowledged")))
-"""All of a record that a renewal leaves as it is."""
+"""The fields of a lease record that a renewal does not change."""
 
-# ------------------------------------------------------------------ a reading
+# ------------------------------------------------------------------ coordinator readings
 
 
 def tells_news(before: GroupReading | None, now: GroupReading, silence_s: float) -> bool:
-    """Whether a reading says more than that everybody lives and goes on as before.
+    """Return whether a reading differs from the previous one by more than routine progress.
 
-    Heartbeats, renewals and positions that only move on are no news: the core looks at least once a second anyway. `silence_s`: a lease or
-    a heartbeat that stood still for so long and moves again is news.
+    Heartbeats, renewals and advancing positions do not count, because the decision core runs at least once a second anyway. A lease or
+    heartbeat that advances after a gap of at least `silence_s` does count.
     """
     if before is None or _said(before) != _said(now):
         return True
@@ -63,7 +63,7 @@ def _member_news(before: Mapping[str, MemberView], now: Mapping[str, MemberView]
 
 
 def _standing(member: MemberView) -> tuple[object, ...]:
-    """What of a member does not move by itself."""
+    """Return the fields of a member that do not change during routine progress."""
     return (
         member.incarnation,
         member.state,
@@ -92,13 +92,13 @@ def _timeline(member: MemberView) -> int | None:
     return None if member.position is None else member.position.timeline
 
 
-# ------------------------------------------------------------------ the own service
+# ------------------------------------------------------------------ the local service
 
 
 def what_matters(service: ServiceView) -> tuple[object, ...]:
-    """What a look at the own service may change: equal to that of the last turn, it is no reason to take another one.
+    """Return the parts of a service observation that require a new decision when they change.
 
-    A position that only moves on can wait for the next turn; how long a standby has been silent cannot.
+    An advancing position can wait for the next iteration. The time for which a standby has been unresponsive cannot.
     """
     timeline = None if service.position is None else service.position.timeline
     replicas = tuple(replica_news(r, service) for r in service.replicas) if service.state is ServiceState.PRIMARY else ()
@@ -106,14 +106,17 @@ def what_matters(service: ServiceView) -> tuple[object, ...]:
 
 
 def replica_news(replica: Replica, service: ServiceView) -> tuple[object, ...]:
-    """What may change a decision of a standby that its primary sees: it is there, it answers, it has what was written since the setting."""
+    """Return the parts of a standby's state that affect its primary's decisions.
+
+    They show whether it is connected, whether it responds, and whether it has the WAL up to where the sync setting took effect.
+    """
     answers = replica.heard is not None and replica.heard == service.seen
     has_it = service.sync_effective_lsn is not None and replica.flushed_lsn >= service.sync_effective_lsn
     return replica.name, replica.sender, replica.streaming, replica.is_sync, has_it, None if answers else service.seen
 
 
 def standing_facts(service: ServiceView) -> tuple[object, ...]:
-    """What of a service does not move by itself."""
+    """Return the fields of a service that do not change during routine progress."""
     return (
         service.state,
         service.since,
@@ -136,7 +139,7 @@ def standing_facts(service: ServiceView) -> tuple[object, ...]:
 
 
 def is_told_at_once(service: ServiceView) -> tuple[object, ...]:
-    """What the others should hear of at once; a position that only moves on can wait for the next heartbeat."""
+    """Return the fields whose change must be published immediately. An advancing position can wait for the next heartbeat."""
     return (
         service.state,
         service.stopped_for_epoch,

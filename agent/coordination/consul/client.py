@@ -80,7 +80,7 @@ class _Flight:
             raise ConnectionResetError("the connection was closed before a response arrived")
 
     def note_connected(self) -> None:
-        """From here on it is no use to hurry to another address with what may be sent only once: it has all that is left."""
+        """Mark the attempt as connected. A request that cannot be retried elsewhere now gets all of the remaining time."""
         ends = self._limit.when()
         if not self.connected and ends is not None and not self._limit.expired():
             self._limit.reschedule(ends + self._more_s)

@@ -1,7 +1,7 @@
 """The local coordinator's operations on SQLite: one synchronous connection, used by one thread at a time.
 
 Each change is one BEGIN IMMEDIATE transaction with one new index. It first releases the locks of sessions whose process is gone, so that
-readers see what Consul would show. The verbs follow `coordinator.py`, and Consul where that is silent: `cas` and `set` keep a lock,
+readers see what Consul would show. The verbs follow `coordinator.py`, and otherwise Consul: `cas` and `set` keep a lock,
 deleting a missing key succeeds, and an operation sees the writes before it.
 
 A change calls `claim` right before COMMIT, which raises if the caller has stopped waiting. A failure before COMMIT changes nothing.
@@ -23,13 +23,13 @@ from agent.toolkit.processes import Life, is_over, own_life
 
 MAX_SESSIONS = 1000
 MAX_TOMBSTONES = 1000
-"""Deleted keys whose index is remembered one by one; older ones count for every folder."""
+"""The number of deleted keys whose index is kept individually. Older deletions raise a floor that applies to every key prefix."""
 
 Claim = Callable[[], None]
 
 
 class Store:
-    """One connection to the store. Every call raises `CoordinationError`, or `CoordinationRefused` when nothing was changed for certain."""
+    """One connection to the store. Every call raises `CoordinationError`, or `CoordinationRefused` if it certainly changed nothing."""
 
     def __init__(self, path: Path, busy_s: float, guard: FileGuard | None = None) -> None:
         self._path = path
@@ -57,7 +57,7 @@ class Store:
             return str(self._db.execute("SELECT identity FROM store").fetchone()[0])
 
     def read(self, folder: str) -> Snapshot:
-        """All entries below `folder` and the folder's index: that of its latest change, deletions too."""
+        """Return all entries under `key_prefix`, with the index of the latest change there, including deletions."""
         until = folder + "\U0010ffff"
         with self._reading():
             rows = self._db.execute("SELECT key, value, idx, session FROM entries WHERE key >= ? AND key < ? ORDER BY key", (folder, until))
@@ -72,21 +72,24 @@ class Store:
             return self._lives(session)
 
     def has_dead_sessions(self) -> bool:
-        """Whether `sweep` would find something to do."""
+        """Return whether `sweep` would find a session to end."""
         with self._reading():
             return bool(self._dead())
 
     def version(self) -> int:
-        """A number that changes whenever another connection committed; meaningless to other connections. Does not check the file."""
+        """Return a number that changes whenever another connection commits.
+
+        It is specific to this connection. The inodes are not checked.
+        """
         try:
             return int(self._db.execute("PRAGMA data_version").fetchone()[0])
         except sqlite3.Error as error:
             raise CoordinationError(sentence(error, self._path)) from error
 
-    # ------------------------------------------------------------------ changing
+    # ------------------------------------------------------------------ writing
 
     def transact(self, transaction: Transaction, busy_s: float, claim: Claim) -> Committed | Refused:
-        """Run a transaction (its shape was checked). Refused: nothing of it was done."""
+        """Run a transaction that has passed `validate_transaction`. If it is refused, none of its operations is applied."""
         with self._changing(busy_s):
             swept = self._sweep(self._index() + 1)
             index = self._index() + 1
@@ -125,7 +128,7 @@ class Store:
         self._db.execute("UPDATE store SET idx = ?", (index,))
         return None
 
-    # ------------------------------------------------------------------ the verbs: None, or why not
+    # ------------------------------------------------------------------ verbs: each returns None, or the reason for refusing
 
     def _check_index(self, operation: Operation, _: int) -> str | None:
         entry = self._entry(operation.key)
@@ -181,7 +184,7 @@ class Store:
         self._prune_tombstones()
         return None
 
-    # ------------------------------------------------------------------ parts
+    # ------------------------------------------------------------------ helpers
 
     def _entry(self, key: str) -> Entry | None:
         row = self._db.execute("SELECT value, idx, session FROM entries WHERE key = ?", (key,)).fetchone()
@@ -254,6 +257,6 @@ class Store:
         self.guard.check()
 
     def _roll_back(self) -> None:
-        with contextlib.suppress(sqlite3.Error):  # the error that brought us here is the one to tell
+        with contextlib.suppress(sqlite3.Error):  # do not hide the original error
             if self._db.in_transaction:
                 self._db.execute("ROLLBACK")

@@ -27,11 +27,11 @@ from agent.toolkit.tls import Tls, TlsError
 
 MAX_ANSWER_BYTES = 16 << 10
 KEPT_ALIVE_S = 25.0
-"""Shorter than the server keeps an idle connection, so that none is closed under a question."""
+"""Shorter than the server's idle timeout, so that the server never closes a connection during a request."""
 STALE = 409
-"""The status that says: ask again, with this stamp."""
+"""The HTTP status that asks the sender to retry with the stamp in the reply."""
 STRANGER = 401
-"""The status of a door that knows no such key."""
+"""The HTTP status from an agent that does not know the signing key."""
 
 
 class ApiTls(Protocol):
@@ -46,14 +46,14 @@ class ApiTls(Protocol):
 
 
 class _StrangeKey(PeerError):
-    """It does not know the key that the question was signed with."""
+    """The other agent does not know the key that signed the request."""
 
 
 def tls_to_peers(tls: ApiTls) -> ssl.SSLContext:
-    """TLS towards the other agents. Who they are is proven by the shared key, not by the name in a certificate.
+    """Return the TLS context for connections to other agents. The peer key proves their identity, not the name in a certificate.
 
-    With `client_ca` they show one of that authority, and so does this agent. It follows its files when they change. Raises
-    ConfigurationError with one line when they cannot be used now.
+    With `client_ca`, both sides must present a certificate from that CA. The files are reloaded when they change. Raises ConfigurationError
+    with a single line if they cannot be loaded now.
     """
     try:
         return Tls(tls.client_ca, tls.client_ca is not None, tls.cert, tls.key, verify_name=False).context()
@@ -78,12 +78,12 @@ class PeerClient:
         self._tls = tls
         self._stamps: dict[str, str] = {}
         self._shared: dict[str, bytes] = {}
-        """The key that each node answered to last: while the key is being changed, not all have the new one."""
+        """The key that each node last accepted. During a key rotation, not all nodes have the new one."""
         self._session: aiohttp.ClientSession | None = None
         self._is_closed = False
 
     async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:
-        """The node's own answer to this very question. Raises `PeerError` when there is none that can be trusted."""
+        """Request a failsafe acknowledgement from `node`, and return its reply. Raises `PeerError` if there is no authentic reply."""
         reply = await self._ask(node, f"/api/v1/peers/{question.group}/promise", dumps(question), timeout_s)
         if reply.status != 200:
             raise PeerError(f"the agent responded with HTTP {reply.status}")
@@ -93,7 +93,7 @@ class PeerClient:
             raise PeerError(f"invalid reply from the agent ({error})") from None
 
     async def close(self) -> None:
-        """End all connections, for good."""
+        """Close all connections. The client cannot be used afterwards."""
         self._is_closed = True
         if self._session is not None:
             await self._session.close()
@@ -110,7 +110,7 @@ class PeerClient:
             raise PeerError(f"the agent is unreachable ({_short(error)})") from error
 
     async def _ask_in_turn(self, node: str, path: str, body: bytes) -> _Reply:
-        """With the key that it knew last, then with the others."""
+        """Send the request with the key that the node last accepted. If that is rejected, try the other keys."""
         *others, last = sorted(self._keys.keys, key=lambda key: key != self._shared.get(node))
         for key in others:
             with contextlib.suppress(_StrangeKey):
@@ -133,7 +133,7 @@ class PeerClient:
         return reply
 
     def _believe(self, asked: Asked, reply: _Reply, headers: Mapping[str, str]) -> None:
-        """Raise `PeerError` unless the answer is signed, for this question, by the node that was asked. Keep its stamp."""
+        """Raise `PeerError` unless the addressed node signed the reply for this request. Store its stamp for the next request."""
         stamp = headers.get(STAMP, "")
         answered = Answered(reply.status, asked.sender, asked.receiver, stamp, asked.nonce, reply.body)
         if headers.get(PEER) != asked.receiver or signed_with(answered, headers.get(MAC, ""), self._keys) is None:

@@ -1,7 +1,7 @@
 """The peer keys with which agents authenticate each other (`api.peer_key_file`). One key per line; the first signs, all are accepted.
 
 To rotate the key without interruption, write the new one to the file on each node in turn. A running agent uses it immediately and accepts
-the old one for FORMER_S, but a restarted agent knows only the file. If the rotation takes longer, keep the old key on the second line until
+the old one for KEY_GRACE_S, but a restarted agent knows only the file. If the rotation takes longer, keep the old key on line 2 until
 all nodes have the new one. Keys never appear in a message, a log or a repr.
 """
 
@@ -19,11 +19,11 @@ from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.secrets import LONGEST_SECRET_BYTES, read_private_file
 
 SHORTEST_KEY = 32
-"""Characters. `openssl rand -hex 32` makes 64."""
+"""In characters. `openssl rand -hex 32` generates 64."""
 
 
 FORMER_S = 3600.0
-"""How long a key is believed after it was seen to be gone from the file. A new start forgets it at once."""
+"""How long a key is still accepted after its removal from the file was noticed. A restart forgets it immediately."""
 
 
 class KnownKeys(Protocol):
@@ -50,7 +50,7 @@ class PeerKeys:
 
 
 def load_peer_keys(file: Path) -> PeerKeys:
-    """The keys in the file; blank lines and lines that begin with `#` are passed over. Raises ConfigurationError with one line."""
+    """Return the keys in the file, skipping blank lines and `#` comments. Raises ConfigurationError with a single line."""
     lines = [line.strip() for line in read_private_file(file, LONGEST_SECRET_BYTES, "expected peer keys").splitlines()]
     keys = tuple(line for line in lines if line and not line.startswith("#"))
     if not keys:
@@ -64,7 +64,7 @@ def load_peer_keys(file: Path) -> PeerKeys:
 
 
 class PeerKeyFile:
-    """The keys of a file that may change. Raises ConfigurationError with one line when it cannot be used at first."""
+    """The keys in a file that is reloaded when it changes. Raises ConfigurationError with a single line if the first load fails."""
 
     def __init__(self, file: Path, clock: Clock) -> None:
         self._file = ReloadingFile((file,), partial(load_peer_keys, file))
@@ -74,7 +74,7 @@ class PeerKeyFile:
 
     @property
     def keys(self) -> tuple[bytes, ...]:
-        """Those of the file, then those that it held lately."""
+        """Return the keys in the file, followed by those that were removed from it within KEY_GRACE_S."""
         now = self._clock.now()
         current = self._file.get().keys
         self._former |= dict.fromkeys(self._current, now)

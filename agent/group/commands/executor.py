@@ -27,7 +27,7 @@ from agent.toolkit.instant import holder_elapsed_s
 log = structlog.get_logger()
 
 Run = Callable[[ExecutorContext, Any], Awaitable[str]]
-"""Each takes the kind of command that stands before it in the table."""
+"""An executor. It receives the command type under which it is listed in EXECUTORS."""
 
 EXECUTORS: Mapping[type[Command], Run] = {
     kinds.FormGroup: lease.form_group,
@@ -65,7 +65,7 @@ EXECUTORS: Mapping[type[Command], Run] = {
 
 
 GOES_FIRST = (FenceService, DropVips)
-"""They bring the safe state about: they cancel what is in their way on their resource, and are never stale."""
+"""Commands that establish a safe state. They cancel whatever runs on their resource, and are never rejected as stale."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class Executor:
         self._next = 0
 
     def start(self, command: Command) -> bool:
-        """Begin a command; False when its resource is busy. It waits until what gave way to it has ended."""
+        """Start a command, or return False if its resource is busy. The command first waits for those that it displaced to end."""
         running = tuple(one for one in self._running.get(command.resource, ()) if not one.task.done())
         if isinstance(command, GOES_FIRST):
             for one in running:
@@ -105,7 +105,7 @@ class Executor:
         return True
 
     async def _run(self, number: int, command: Command, before: set[asyncio.Task[None]], patience: CancellableWait) -> None:
-        """One command from begin to end. Never raises but for its own cancellation, which is also an end."""
+        """Run one command and record its outcome. Raises only if it is cancelled, and records that as its outcome too."""
         began = self._clock.now()
         error: Exception | None = None
         ok = False
@@ -131,12 +131,12 @@ class Executor:
             ended = self._clock.now()
             knowledge = self._tools.knowledge
             knowledge.in_flight.pop(number, None)
-            if not isinstance(error, ActionAbandoned):  # no failure of the next leader's
+            if not isinstance(error, ActionAbandoned):  # must not count as a failure under the next leader
                 knowledge.note_outcome(command, ok, ended, sentence)
             self._on_finished(Finished(command, ok, sentence, holder_elapsed_s(began, ended), error))
 
     def _refuse_stale(self, command: Command) -> None:
-        """A command of an older epoch is dropped, not resumed; a fence or a drop is never stale."""
+        """Raise ActionError for a service or VIP command from an older epoch. Fencing and VIP removal are never stale."""
         newest = self._tools.knowledge.high.epoch
         guarded = (Resource.SERVICE, Resource.ROUTES)
         if command.epoch < newest and command.resource in guarded and not isinstance(command, GOES_FIRST):
@@ -151,11 +151,11 @@ class Executor:
 
     @property
     def tasks(self) -> list[asyncio.Task[None]]:
-        """What has not ended yet."""
+        """The tasks of the commands that have not ended yet."""
         return [one.task for running in self._running.values() for one in running if not one.task.done()]
 
     async def finish(self, within_s: float) -> None:
-        """Let what runs come to its end, then cancel the rest. For a clean stop of the agent."""
+        """Wait up to `timeout_s` for the running commands, then cancel the rest. Used when the agent stops cleanly."""
         tasks = self.tasks
         if not tasks:
             return

@@ -2,7 +2,7 @@
 
 Each round queries all voters in parallel, with one nonce and a short timeout. The deadline moves as soon as enough have acknowledged, not
 at the end of the round, so a dead voter does not devalue the others' replies. Each acknowledgement is dated by its request. One that
-arrives after the deadline, or for a tenure that has ended, is ignored. This module makes no decisions.
+arrives after the deadline, or for a lease that is no longer held, is ignored. This module makes no decisions.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ SHORTEST_TIMEOUT_S = 0.2
 
 
 async def ask_promises(tools: ExecutorContext, command: AskPromises) -> str:
-    """Ask once around. Raises `CoordinationRefused` when the promises do not suffice, or there is no lease to ask for any more."""
+    """Run one round of failsafe requests. Raises `CoordinationRefused` if too few voters acknowledge, or the lease has ended."""
     tenure = _alive(tools, command.epoch)
     asked = tools.clock.now()
     if tenure is None:
         raise CoordinationRefused(f"this node no longer holds a valid lease for epoch {command.epoch}")
     question = failsafe.question_of(tenure, tools.clock.nonce(), command.wrote_to, command.awaits)
     if tools.knowledge.went_back and not failsafe.voters_asked(tenure) and not is_unanimous(tools, (), []):
-        tools.knowledge.tenure = replace(tenure, asked=asked)  # the next round waits for its time
+        tools.knowledge.tenure = replace(tenure, asked=asked)  # so that the next round waits for the usual interval
         raise CoordinationRefused("the coordinator's data went back in time, and not every node is a voter")
     tools.knowledge.tenure = failsafe.with_round(tenure, asked)
     _refuse_when_forgotten(tools, tenure)
-    await _move_deadline(tools, tenure)  # a lone voter needs nobody else
+    await _move_deadline(tools, tenure)  # a single voter needs no other acknowledgement
     refusals = await _ask_all(tools, question, failsafe.voters_asked(tenure), asked)
     after = tools.knowledge.tenure
     if after is None or after.epoch != tenure.epoch or after.promised is None or after.promised == tenure.promised:
@@ -44,13 +44,13 @@ async def ask_promises(tools: ExecutorContext, command: AskPromises) -> str:
 
 
 def _refuse_when_forgotten(tools: ExecutorContext, tenure: Tenure) -> None:
-    """A renewal with other voters may have been sent before the state folder was lost, and may yet commit."""
+    """Refuse failsafe mode after a loss of the state directory. An earlier renewal with different voters may still commit."""
     if tenure.dated is None and tools.remembered.state.lost:
         raise CoordinationRefused("the state directory was lost, so the current voters are unknown until a lease renewal commits")
 
 
 async def _ask_all(tools: ExecutorContext, question: Question, voters: tuple[str, ...], asked: Instant) -> list[str]:
-    """Take each promise as it comes; why the others did not promise, one sentence each."""
+    """Send the request to all voters, and record each acknowledgement as it arrives. Return one message for each refusal."""
     timeout_s = max(SHORTEST_TIMEOUT_S, tools.knowledge.group.renew_s)
     tasks = [asyncio.create_task(_ask(tools, voter, question, timeout_s), name=f"ask {voter}") for voter in voters]
     refusals: list[str] = []
@@ -67,18 +67,19 @@ async def _ask_all(tools: ExecutorContext, question: Question, voters: tuple[str
     finally:
         for task in tasks:
             task.cancel()
-    for voter in conditional if is_unanimous(tools, voters, refusals) else ():
-        await _count(tools, question.epoch, voter, asked)
+    if is_unanimous(tools, voters, refusals):
+        for voter in conditional:
+            await _count(tools, question.epoch, voter, asked)
     return refusals
 
 
 def is_unanimous(tools: ExecutorContext, voters: tuple[str, ...], refusals: list[str]) -> bool:
-    """Whether every node has promised, including any that is configured but not yet recorded as a voter."""
+    """Return whether every node has acknowledged, including any that is configured but not yet recorded as a voter."""
     return not refusals and {*tools.knowledge.group.voters} <= {*voters, tools.knowledge.node}
 
 
 async def announce_recovery(tools: ExecutorContext) -> None:
-    """Tell the nodes that a recovery left out. They may use another coordinator, and would elect a leader there."""
+    """Notify the nodes that a recovery assumed to be down. They may be using another coordinator, and would elect a leader there."""
     knowledge = tools.knowledge
     tenure = tools.knowledge.tenure
     recovery = None if tenure is None else tenure.record.last_recovery
@@ -92,7 +93,7 @@ async def announce_recovery(tools: ExecutorContext) -> None:
 
 
 async def _ask(tools: ExecutorContext, voter: str, question: Question, timeout_s: float) -> tuple[str, str, bool]:
-    """The voter, its reason if it did not promise, and whether its promise is conditional."""
+    """Send the request to one voter. Return the voter, its reason for refusing or "", and whether its acknowledgement is conditional."""
     if tools.peers is None:
         return voter, "no peer key is configured (api.peer_key_file)", False
     try:
@@ -105,7 +106,7 @@ async def _ask(tools: ExecutorContext, voter: str, question: Question, timeout_s
 
 
 async def _count(tools: ExecutorContext, epoch: int, voter: str, asked: Instant) -> None:
-    """A promise counts only inside its epoch, before the deadline has passed, and when no give-up was sent meanwhile."""
+    """Record an acknowledgement. It counts only in its own epoch, before the deadline, and if no release has been sent since."""
     tenure = _alive(tools, epoch)
     if tenure is not None:
         tools.knowledge.tenure = failsafe.with_promise(tenure, voter, asked)
@@ -113,14 +114,14 @@ async def _count(tools: ExecutorContext, epoch: int, voter: str, asked: Instant)
 
 
 async def _move_deadline(tools: ExecutorContext, before: Tenure) -> None:
-    """Hand it over when it moved on."""
+    """Pass the lease's deadline to the fences if it has changed."""
     after = tools.knowledge.tenure
     if after is not None and after.deadline != before.deadline:
         await hand_over(tools)
 
 
 def _alive(tools: ExecutorContext, epoch: int) -> Tenure | None:
-    """The own tenure of this epoch, unless its time is over or it is being given up."""
+    """Return the lease that this node holds for `epoch`, or None if there is none, it has expired or it is being released."""
     tenure = tools.knowledge.tenure
     if tenure is None or tenure.epoch != epoch or tenure.vacating or tenure.deadline is None:
         return None

@@ -24,7 +24,7 @@ class CrashPoint:
         self._marker = state_dir / "crashed"
 
     def passing(self, command: str, step: str) -> None:
-        """Die here, if this is the point and nobody died here before."""
+        """Kill this process if this step is the crash point and it has not been triggered before."""
         if self._wanted and self._is_due(f"{command}/{step}"):
             os.kill(os.getpid(), signal.SIGKILL)
 
@@ -39,6 +39,6 @@ class CrashPoint:
             if self._wanted != point:
                 return False
             self._marker.touch(exist_ok=False)
-        except OSError:  # no such file; or somebody died here before
+        except OSError:  # the file does not exist, or the marker shows an earlier crash
             return False
         return True

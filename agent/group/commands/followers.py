@@ -20,7 +20,7 @@ log = structlog.get_logger()
 
 
 async def raise_vips(tools: ExecutorContext, command: Command) -> str:
-    """Under the lease's guard, which is asked again right before and right after each change."""
+    """Assign the VIPs to this node. The lease is checked immediately before and after each change."""
     assert tools.vips is not None
     blocked = await tools.vips.raise_all(tools.vips_guard(command), lambda: lifetime_s(tools))
     return f"did not assign {', '.join(blocked)} (in use by another host)" if blocked else "all VIPs are assigned to this node"
@@ -39,7 +39,7 @@ async def probe_vips(tools: ExecutorContext, _: Command) -> str:
 
 
 async def point_signposts(tools: ExecutorContext, command: Command) -> str:
-    """Under the lease's guard, which is asked again right before each write. Waits for none of them."""
+    """Start pointing the DNS records and proxies to this node, without waiting for them. The lease is checked before each write."""
     assert tools.signposts is not None
     tools.signposts.point(command.epoch, tools.vips_guard(command))
     return "updating DNS records and proxies to point to this node"
@@ -52,7 +52,7 @@ async def rest_signposts(tools: ExecutorContext, _: Command) -> str:
 
 
 async def run_hooks(tools: ExecutorContext, command: RunHooks) -> str:
-    """Run them in their order; a failure ends the run. Which of them ran is not remembered: the next try runs all."""
+    """Run the hooks of the command's role in order, stopping at the first failure. A retry runs all of them again."""
     knowledge = tools.knowledge
     guard = tools.vips_guard(command) if command.role is HookRole.ELECTED else tools.fence_guard()
     occasion = Occasion(knowledge.group.name, command.epoch, Role(command.role.value), knowledge.node)
@@ -63,13 +63,13 @@ async def run_hooks(tools: ExecutorContext, command: RunHooks) -> str:
 
 
 async def renew_vips(tools: ExecutorContext) -> None:
-    """At each moved deadline: what points here goes on with it."""
+    """Extend the lifetime of the assigned VIPs to the lease's new deadline."""
     if tools.vips is not None:
         await tools.vips.renew(lambda: lifetime_s(tools))
 
 
 def lifetime_s(tools: ExecutorContext) -> float | None:
-    """What is left of the own lease for what points here; None while a pause has stopped its clock. Raises ActionTooLate."""
+    """Return the time left of this node's lease, or None while a pause suspends it. Raises ActionTooLate if the lease has ended."""
     knowledge = tools.knowledge
     tenure = tools.knowledge.tenure
     if tenure is None or knowledge.high.epoch > tenure.epoch:

@@ -1,7 +1,8 @@
 """Executors of the commands that write the lease. No other code sends a lease transaction.
 
-This order prevents two holders:
-- An attempt is recorded BEFORE it is sent, and its send time dates the lease.
+This order prevents two leaders:
+
+- An attempt is recorded before it is sent, and the lease counts from its send time.
 - A takeover is on disk before it is sent.
 - After an error or a timeout the outcome is unknown until the next read.
 - After a commit the deadline goes to the watchdog, and the agent uses the earlier of its own and the acknowledged deadline.
@@ -33,9 +34,9 @@ HAND_OVER_TIMEOUT_S = 0.5
 
 
 async def form_group(tools: ExecutorContext, command: FormGroup) -> str:
-    """Write the first record, or make a lost key anew under the live deadline.
+    """Write the first lease record, or recreate a missing lease key before this node's deadline.
 
-    A service that runs as its operator started it goes on: the watchdog guards it before anybody can count on the record.
+    A primary that the operator started keeps running. The watchdog guards it before any node can rely on the record.
     """
     wanted = _above_all_seen(tools, command.record)
     await tools.remembered.note_record(wanted)
@@ -54,16 +55,17 @@ async def form_group(tools: ExecutorContext, command: FormGroup) -> str:
         index = await _index_of_what_arrived(tools, record, error)
     await _hold(tools, record, index, attempt.sent)
     if command.is_first and tools.knowledge.lost_since is not None:
-        # whatever was said before spoke of epochs of a lease that is gone; a holder never votes, so nothing else would ever settle it
+        # Earlier votes and promises concern a lease that no longer exists. A leader never votes, so nothing else would clear the mark.
         await tools.remembered.loss_is_over()
         tools.knowledge.lost_since = None
     return f"bootstrapped the group in epoch {record.epoch}" if command.is_first else "recreated the missing lease key"
 
 
 async def _index_of_what_arrived(tools: ExecutorContext, record: LeaseRecord, error: CoordinationError) -> int:
-    """A first record around a service that runs may be there although nobody said so. Raises `error` when it is not.
+    """Return the index of the first record if it committed despite `error`, and raise `error` otherwise.
 
-    After a refusal it never will be, for the words that it was built upon have changed: the service is left as it ran.
+    A refused record can never commit, because the bootstrap confirmations that it depends on have changed. The watchdog then releases the
+    running primary, which is left as it was.
     """
     await tools.refresh_reading()
     found = None if tools.knowledge.reading is None else tools.knowledge.reading.lease
@@ -75,11 +77,11 @@ async def _index_of_what_arrived(tools: ExecutorContext, record: LeaseRecord, er
 
 
 def _above_all_seen(tools: ExecutorContext, record: LeaseRecord) -> LeaseRecord:
-    """The record with a sequence that nobody has read before.
+    """Return the record with a sequence number that no node can have read before.
 
-    A restarted holder knows its lease by its disk, or by a reading of before the last write of its earlier life arrived. Numbered on from
-    there, the key that it makes anew would be taken for the past come back, or for a lease that stands still. That life may have sent as
-    many renewals as a tenure remembers over the last that it noted, and as many again over one of them.
+    A restarted leader knows its lease from its disk, or from a read that preceded the last write of the previous process. If it continued
+    from that number, the recreated key would look like a restored store, or like a lease that is not being renewed. The previous process
+    may have sent MAX_ATTEMPTS renewals after the last one that it saved, and as many again after one of those.
     """
     tenure = tools.knowledge.tenure
     high = tools.knowledge.high
@@ -89,12 +91,12 @@ def _above_all_seen(tools: ExecutorContext, record: LeaseRecord) -> LeaseRecord:
 
 
 async def renew_lease(tools: ExecutorContext, command: RenewLease) -> str:
-    """Renew over what was written last; under a new session when the old one ended."""
+    """Renew the lease, expecting the index of the last write. If the old session has ended, lock the key with the new one."""
     wanted = command.record
     refused = None
     try:
         await tools.remembered.note_record(wanted)
-    except StorageError as error:  # a full disk keeps the changes back, not the lease
+    except StorageError as error:  # a full disk delays changes to the record, but not the renewal
         wanted = failsafe.with_charter_of(wanted, _tenure(tools, command).record)
         refused = error
     tenure = _tenure(tools, command)
@@ -112,7 +114,7 @@ async def renew_lease(tools: ExecutorContext, command: RenewLease) -> str:
 
 
 async def vacate_lease(tools: ExecutorContext, command: VacateLease) -> str:
-    """Give the lease up. The service stays down in this epoch from here on, whatever the answer."""
+    """Release the lease. From now on the service stays down in this epoch, whatever the outcome of the request."""
     tenure = _tenure(tools, command)
     attempt = _remember(tools, command.record)
     record = attempt.record
@@ -126,12 +128,13 @@ async def vacate_lease(tools: ExecutorContext, command: VacateLease) -> str:
 
 
 async def take_lease(tools: ExecutorContext, command: TakeLease) -> str:
-    """Take the lease over from the record last seen. The intent is on disk before it is sent."""
+    """Acquire the lease, replacing the record that was last read. The attempt is written to disk before it is sent."""
     record = _named(tools, command.record)
     knowledge = tools.knowledge
     _refuse_when_promised(tools, command)
     closing = order_closing(tools, command.order, record)
-    knowledge.undecided_takeover_index = command.over.index  # no await since the look at the promise, and before the disk: failsafe.py
+    # Set this mark before the disk write, with no await since the promise was checked. See failsafe_voter.py.
+    knowledge.undecided_takeover_index = command.over.index
     try:
         await tools.remembered.note_takeover(record, command.over.index)
         attempt = Attempt(record, tools.clock.now())
@@ -168,14 +171,14 @@ def order_closing(tools: ExecutorContext, order: str, record: LeaseRecord) -> Tr
 
 
 def _refuse_when_promised(tools: ExecutorContext, command: TakeLease) -> None:
-    """A promise may have been given since the decision. It is no promise to take nothing back from oneself."""
+    """Refuse the takeover if a promise given since the decision forbids it. No promise covers a released lease or this node's own."""
     over = lease.decode_record(command.over.value)
     if over.holder != tools.knowledge.node and not over.is_vacant:
         tools.refuse_when_bound(over.epoch)
 
 
 def _tenure(tools: ExecutorContext, command: Command) -> Tenure:
-    """The own lease of the command's epoch. Raises when it went away since the decision."""
+    """Return this node's lease for the command's epoch. Raises `CoordinationRefused` if it was lost after the decision."""
     tenure = tools.knowledge.tenure
     if tenure is None or tenure.epoch != command.epoch:
         raise CoordinationRefused(f"this node no longer holds the lease of epoch {command.epoch}")
@@ -183,7 +186,7 @@ def _tenure(tools: ExecutorContext, command: Command) -> Tenure:
 
 
 def _refuse_without_time(tools: ExecutorContext, command: Command) -> None:
-    """No word of any member stands behind a key that is made anew: only the live deadline of its holder does."""
+    """Raise `CoordinationRefused` unless the lease is still valid. Only that makes it safe to recreate the key without confirmations."""
     _tenure(tools, command)
     deadline = tools.owned_deadline
     if deadline is None or has_passed(deadline, tools.clock.now()):
@@ -197,15 +200,15 @@ def _session(tools: ExecutorContext) -> str:
 
 
 def _named(tools: ExecutorContext, record: LeaseRecord) -> LeaseRecord:
-    """The record with the name of this very attempt in it."""
+    """Return the record with a new nonce, which identifies this attempt."""
     return replace(record, nonce=tools.clock.nonce())
 
 
 def _remember(tools: ExecutorContext, wanted: LeaseRecord) -> Attempt:
-    """Name the attempt, note it in the tenure and take its SENT time, before anything leaves.
+    """Record a new attempt in the held lease, with its nonce and send time, before it is sent.
 
-    Where as many are undecided as a tenure remembers (a minute without a coordinator), the newest of them is sent once more: under its
-    own name, and dated by when it was first sent.
+    If MAX_ATTEMPTS are already unconfirmed (about a minute without a coordinator), return the newest of them instead. It is sent again with
+    its original nonce and send time.
     """
     tenure = tools.knowledge.tenure
     assert tenure is not None
@@ -219,15 +222,15 @@ def _remember(tools: ExecutorContext, wanted: LeaseRecord) -> Attempt:
 
 
 def _timeout_s(tools: ExecutorContext) -> float:
-    """A lease write that takes longer than two renewals, or than half the ttl, is as good as lost: the next one is sent."""
+    """Return the timeout of a lease write: two renewal periods, or half the ttl if that is less. The next write then replaces it."""
     group = tools.knowledge.group
     return max(SHORTEST_TIMEOUT_S, min(2 * group.renew_s, group.terms.ttl_s / 2))
 
 
 async def _send(tools: ExecutorContext, transaction: Transaction, attempt: Attempt) -> int:
-    """Run it. After an error it stays undecided, and a reading judges. After a refusal, too, it is forgotten only after a reading.
+    """Run the transaction and return its index. After an error, the attempt stays unconfirmed until a read shows its outcome.
 
-    What was sent twice, by us or by whoever carried it, may be refused now because it was done before.
+    A refused attempt is also dropped only after a read. If the request was delivered twice, the first copy may have committed.
     """
     result = await tools.coordinator.transact(transaction, _timeout_s(tools))
     if isinstance(result, Committed):
@@ -239,7 +242,7 @@ async def _send(tools: ExecutorContext, transaction: Transaction, attempt: Attem
 
 
 async def _hold(tools: ExecutorContext, record: LeaseRecord, index: int, sent: Instant) -> None:
-    """The write is committed: date the tenure by SENT, remember the high water, and hand the deadline over."""
+    """Apply a committed lease write: count the lease from `sent_at`, save the high-water mark, and arm the fences."""
     knowledge = tools.knowledge
     knowledge.committed_index = max(knowledge.committed_index, index)
     if knowledge.high > HighWaterMark(record.epoch, record.sequence):
@@ -254,14 +257,14 @@ async def _hold(tools: ExecutorContext, record: LeaseRecord, index: int, sent: I
     await tools.remembered.note_seen(record.epoch, record.sequence)
     await hand_over(tools)
     if knowledge.tenure is not None:
-        with contextlib.suppress(StorageError):  # more records on disk than are needed only ask for more promises
+        with contextlib.suppress(StorageError):  # extra records on disk only make failsafe mode require more promises
             await tools.remembered.record_confirmed(knowledge.tenure)
 
 
 async def hand_over(tools: ExecutorContext) -> None:
-    """Give the deadline of the own tenure to what fences by itself: the watchdog, then the kernel what the watchdog acknowledged.
+    """Pass the lease's deadline to the watchdog, and then pass the deadline that it acknowledged to the kernel fence and the VIPs.
 
-    Without an acknowledgement the deadline of before stays in force.
+    If the watchdog does not acknowledge it, the previous deadline stays in force.
     """
     tenure = tools.knowledge.tenure
     if tenure is None or tenure.deadline is None or tenure.record.state is not LeaseState.HELD:
@@ -278,7 +281,7 @@ async def hand_over(tools: ExecutorContext) -> None:
 
 
 async def _hand_to_watchdog(tools: ExecutorContext, epoch: int, deadline: Instant, nonce: str) -> bool:
-    """Move the watchdog's deadline, or suspend it for a pause. Whether it acknowledged, or need not."""
+    """Move the watchdog's deadline, or suspend it for a pause. Return whether it acknowledged; True if no watchdog is required."""
     knowledge = tools.knowledge
     if FenceLayer.WATCHDOG not in knowledge.group.required_fences:
         return True
@@ -298,7 +301,7 @@ async def _hand_to_watchdog(tools: ExecutorContext, epoch: int, deadline: Instan
 
 
 async def _suspend(tools: ExecutorContext, watchdog: Watchdog, epoch: int) -> bool:
-    """Whether the watchdog is suspended. One that refuses (its disk is full, or nothing is armed) needs the new deadline instead."""
+    """Suspend the watchdog, and return whether it did so. If it refuses (full disk, nothing armed), it needs the new deadline."""
     knowledge = tools.knowledge
     try:
         await watchdog.suspend(knowledge.group.name, epoch)
@@ -311,7 +314,7 @@ async def _suspend(tools: ExecutorContext, watchdog: Watchdog, epoch: int) -> bo
 
 
 def _stays_paused(tools: ExecutorContext) -> bool:
-    """The pause is committed, no renewal that lifts it is in flight, and no resume is requested."""
+    """Return whether the pause is committed, no renewal that ends it is in flight, and no resume has been requested."""
     tenure = tools.knowledge.tenure
     reading = tools.knowledge.reading
     if tenure is None or reading is None:
@@ -320,7 +323,7 @@ def _stays_paused(tools: ExecutorContext) -> bool:
 
 
 def may_disarm(tools: ExecutorContext) -> bool:
-    """A pause disarms the fences once every live voter has confirmed it. From then on only a resume arms them."""
+    """Return whether a pause may disarm the fences. It may once every live voter has seen it; after that only a resume arms them."""
     knowledge = tools.knowledge
     reading = tools.knowledge.reading
     tenure = knowledge.tenure
@@ -335,13 +338,13 @@ def may_disarm(tools: ExecutorContext) -> bool:
 
 
 def time_left_s(tools: ExecutorContext) -> float | None:
-    """Seconds left of the own lease, for the agent's last line; None without one."""
+    """Return the time left of this node's lease, or None if it has none. Used for the agent's last log line."""
     deadline = tools.owned_deadline
     return None if deadline is None else remaining_s(deadline, tools.clock.now())
 
 
 def farewell(tools: ExecutorContext) -> str | None:
-    """What happens if this node's agent does not come back; None: nothing, it does not lead."""
+    """Return a warning about what happens if this agent does not restart, or None if this node is not the leader."""
     knowledge = tools.knowledge
     tenure = tools.knowledge.tenure
     if tenure is None:

@@ -15,7 +15,7 @@ from agent.toolkit.files import StorageError
 
 
 async def consent_to_recovery(tools: ExecutorContext, command: ConsentToRecovery) -> str:
-    """The lease is given up without a write, because the coordinator may not have it any more."""
+    """Consent to a recovery. Unless the command keeps it, the lease is dropped without a write, since its key may no longer exist."""
     knowledge = tools.knowledge
     if not is_move(knowledge.group, knowledge.open_order(command.order).order.request):
         await _adopt_store(tools, command.epoch + command.keeps_lease, recovered_epoch=0)
@@ -44,7 +44,7 @@ async def finish_order(tools: ExecutorContext, command: FinishOrder) -> str:
 
 
 async def move_to_site(tools: ExecutorContext, command: MoveToSite) -> str:
-    """A primary on this node has no lease afterwards, and is fenced."""
+    """Switch to the other site's coordinator. A primary on this node then has no lease, and is fenced."""
     await tools.remembered.note_move(command.site)
     tools.two_sites.move_to(command.site)
     tools.knowledge.move()
@@ -53,19 +53,19 @@ async def move_to_site(tools: ExecutorContext, command: MoveToSite) -> str:
 
 
 async def adopt_recovered_store(tools: ExecutorContext) -> None:
-    """A node that was assumed down accepts the coordinator in which it finds a recovery that it has not seen yet."""
+    """Accept the current coordinator if it contains a recovery that this node has not seen. This is how a node assumed down rejoins."""
     knowledge = tools.knowledge
     record = None if knowledge.reading is None else knowledge.reading.lease.record
     recovery = None if record is None else record.last_recovery
     if record is None or recovery is None or recovery.epoch <= tools.remembered.state.recovered_epoch:
         return
     if knowledge.store is not None and HighWaterMark(record.epoch, record.sequence) >= knowledge.high:
-        with contextlib.suppress(StorageError):  # the next reading tries again
+        with contextlib.suppress(StorageError):  # retried after the next read
             await _adopt_store(tools, recovery.epoch, recovered_epoch=recovery.epoch)
 
 
 async def _adopt_store(tools: ExecutorContext, below_epoch: int, *, recovered_epoch: int) -> None:
-    """Trust this coordinator from now on, and no other. The indexes of another one, or of a lost past, mean nothing in it."""
+    """Trust only the current coordinator from now on. Indexes from another store, or from before a restore, are meaningless in it."""
     knowledge = tools.knowledge
     if knowledge.store is None:
         raise CoordinationRefused("this node has not identified the coordinator yet")

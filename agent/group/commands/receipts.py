@@ -18,7 +18,7 @@ from agent.toolkit.errors import CoordinationRefused
 
 
 async def write_receipt(tools: ExecutorContext, command: WriteReceipt) -> str:
-    """Say that the service here is over for the debts that the command names."""
+    """Confirm that the local service is fenced, for the pending fencing waits that the command names."""
     knowledge = tools.knowledge
     epoch = max(debt.epoch for debt in command.debts)
     _refuse_unless_over(tools, epoch)
@@ -31,7 +31,7 @@ async def write_receipt(tools: ExecutorContext, command: WriteReceipt) -> str:
 
 
 def _refuse_unless_over(tools: ExecutorContext, epoch: int) -> None:
-    """The decision may be a moment old: nothing may have begun since that could make the service writable."""
+    """Check again that the service is fenced. Something that could make it writable may have started since the decision."""
     knowledge = tools.knowledge
     proven = knowledge.service.state in (ServiceState.DOWN, ServiceState.STANDBY)
     busy = any(flight.command.resource is Resource.SERVICE for flight in knowledge.in_flight.values())

@@ -12,7 +12,7 @@ from agent.toolkit.errors import CoordinationRefused
 
 
 async def fence_remotely(tools: ExecutorContext, command: FenceRemotely) -> str:
-    """End the service of the node that the command names, unless it leads again by now."""
+    """Fence the service on the node that the command names, unless that node has become the leader again."""
     reading = tools.knowledge.reading
     record = None if reading is None else reading.lease.record
     if tools.remote_fence is None:

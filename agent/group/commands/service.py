@@ -37,7 +37,7 @@ log = structlog.get_logger()
 
 @asynccontextmanager
 async def _journaled(tools: ExecutorContext, command: Command) -> AsyncIterator[str]:
-    """Begin and end an entry of the journal around a command; an entry without an end is what a crash or a fence leaves."""
+    """Record the start and end of a command in the journal. A crash or a fence leaves an entry without an end."""
     entry = ""
     cancelled = False
     with contextlib.suppress(*disk_errors(command)):
@@ -45,7 +45,7 @@ async def _journaled(tools: ExecutorContext, command: Command) -> AsyncIterator[
     try:
         yield entry
     except asyncio.CancelledError:
-        cancelled = True  # a fence waits for this to be over, and a service that hangs gives no answer: nothing is asked of it
+        cancelled = True  # fencing waits for this task, and a hung service would not respond, so do not poll it
         raise
     except (ActionError, QuorateError) as error:
         with contextlib.suppress(*disk_errors(command)):
@@ -60,10 +60,10 @@ async def _journaled(tools: ExecutorContext, command: Command) -> AsyncIterator[
 
 
 async def fence(tools: ExecutorContext, command: FenceService) -> str:
-    """Kill first, write the journal after: nothing may stand between a fence and its effect, and a full disk does not undo the proof."""
+    """Fence the service, and only then write the journal. Nothing may delay fencing, and a full disk must not make it fail."""
     try:
         await tools.the_service().fence(tools.fence_guard())
-    finally:  # after the kill: what the dying processes say to their clients still leaves. After one that failed, all the more
+    finally:  # close the port after the kill, so that the processes' last messages reach their clients; also if the kill failed
         if tools.kernel is not None:
             await tools.kernel.close()
     await tools.release_watchdog()
@@ -94,17 +94,18 @@ async def stop(tools: ExecutorContext, command: StopService) -> str:
 
 
 def _where(tools: ExecutorContext, position: Position) -> str:
-    """The position as a suffix for a message; empty for a service without data."""
+    """Return the position as a suffix for a message, or "" for a service without data."""
     if position.lsn and tools.knowledge.group.engine == "redis":
         return f" at replication offset {position.lsn}"
     return f" at LSN {format_lsn(position.lsn)} on timeline {position.timeline}" if position.lsn else ""
 
 
 async def _join(tools: ExecutorContext, epoch: int) -> None:
-    """Note that the local data has passed the overrides up to `epoch`. Without one, it costs no write."""
+    """Record that the local data has passed the overrides up to `epoch`. Nothing is written if there is no new override."""
     knowledge = tools.knowledge
     record = knowledge.last_record if knowledge.tenure is None else knowledge.tenure.record
-    passed = max((override.epoch for override in (() if record is None else record.overrides) if override.epoch <= epoch), default=0)
+    overrides = () if record is None else record.overrides
+    passed = max((override.epoch for override in overrides if override.epoch <= epoch), default=0)
     if passed > knowledge.joined_epoch:
         await tools.remembered.note_joined(passed)
         knowledge.joined_epoch = passed
@@ -150,7 +151,7 @@ async def rejoin(tools: ExecutorContext, command: RejoinService) -> str:
         service = tools.the_service()
         kept = await service.keep_files() if command.keeps_files and isinstance(service, SupportsKeepingFiles) else None
         await service.rejoin(command.leader, command.mode, tools.open_guard(command, entry))
-        await _join(tools, command.epoch)  # data that was held stays so if its rebuild fails
+        await _join(tools, command.epoch)  # only now, so that a diverged member stays held if its rebuild fails
         tools.knowledge.is_stranded = False
         if command.mode is not RejoinMode.REWIND and tools.knowledge.own_timelines:
             await tools.remembered.forget_promotions()
@@ -161,7 +162,7 @@ async def rejoin(tools: ExecutorContext, command: RejoinService) -> str:
 
 
 async def promote(tools: ExecutorContext, command: PromoteService) -> str:
-    """Make the service writable. That this node promotes in this epoch is on its disk before it does."""
+    """Make the service writable. The promotion and its epoch are written to disk first."""
     knowledge = tools.knowledge
     async with _journaled(tools, command) as entry:
         guard = tools.lease_guard(command, entry)

@@ -21,14 +21,14 @@ from agent.toolkit.files import StorageError
 
 
 async def cast_vote(tools: ExecutorContext, command: CastVote) -> str:
-    """Write the vote over the index it was last read with, if the lease has not moved since the decision."""
+    """Write the vote, expecting the index at which its key was last read. A `down` vote also requires an unchanged lease."""
     knowledge = tools.knowledge
     seen = (await _lease_as_decided(tools, command.epoch),) if command.down else ()
     vote = SentVote(command.epoch, command.down, command.over_index)
     before = knowledge.own_vote
     if command.down:
         tools.refuse_when_bound(command.epoch)
-    knowledge.own_vote = vote  # no await since the look at the promise, and before the disk: group/failsafe_voter.py
+    knowledge.own_vote = vote  # Set this mark before the disk write, with no await since the promise was checked. See failsafe_voter.py.
     try:
         await tools.remembered.note_vote(vote)
     except StorageError:
@@ -36,7 +36,7 @@ async def cast_vote(tools: ExecutorContext, command: CastVote) -> str:
         raise
     value = encode(VoteValue(command.epoch, command.down, command.evidence))
     await commit(tools, (*seen, Operation(Verb.CAS, vote_key(knowledge.group.name, knowledge.node), index=command.over_index, value=value)))
-    if command.down:  # one that is taken back counts as out until that is read back with the epoch unchanged: decision/failsafe.py
+    if command.down:  # a withdrawn vote still counts until it is read back with the epoch unchanged (decision/failsafe.py)
         settled = replace(vote, settled=True)
         if knowledge.own_vote == vote:
             knowledge.own_vote = settled
@@ -46,9 +46,9 @@ async def cast_vote(tools: ExecutorContext, command: CastVote) -> str:
 
 
 async def _lease_as_decided(tools: ExecutorContext, epoch: int) -> Operation:
-    """The fresh look before a vote `down`: the lease is still the one that the decision saw. And the check that it stays so.
+    """Verify by a fresh read that the lease is the one on which the `down` vote was decided. Return a check for its transaction.
 
-    Without the check a copy that comes late, when the folder was emptied and the lease made anew, would stand against that one.
+    Without that check, a delayed copy of the vote could count against a new lease after the group's keys were deleted and recreated.
     """
     group = tools.knowledge.group
     reading = tools.knowledge.reading
@@ -69,7 +69,7 @@ def _height(record: LeaseRecord) -> tuple[int, int]:
 
 
 async def give_word(tools: ExecutorContext, _: Command) -> str:
-    """Promise that the service here is not writable and stays so without a lease."""
+    """Write this member's bootstrap confirmation: its service is read-only, and stays so without a lease."""
     knowledge = tools.knowledge
     service = knowledge.service
     if service.state not in (ServiceState.STANDBY, ServiceState.DOWN):
@@ -87,7 +87,7 @@ async def give_word(tools: ExecutorContext, _: Command) -> str:
 
 
 async def finish_intent(tools: ExecutorContext, command: FinishIntent) -> str:
-    """Write into the intent how it ended: that takes it off the list, and whoever asked reads it there."""
+    """Store the outcome of an operator request. It is then no longer pending, and the requester can read the outcome."""
     group = tools.knowledge.group
     key = intent_key(group.name, command.identity)
     snapshot = await tools.coordinator.read(key, group.renew_s * 2)
@@ -99,7 +99,7 @@ async def finish_intent(tools: ExecutorContext, command: FinishIntent) -> str:
 
 
 async def commit(tools: ExecutorContext, transaction: Transaction) -> None:
-    """Run it, and remember how far the store had come. Raises `CoordinationRefused` when it was refused for certain."""
+    """Run the transaction and record its commit index. Raises `CoordinationRefused` if it was refused."""
     group = tools.knowledge.group
     result = await tools.coordinator.transact(transaction, group.renew_s * 2)
     if isinstance(result, Committed):

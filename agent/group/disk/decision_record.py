@@ -30,7 +30,7 @@ MAX_BYTES = 1 << 20
 WRITE_TIMEOUT_S = 2.0
 QUIET_S = 1.0
 MAX_PENDING = 100
-"""Writing begins at half of this, even without a pause."""
+"""Once half this many records are pending, they are written without waiting for an idle period."""
 
 _NAME = re.compile(r"(\d{8})-[a-z0-9_-]+\.json")
 
@@ -56,12 +56,12 @@ class DecisionRecord:
 
 
 def rule_names(decision: Decision) -> tuple[str, ...]:
-    """The rows that held, as a record names them."""
+    """Return the names of the rules that matched."""
     return tuple(rule.name for rule in decision.rules)
 
 
 def load_record(path: Path) -> DecisionRecord:
-    """The record in a file. Raises `UsageError`, one line that names the place where it is none, or none that this version can read."""
+    """Load a record from a file. Raises `UsageError`, with one line that locates the error, if this version cannot read it."""
     content = b""
     try:
         with path.open("rb") as file:
@@ -77,7 +77,7 @@ def load_record(path: Path) -> DecisionRecord:
 
 
 def _other_version(content: bytes) -> str:
-    """What the user should know of a record that cannot be read: another version wrote it. Empty: it does not say so."""
+    """Return a hint for the error message if an unreadable record was written by another version, or "" otherwise."""
     with contextlib.suppress(CodecError):
         raw = loads(dict[str, object], content)
         version = raw.get("version")
@@ -99,12 +99,12 @@ class RecordRing:
 
     @classmethod
     def open(cls, state_folder: Path) -> RecordRing:
-        """Go on after the records that are there. Blocks; for the start. Raises `StorageError`."""
+        """Open the ring, continuing after the existing records. It blocks, so call it only at startup. Raises `StorageError`."""
         folder = private_folder(state_folder / "records")
         return cls(folder, sorted(file for file in folder.iterdir() if _NAME.fullmatch(file.name)))
 
     def add(self, record: DecisionRecord) -> None:
-        """Write the record once no other has come for QUIET_S. Encoding holds the GIL, which would slow down a failover."""
+        """Write the record once no other has arrived for IDLE_DELAY_S. Encoding holds the GIL, which would slow down a failover."""
         self._pending.append(record)
         self._added.set()
         if self._writer is None or self._writer.done():
@@ -131,7 +131,7 @@ class RecordRing:
             await self.flush()
 
     async def _try_to_write(self, record: DecisionRecord) -> bool:
-        """False if the disk does not respond."""
+        """Write a record, ignoring errors. Return False only if the disk does not respond in time."""
         try:
             with contextlib.suppress(StorageError, CodecError, OSError):
                 await self._worker.run(lambda ticket: self._write(record, ticket), WRITE_TIMEOUT_S)

@@ -22,7 +22,7 @@ class Recorder:
         self._signature: tuple[str, ...] = ()
 
     def decided(self, view: View, decision: Decision, now: Instant) -> None:
-        """A turn was taken. What it went in with is kept when what it came out with differs from the turn before."""
+        """Record the decision if its state or its commands, apart from renewals, differ from those of the previous decision."""
         memory = self._memory
         self._memory = decision.memory
         commands = tuple(c for c in decision.commands if not isinstance(c, RenewLease))
@@ -34,7 +34,7 @@ class Recorder:
 
 
 def record_of(memory: Memory, view: View, now: Instant, decision: Decision, wall_s: float) -> DecisionRecord:
-    """What is kept of one turn: what went in, and what came out."""
+    """Return the record of one decision's input and output."""
     return DecisionRecord(
         wall_s=wall_s,
         now=now,

@@ -30,7 +30,7 @@ class JournalOutcome(StrEnum):
     DONE = "done"
     FAILED = "failed"
     DROPPED = "dropped"
-    """Begun before a crash, of an epoch that is over: nothing of it was resumed."""
+    """A crash interrupted the command, and its epoch has ended. It was not resumed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class Ended(JournalLine):
 
 @dataclass(frozen=True, slots=True)
 class JournalEntry:
-    """One command that has not ended: `steps` in order, the last one perhaps not done."""
+    """A command that has not ended. `steps` are in order, and the last one may be incomplete."""
 
     begun: Begun
     steps: tuple[str, ...] = ()
@@ -89,7 +89,7 @@ class Journal:
 
     @classmethod
     def open(cls, folder: Path, incarnation: str, clock: Clock) -> Journal:
-        """Read the journal in `folder`, mend its end, and go on writing it. Blocks; for the start. Raises `StorageError`."""
+        """Open the journal in `directory`, and remove a torn last line. It blocks, so call it only at startup. Raises `StorageError`."""
         journal = cls(private_folder(folder) / "journal.jsonl", incarnation, clock)
         try:
             journal._start()
@@ -98,22 +98,22 @@ class Journal:
         return journal
 
     def unfinished(self) -> tuple[JournalEntry, ...]:
-        """Commands that have not ended, oldest first. Those of another incarnation are what a crash left."""
+        """Return the commands that have not ended, oldest first. Those of another incarnation were interrupted by a crash."""
         return tuple(self._open.values())
 
     async def begin(self, command: str, epoch: int, group: str) -> str:
-        """Note that a command is about to run; its entry's id."""
+        """Record that a command is about to run, and return the ID of its entry."""
         entry = self._clock.nonce()
         await self._add(Begun(entry, self._clock.wall_s(), command, epoch, group, self._incarnation))
         return entry
 
     async def step(self, entry: str, name: str) -> None:
-        """Note that a step is about to be done. An empty `entry`: what must not wait for a disk (a fence) notes no steps."""
+        """Record that a step is about to run. Does nothing if `entry` is empty, as for a command that must not depend on the disk."""
         if entry:
             await self._add(Stepping(entry, self._clock.wall_s(), name[:MAX_TEXT]))
 
     async def end(self, entry: str, outcome: JournalOutcome, sentence: str) -> None:
-        """Note how the command ended, if it was begun here."""
+        """Record the command's outcome. Does nothing if `entry` is empty."""
         if entry:
             await self._add(Ended(entry, self._clock.wall_s(), outcome, sentence[:MAX_TEXT]))
 
@@ -124,7 +124,7 @@ class Journal:
             os.close(self._fd)
             self._fd = -1
 
-    # ------------------------------------------------------------------ one line
+    # ------------------------------------------------------------------ appending
 
     async def _add(self, line: JournalLine) -> None:
         if not isinstance(line, Begun) and line.entry not in self._open:
@@ -168,7 +168,7 @@ class Journal:
         self._fd = fd
         self._size = len(carried)
 
-    # ------------------------------------------------------------------ the start
+    # ------------------------------------------------------------------ startup
 
     def _start(self) -> None:
         if not self._path.exists() and self._path.with_suffix(".old").exists():
@@ -186,7 +186,7 @@ class Journal:
             try:
                 line = loads(JournalLine, text)
             except CodecError:
-                continue  # a damaged line in the middle: what it began is unknown, what it ended shows as unfinished
+                continue  # skip a corrupt line; its command is then unknown, or appears unfinished
             _apply(self._open, line)
 
 

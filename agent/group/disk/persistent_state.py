@@ -1,4 +1,4 @@
-"""The executors' interface to a group's persistent state. All but the high-water mark is durable BEFORE anything is sent."""
+"""The executors' interface to a group's persistent state. All but the high-water mark is durable before anything is sent."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from agent.toolkit.files import PerhapsWritten, StorageError
 
 
 class Folder(Protocol):
-    """Storage for the groups' states (state_folder.StateFolder)."""
+    """Storage for the groups' states, implemented in state_folder.py."""
 
     @property
     def writer(self) -> Writer: ...
@@ -31,7 +31,7 @@ class PersistentGroupState:
     """One group's state in the node's state directory. A change that could not be written is not applied in memory either."""
 
     _is_in_doubt = False
-    """Whether the disk may hold something else than `state`."""
+    """Whether the disk may hold a different state than `state`, because a write has an unknown outcome."""
 
     def __init__(self, folder: Folder, group: str) -> None:
         self._folder = folder
@@ -41,10 +41,11 @@ class PersistentGroupState:
         self._promises: tuple[object, ...] | None = None
 
     async def note_seen(self, epoch: int, sequence: int, promises: tuple[object, ...] | None = None) -> None:
-        """Keep the height of the record: durably when its epoch is new or what it promises is something else; else it is worth no fsync.
+        """Save the high-water mark. It is synced to disk only if the epoch is new or `guarantees` have changed.
 
-        (Coordination restored from before a change of the set would have a member chosen that lacks what was acknowledged since; from
-        before a pause, or longer terms, it would have a holder taken for dead that still leads.)
+        Those changes must survive a crash so that a restore of the coordinator is detected. A store from before a change of the sync set
+        would elect a member that lacks acknowledged writes. One from before a pause or longer timeouts would let a running leader be
+        presumed dead.
         """
         mark = HighWaterMark(epoch, sequence)
         highest = self.state.highest
@@ -56,11 +57,14 @@ class PersistentGroupState:
             self._promises = promises
 
     async def note_store(self, identity: str) -> None:
-        """Keep the identity of the coordinator's store."""
+        """Save the identity of the coordinator's store."""
         await self._save(lambda state: replace(state, coordinator=identity))
 
     async def adopt_store(self, identity: str, recovered_epoch: int, forgets_below: int) -> None:
-        """A recovery has chosen this store. Votes and takeovers against epochs below `forgets_below` were sent to another one."""
+        """Save the store that a recovery has chosen. Drop votes and takeovers against epochs below `forget_below_epoch`.
+
+        Those were sent to another store.
+        """
         site = self.state.site
 
         def adopted(state: GroupState) -> GroupState:
@@ -75,55 +79,58 @@ class PersistentGroupState:
         await self._save(adopted)
 
     async def note_move_consent(self, epoch: int) -> None:
-        """This node is about to consent to a move that begins `epoch`; 0: that move has failed."""
+        """Record that this node is about to consent to a move that begins `epoch`. An epoch of 0 records that the move has failed."""
         await self._save(lambda state: replace(state, move_epoch=epoch))
 
     async def note_move(self, site: str) -> None:
-        """This node is about to use the other site's coordinator."""
+        """Record that this node is about to use the other site's coordinator."""
         await self._save(lambda state: replace(state, site=site, coordinator=None, vote=None, takeover=None, kept_records=()))
 
     async def note_joined(self, epoch: int) -> None:
-        """The local data is about to become part of the history that an override began in `epoch`."""
+        """Record that the local data is about to join the history that an override began in `epoch`."""
         await self._save(lambda state: replace(state, joined_epoch=max(state.joined_epoch, epoch)))
 
     async def note_takeover(self, record: LeaseRecord, over_index: int) -> None:
-        """A takeover is about to be sent: until its index is seen gone it counts as done. A promise that would forbid it is over."""
+        """Record that a takeover is about to be sent, and clear the expired promise that would have forbidden it.
+
+        The takeover counts as committed until a read shows that the lease key no longer has `over_index`.
+        """
         intent = TakeoverIntent(record.epoch, over_index)
         await self._save(
             lambda state: replace(state, takeover=intent, promise=None, kept_records=failsafe.kept_with(state.kept_records, record))
         )
 
     async def note_vote(self, vote: SentVote) -> None:
-        """A vote is about to be sent. When it is `down`, a promise that would forbid it is over."""
+        """Record that a vote is about to be sent. A `down` vote also clears the expired promise that would have forbidden it."""
         await self._save(lambda state: replace(state, vote=vote, promise=None if vote.down else state.promise))
 
     async def vote_committed(self, vote: SentVote) -> None:
-        """What this node says of the leader is known again."""
+        """Record that the vote has committed, unless another one has been sent since."""
         await self._save(lambda state: replace(state, vote=vote) if state.vote == replace(vote, settled=False) else state)
 
     async def vote_read(self, sent: SentVote, read: SentVote) -> None:
-        """What was sent is decided: the vote was read. Not when another one was sent meanwhile."""
+        """Replace the vote that was sent with the one that was read back, unless another one has been sent since."""
         await self._save(lambda state: replace(state, vote=read) if state.vote == sent else state)
 
     async def note_promise(self, promise: KeptPromise) -> None:
-        """A promise is about to be given. The next ones like it write nothing: what is on disk counts anew from each start."""
+        """Record that a promise is about to be given. Repeating it needs no write, because a restart makes it binding again in full."""
         highest = HighWaterMark(promise.epoch, 0)
         await self._save(lambda state: replace(_raised(state, highest), promise=promise))
 
     async def loss_is_over(self) -> None:
-        """Nothing that was said before the state folder was lost can count any more."""
+        """Record that no vote, takeover or promise from before the loss of the state directory can count any more."""
         await self._save(lambda state: replace(state, lost=False))
 
     async def note_record(self, record: LeaseRecord) -> None:
-        """A lease record is about to be sent. Only one with other voters or terms costs a write."""
+        """Record that a lease record is about to be sent. This writes to disk only if its voters or timeouts are new."""
         await self._save(lambda state: replace(state, kept_records=failsafe.kept_with(state.kept_records, record)))
 
     async def record_confirmed(self, tenure: Tenure) -> None:
-        """The own lease stands by `tenure.record`: what was sent before it is done with."""
+        """Record that `held_lease.record` has committed, and drop the records that were sent before it."""
         await self._save(lambda state: replace(state, kept_records=failsafe.kept_after(state.kept_records, tenure)))
 
     async def note_promotion(self, epoch: int, timeline: int) -> None:
-        """A promotion is about to begin, or its timeline is known by now."""
+        """Record that a promotion is about to begin, or that its timeline is now known."""
         mine = OwnPromotion(epoch, timeline)
 
         def with_it(state: GroupState) -> GroupState:
@@ -133,26 +140,26 @@ class PersistentGroupState:
         await self._save(with_it)
 
     async def forget_promotions(self) -> None:
-        """The data was replaced by a copy. A timeline with the number of one of its own promotions is now the leader's."""
+        """Forget this node's promotions after its data was replaced by a copy. Timelines with those numbers are now the leader's."""
         await self._save(lambda state: replace(state, own_promotions=()))
 
     async def note_took_writes(self) -> None:
-        """A service that takes writes before the first lease is about to be stopped: afterwards nothing else tells whose data counts."""
+        """Record that the service was the primary before the bootstrap. Once it is stopped, nothing else shows whose data counts."""
         await self._save(lambda state: replace(state, took_writes=True))
 
     async def note_shared(self, shared: str) -> str:
-        """Keep the shared terms that the file says now; answers those of before. A disk that refuses only forgets them."""
+        """Save the summary of the currently configured shared settings, and return the previous one. A failed write is ignored."""
         with contextlib.suppress(StorageError):
             await self._save(lambda state: state if state.shared == shared else replace(state, shared=shared, shared_before=state.shared))
         return self.state.shared_before
 
     async def note_told(self, epoch: int, role: HookRole) -> None:
-        """The hooks were told, and ended well."""
+        """Record that the hooks for this epoch and role have run successfully."""
         await self._save(lambda state: replace(state, told=LastHookRun(epoch, role)))
 
     @property
     def told(self) -> LastHookRun | None:
-        """What the hooks were told last."""
+        """The epoch and role for which the hooks last ran."""
         return self.state.told
 
     @property
@@ -161,13 +168,13 @@ class PersistentGroupState:
 
     @property
     def is_of_this_boot(self) -> bool:
-        """Whether the state was written since the machine started."""
+        """Whether the state was written during the current boot."""
         return not self.state.lost and self.state.writer is not None and self.state.writer.boot == self._folder.writer.boot
 
     async def _save(self, change: Callable[[GroupState], GroupState], *, durable: bool = True) -> None:
-        """One change after the other, so that none is lost. What is so already is not written again, unless the disk may say otherwise.
+        """Apply and save one change at a time, so that none is lost. An unchanged state is written only if the disk may differ from it.
 
-        (A vote whose writing was given up may still have landed, and taken an earlier promise off the disk.)
+        For example, a vote whose write timed out may still have reached the disk, and erased an earlier promise there.
         """
         async with self._turn:
             state = change(self.state)
@@ -185,7 +192,7 @@ class PersistentGroupState:
 
 
 def _seen(state: GroupState, mark: HighWaterMark) -> GroupState:
-    """A record of the epoch that an own takeover would begin is read: that takeover has happened, or it never will."""
+    """Raise the high-water mark, and drop a pending takeover whose epoch has been reached. It has then committed, or it never will."""
     done = state.takeover is not None and mark.epoch >= state.takeover.epoch
     return replace(_raised(state, mark), takeover=None if done else state.takeover)
 

@@ -18,9 +18,9 @@ from agent.toolkit.errors import UsageError
 from agent.toolkit.words import shorten
 
 MAX_DIFFERENCES = 50
-"""More tell nothing new: the two have little in common."""
+"""More differences than this add no information."""
 MAX_SHOWN = 120
-"""Characters of a value that a difference shows."""
+"""The number of characters of a value that a difference shows."""
 MESSAGES = frozenset({"cause", "evidence", "sentence"})
 """Fields that are not compared, because their wording may change between versions."""
 
@@ -47,7 +47,7 @@ class Replayed:
 
 
 def replay(record: DecisionRecord) -> Replayed:
-    """Decide again. Raises `UsageError` for the engine of another version."""
+    """Run the decision core on the record's input. Raises `UsageError` if this version does not know the record's engine."""
     engine = record.view.group.engine
     if engine not in ENGINES:
         raise UsageError(f"the record uses engine {engine}, which this version does not support")
@@ -56,7 +56,7 @@ def replay(record: DecisionRecord) -> Replayed:
 
 
 def _differences(record: DecisionRecord, decision: Decision) -> Iterator[Difference]:
-    """Situation and rules are compared when the record has them: an older one tells the commands only."""
+    """Yield the differences between a record and a new decision. For an older record, only the commands can be compared."""
     if record.situation and record.situation != decision.situation.value:
         yield Difference("situation", record.situation, decision.situation.value)
     rules = rule_names(decision)
@@ -72,12 +72,12 @@ def _differences(record: DecisionRecord, decision: Decision) -> Iterator[Differe
 
 
 def command_names(commands: tuple[Command, ...]) -> tuple[str, ...]:
-    """The commands by their class, in their order."""
+    """Return the commands' stored names, in order."""
     return tuple(command.stored_as for command in commands)
 
 
 def _places(path: str, then: Json, now: Json) -> Iterator[Difference]:
-    """Where two values of JSON part, as near to the leaves as can be told."""
+    """Yield the differences between two JSON values, each at the deepest possible path."""
     if isinstance(then, dict) and isinstance(now, dict):
         for key in sorted((then.keys() | now.keys()) - MESSAGES):
             yield from _places(f"{path}.{key}", then.get(key), now.get(key))

@@ -1,6 +1,6 @@
 """The node's state directory: the files of each group, and a lock that admits only one agent.
 
-State on which other nodes' safety depends (a vote, a takeover, a promotion) is durable BEFORE it is sent. The high-water mark (epoch,
+State on which other nodes' safety depends (a vote, a takeover, a promotion) is durable before it is sent. The high-water mark (epoch,
 sequence) has its own file, written without fsync, so a power failure can lose only its latest value.
 
 A missing or corrupt file yields a state marked `lost`, never a crash or a guess. A vote then counts as outstanding until a withdrawal has
@@ -38,20 +38,20 @@ log = structlog.get_logger()
 MAX_PROMOTIONS = 1000
 SAVE_TIMEOUT_S = 5.0
 HEIGHT_TIMEOUT_S = 0.2
-"""For the mere height: each renewal stops for it before its deadline goes to the watchdog, and a disk may hang."""
+"""The timeout for saving only the high-water mark. Each renewal waits for it before arming the watchdog, and a disk may hang."""
 NEWER_FIELDS = ("joined_epoch", "recovered_epoch", "site", "move_epoch", "acknowledged", "overrides")
 """The fields of a state and of its lease records that version 0.1 does not know."""
 
 
 @dataclass(frozen=True, slots=True)
 class SentVote:
-    """The last vote that was sent, or may have been. `over_index`: the index of the own vote key that it was built upon."""
+    """The last vote that was sent, or may have been. `over_index` is the index that it expected this node's vote key to have."""
 
     epoch: int
     down: bool
     over_index: int
     settled: bool = False
-    """It is known to stand, and nothing that was sent before it can commit any more."""
+    """The vote is known to be stored, and no earlier vote can commit any more."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,20 +90,20 @@ class GroupState:
     takeover: TakeoverIntent | None = None
     own_promotions: tuple[OwnPromotion, ...] = ()
     took_writes: bool = False
-    """The service was found taking writes before the first lease."""
+    """The service was accepting writes before the bootstrap."""
     session: str | None = None
     lost: bool = False
-    """What was remembered is gone: a vote and a takeover count as out until the caller knows better and clears this."""
+    """The saved state was lost. A vote and a takeover count as outstanding until the caller has ruled them out and clears this."""
     promise: KeptPromise | None = None
-    """What was promised to a holder. It counts anew, in full, from each start of the agent."""
+    """The failsafe acknowledgement given to a leader. It is binding again for its full period after each restart of the agent."""
     kept_records: tuple[LeaseRecord, ...] = ()
-    """For a holder: its confirmed record, and those sent since whose voters or terms differ, as far as promises rest on them."""
+    """On a leader, its confirmed record and the later ones with different voters or timeouts. Failsafe mode must satisfy them all."""
     told: LastHookRun | None = None
-    """What this node's hooks were told last."""
+    """The epoch and role for which this node's hooks last ran."""
     shared: str = ""
-    """The shared terms of the group as its file said them last."""
+    """The summary of the group's shared settings in the last configuration that was loaded."""
     shared_before: str = ""
-    """Those of before the last change; the others may still have them."""
+    """The summary before the last change. Other nodes may still have those settings."""
     joined_epoch: int = 0
     """The first epoch that was seen or, if later, the last override that the local data has passed (decision/divergence.py)."""
     recovered_epoch: int = 0
@@ -111,9 +111,9 @@ class GroupState:
     site: str = ""
     """The site whose coordinator this node uses; empty: the group has not moved."""
     move_epoch: int = 0
-    """As in View."""
+    """See `View.move_epoch`."""
     writer: Writer | None = None
-    """Who wrote it; None: nobody yet."""
+    """The process that wrote this state, or None if it has never been saved."""
 
 
 class StateFolder:
@@ -122,7 +122,7 @@ class StateFolder:
     def __init__(self, path: Path, writer: Writer, lock: int) -> None:
         self.path = path
         self.writer = writer
-        """Who writes now."""
+        """The current process, which is recorded in each saved state."""
         self._lock = lock
         self._worker = Worker("quorate-state")
         self._refusal = ""
@@ -130,12 +130,16 @@ class StateFolder:
 
     @property
     def problems(self) -> tuple[str, ...]:
-        """What a person should know of this folder: that it takes nothing now, and what was lost in it before this life."""
-        return (*((self._refusal,) if self._refusal else ()), *self._begun_anew.values())
+        """Messages for the operator: the current write error, if any, and each group whose state was reset at startup."""
+        write_errors = (self._refusal,) if self._refusal else ()
+        return (*write_errors, *self._begun_anew.values())
 
     @classmethod
     def open(cls, path: Path, writer: Writer) -> StateFolder:
-        """Take the folder, making it when absent (mode 0700). Blocks; for the start. Raises `AlreadyRunning`, `StorageError`."""
+        """Lock the directory, creating it with mode 0700 if necessary. Raises `AlreadyRunning` or `StorageError`.
+
+        It blocks, so call it only at startup.
+        """
         private_folder(path)
         lock = _take_lock(path / "agent.lock")
         try:
@@ -146,7 +150,7 @@ class StateFolder:
         return cls(path, writer, lock)
 
     def load(self, group: str) -> GroupState:
-        """What is remembered of the group. Blocks; for the start. A folder copied from another machine counts as lost."""
+        """Load a group's state. A state copied from another machine counts as lost. It blocks, so call it only at startup."""
         height = self._read_height(group)
         try:
             state = loads(GroupState, self._file(group).read_bytes())
@@ -164,7 +168,7 @@ class StateFolder:
         return state
 
     def last_seen(self, group: str) -> Seen | None:
-        """How far the lease's record had come when an earlier life of this agent saw it last. Blocks; for the start."""
+        """Return the high-water mark that a previous run of the agent saved, and when. It blocks, so call it only at startup."""
         with contextlib.suppress(OSError):
             return Seen(self._read_height(group), self._height_file(group).stat().st_mtime)
         return None
@@ -174,7 +178,10 @@ class StateFolder:
         log.warning("state.lost", group=group, reason=self._begun_anew[group])
 
     async def save(self, group: str, state: GroupState, durable: bool) -> bool:
-        """Durable: remember `state`, or raise `StorageError`. Else: note its `highest` alone; whether that was written."""
+        """Save the state, and return whether it was written.
+
+        If `durable`, save all of it or raise `StorageError`. Otherwise save only its high-water mark, without fsync.
+        """
         if durable:
             state = replace(state, writer=self.writer, own_promotions=state.own_promotions[-MAX_PROMOTIONS:])
             await self._write(self._file(group), _encode(state), durable, first=lambda: self._write_separate_fields(group, state))
@@ -197,7 +204,7 @@ class StateFolder:
             await self._worker.run(write, timeout_s)
         except LateAnswer as late:
             sentence = f"timed out after {timeout_s:g} s writing {file}"
-            if durable:  # the mere height has no time for a disk that is only busy
+            if durable:  # the short timeout of the high-water mark can expire on a disk that is merely busy
                 self._note_refusal(f"timed out after {timeout_s:g} s")
             raise (StorageError(sentence) if late.undone else PerhapsWritten(sentence)) from None
         except StorageError as error:
@@ -206,7 +213,7 @@ class StateFolder:
         self._note_refusal("")
 
     def _note_refusal(self, reason: str) -> None:
-        """Say once that the disk takes nothing, and that it does again: each renewal tries."""
+        """Log when writes start failing and when they succeed again, rather than on every renewal."""
         refusal = f"cannot write to the state directory ({reason})" if reason else ""
         if refusal and refusal != self._refusal:
             log.error("state.refused", path=str(self.path), reason=refusal)
@@ -234,7 +241,10 @@ class StateFolder:
         return tuple(replace(record, acknowledged=by_nonce.get(record.nonce, record.acknowledged)) for record in records)
 
     def _write_separate_fields(self, group: str, state: GroupState) -> None:
-        """This costs an fsync only if `joined_epoch` has changed. A kept record is resumed only within one boot, so it needs none."""
+        """Write the fields that have their own files. Only a changed `joined_epoch` needs an fsync.
+
+        A saved lease record is resumed only within the same boot, so its `acknowledged` does not.
+        """
         if by_nonce := {record.nonce: record.acknowledged for record in state.kept_records if record.acknowledged is not None}:
             replace_file(self._acknowledged_file(group), dumps(by_nonce), durable=False)
         with contextlib.suppress(OSError, CodecError):
@@ -243,7 +253,7 @@ class StateFolder:
         replace_file(self._joined_file(group), dumps(state.joined_epoch), durable=True)
 
     def close(self) -> None:
-        """Let the folder go."""
+        """Unlock the directory."""
         self._worker.stop()
         if self._lock >= 0:
             os.close(self._lock)
@@ -263,7 +273,7 @@ class StateFolder:
 
 
 def _encode(state: GroupState) -> bytes:
-    """The state file, without the fields that have their own files and the newer ones that are not in use."""
+    """Encode the state file, omitting the fields that have their own files and the newer fields that are not in use."""
     records = tuple(replace(record, acknowledged=None) for record in state.kept_records)
     fields: Any = to_json(replace(state, joined_epoch=0, kept_records=records))
     for each in (fields, *fields["kept_records"]):

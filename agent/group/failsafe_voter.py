@@ -1,7 +1,7 @@
 """Failsafe mode, voter side: promises the leader not to replace it, and persists the promise before replying.
 
-A promise excludes both a vote and a takeover, in EVERY interleaving. All three run on one event loop. Each sets its own mark in memory and
-checks the other's with no `await` in between, and BEFORE its disk write begins. A vote marks `GroupRuntimeState.own_vote`, a takeover
+A promise excludes both a vote and a takeover, in every interleaving. All three run on one event loop. Each sets its own mark in memory and
+checks the other's with no `await` in between, and before its disk write begins. A vote marks `GroupRuntimeState.own_vote`, a takeover
 `undecided_takeover_index`, and this module `promise`. The second one therefore sees the first one's mark and refuses, however slow the disk
 is. A mark is cleared only when a read, a commit or elapsed time proves it obsolete.
 """
@@ -33,7 +33,7 @@ class FailsafeVoter:
         self._clock = clock
 
     async def answer(self, question: Question) -> PromiseReply:
-        """Promise, or say why not. What is promised is in force when this returns, and on disk: it outlives the agent and the host."""
+        """Give the promise, or reply with the reason for refusing. On return, a promise is in force and on disk, so it survives a crash."""
         knowledge = self._knowledge
         now = self._clock.now()
         knowledge.hear_leader(question, now)
@@ -44,7 +44,7 @@ class FailsafeVoter:
         reason = why_not_promise(question, standing, now)
         if reason:
             return self._say(question, reason)
-        # from here to the mark there is no await: see the module's docstring
+        # There must be no await between the check above and setting the mark. See the module docstring.
         promise = promise_to(question, knowledge.promise, knowledge.group.terms, _record(knowledge), now)
         knowledge.promise = promise
         knowledge.high = max(knowledge.high, HighWaterMark(question.epoch, 0))
@@ -57,18 +57,18 @@ class FailsafeVoter:
         return replace(self._say(question, self._confirm(promise)), is_conditional=standing.went_back)
 
     async def _note_recovery(self, epoch: int) -> None:
-        """Every earlier lease now counts as one from a restored coordinator. A primary here has none any more, and is fenced."""
+        """Handle the notice of a recovery: distrust every earlier epoch. A primary on this node loses its lease, and is fenced."""
         knowledge = self._knowledge
         mark = HighWaterMark(epoch, 0)
         if knowledge.high < mark:
             knowledge.high = mark
             knowledge.tenure = None
             knowledge.went_back = True
-        with contextlib.suppress(StorageError):  # the notice is repeated
+        with contextlib.suppress(StorageError):  # the leader repeats the notice
             await self._remembered.note_seen(epoch, 0)
 
     def _confirm(self, promise: Promise) -> str:
-        """The disk has it: it counts from now, the moment of the answer. A sentence when it was overtaken meanwhile."""
+        """Start the saved promise's period now, at the time of the reply. Return "", or a reason if its epoch ended during the write."""
         current = self._knowledge.promise
         if current is None or current.epoch != promise.epoch:
             return "the epoch ended while the acknowledgement was being saved"
@@ -80,7 +80,7 @@ class FailsafeVoter:
 
 
 def standing_of(knowledge: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:
-    """What this node knows at this moment that could forbid a promise in `epoch`."""
+    """Return the current facts about this node that could forbid a promise in `epoch`."""
     answered = knowledge.sightings.answered
     return VoterState(
         node=knowledge.node,
@@ -104,7 +104,7 @@ def _record(knowledge: GroupRuntimeState) -> LeaseRecord | None:
 
 
 def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
-    """Begin with what the disk remembers. A promise counts anew, in full, from here: the moments of an earlier life say nothing."""
+    """Initialise the runtime state from disk. A saved promise is binding again in full, because the previous process's times are lost."""
     knowledge.own_vote = state.vote
     knowledge.joined_epoch = state.joined_epoch or state.highest.epoch
     knowledge.undecided_takeover_index = None if state.takeover is None else state.takeover.over_index
@@ -121,7 +121,7 @@ def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> Non
 
 
 async def settle_vote(knowledge: GroupRuntimeState, remembered: PersistentGroupState) -> None:
-    """Note on disk what the own vote was read to be, once that decides what was sent. A disk that refuses leaves it uncertain."""
+    """Save this node's vote as it was read back, once that shows the outcome of the last one sent. If saving fails, it stays uncertain."""
     sent = remembered.state.vote
     read = knowledge.own_vote
     if sent is None or sent.settled or read is None or not read.settled or read.over_index <= sent.over_index:
@@ -131,7 +131,7 @@ async def settle_vote(knowledge: GroupRuntimeState, remembered: PersistentGroupS
 
 
 async def forget_loss(knowledge: GroupRuntimeState, remembered: PersistentGroupState, now: Instant) -> None:
-    """Clear the mark of a lost state folder once nothing that was said before can count: no promise, no vote, no takeover."""
+    """Clear the mark of a lost state directory once no promise, vote or takeover from before the loss can count any more."""
     if knowledge.loss_is_over(now):
         await remembered.loss_is_over()
         knowledge.lost_since = None

@@ -18,7 +18,7 @@ from agent.toolkit.words import clean
 
 MAX_LENGTH = 300
 KEPT_S = BACKOFF_MAX_S + 5.0
-"""How long a failure stays while the service works. Longer than the longest retry delay, so that a repeated failure does not flicker."""
+"""How long a failure is reported once the service works. It exceeds the longest retry delay, so a repeated failure does not flicker."""
 REPORTED = frozenset({Resource.SERVICE, Resource.SETTINGS, Resource.HOOKS, Resource.REMOTE})
 """A lost race for the lease or a vote is routine, and VIPs and DNS records report their own errors."""
 RECOVERY = frozenset(kind.stored_as for kind in (StartService, FollowLeader, RejoinService, PromoteService))
@@ -36,12 +36,12 @@ class Failure:
 
 
 def printable(text: str) -> str:
-    """The text as one bounded line without passwords or tokens."""
+    """Return the text as a single line of limited length, without passwords or tokens."""
     return clean(hide_secrets(text[: 10 * MAX_LENGTH]), MAX_LENGTH) if text else ""
 
 
 def after_command(failure: Failure | None, finished: Finished, service: ServiceView, now: Instant) -> Failure | None:
-    """The failure to remember after a command has ended."""
+    """Return the failure to report after a command has ended."""
     command = finished.command
     if finished.ok:
         return None if failure is not None and failure.command == command.stored_as else failure
@@ -53,7 +53,7 @@ def after_command(failure: Failure | None, finished: Finished, service: ServiceV
 
 
 def after_poll(failure: Failure | None, before: ServiceView, service: ServiceView, now: Instant, *, replicates: bool) -> Failure | None:
-    """The failure to remember after a poll of the service. `replicates`: a working standby of this engine streams."""
+    """Return the failure to report after a poll of the service. `replicates` is True if a working standby of this engine streams."""
     if service.state is ServiceState.DOWN and service.error and (before.state, before.error) != (service.state, service.error):
         return Failure(service.error, now)
     if failure is None or service.state not in RUNNING:
@@ -64,7 +64,7 @@ def after_poll(failure: Failure | None, before: ServiceView, service: ServiceVie
 
 
 def last_error(failure: Failure | None, service: ServiceView, coordinator_error: str) -> str:
-    """The message to publish: what the running server reports now, else the most recent failure; empty if there is no error."""
+    """Return the message to publish: the running server's current error, a coordinator error or the last failure, or "" if none."""
     if service.state in (ServiceState.HUNG, ServiceState.UNKNOWN):
         current = service.error or service.sentence
     else:

@@ -47,7 +47,7 @@ from agent.toolkit.waiting import wait_for_event
 log = structlog.get_logger()
 
 SETTLE_S = 0.002
-"""Changes that arrive together are decided upon together."""
+"""The minimum delay between iterations, so that changes that arrive together lead to one decision."""
 
 
 @dataclass(slots=True)
@@ -78,7 +78,7 @@ class GroupLoop:
         self._connections = 0
         self._doubts_session = asyncio.Event()
         self._session_seen: Instant | None = None
-        """When the session was last known to be alive; None: it is to be asked about now."""
+        """When the session was last known to be alive, or None if it must be checked now."""
         self._decided_upon: tuple[object, ...] = ()
         self._reading_lock = asyncio.Lock()
         self._readings = 0
@@ -86,7 +86,7 @@ class GroupLoop:
         self._watch = watch or ProcessWatch()
         self._watched: tuple[int, int | None] | None = None
         self._stopping = False
-        self._place: str | None = self._place_now()  # what the watchdog guards; None: it is to be asked anew
+        self._place: str | None = self._place_now()  # the path that the watchdog guards, or None to register it again
         self.executor = Executor(tools, self._clock, self._finished)
         self.decision: Decision | None = None
         self.view: View | None = None
@@ -94,10 +94,10 @@ class GroupLoop:
         tools.refresh_reading = self.refresh_reading
         tools.reconnect = self._connect
 
-    # ------------------------------------------------------------------ life
+    # ------------------------------------------------------------------ lifecycle
 
     async def start(self) -> None:
-        """Look once at everything that can be looked at, then begin to turn. A coordinator that is away does not hold it up."""
+        """Poll every source once, then start the loops. An unavailable coordinator does not prevent the start."""
         if self._knowledge.high.epoch == 0:
             await self.refresh_service()
         await self._adopt_fences()
@@ -106,10 +106,12 @@ class GroupLoop:
         await self.refresh_service()
         self._resume_tenure()
         if self._knowledge.tenure is None:
-            with contextlib.suppress(QuorateError):  # a full disk, too: the loops go on trying
+            with contextlib.suppress(QuorateError):  # includes a full disk; the loops keep retrying
                 await self.refresh_reading()
         self._connect()
-        loops = [self._service_loop, self._probe_loop, self._turn_loop, *([] if self.tools.vips is None else [self._vips_loop])]
+        loops = [self._service_loop, self._probe_loop, self._turn_loop]
+        if self.tools.vips is not None:
+            loops.append(self._vips_loop)
         self._tasks += [self._spawn(loop()) for loop in loops]
 
     def _spawn(self, loop: Coroutine[None, None, None]) -> asyncio.Task[None]:
@@ -130,12 +132,12 @@ class GroupLoop:
         self._tasks += self._coordinator_tasks
 
     def _announce(self) -> None:
-        """Write the heartbeat now."""
+        """Request an immediate heartbeat."""
         self._publish_now.set()
         self._publish_to_standby_site.set()
 
     async def stop(self, within_s: float) -> None:
-        """End: no new commands; those that run come to their end, or are cancelled (their journal entries stay open)."""
+        """Stop the loop. Running commands may finish within `timeout_s`, and are then cancelled, leaving their journal entries open."""
         self._stopping = True
         await self.executor.finish(within_s)
         for task in self._tasks:
@@ -164,26 +166,26 @@ class GroupLoop:
 
     @property
     def failed(self) -> BaseException | None:
-        """What ended one of the loops, if anything did: a bug. The agent then ends, and its supervisor starts it anew."""
+        """The exception that ended one of the tasks, or None. It indicates a bug; the agent then exits and its supervisor restarts it."""
         for task in self._tasks:
             if task.done() and not task.cancelled() and task.exception() is not None:
                 return task.exception()
         return None
 
     def wake(self) -> None:
-        """Decide again now."""
+        """Request an immediate decision."""
         self._woken.set()
 
     def reconfigure(self, group: GroupSpec) -> None:
-        """Take a changed specification of the group from the next turn on."""
+        """Apply a changed specification of the group from the next iteration on."""
         self._knowledge.take_group(group)
         self.wake()
 
     def fresh_view(self) -> View:
-        """The view of this moment, for whoever shows it."""
+        """Return the current view, for display."""
         return self._knowledge.view(self._clock.now())
 
-    # ------------------------------------------------------------------ turns
+    # ------------------------------------------------------------------ iterations
 
     async def _turn_loop(self) -> None:
         while not self._stopping:
@@ -193,7 +195,7 @@ class GroupLoop:
             await wait_for_event(self._woken, pause_s)
 
     def _turn(self) -> Instant:
-        """Gather, decide, begin what follows."""
+        """Build the view, decide, and start the resulting commands. Return when the next iteration is due."""
         now = self._clock.now()
         self._refresh_fences()
         self._knowledge.is_news = False
@@ -202,7 +204,8 @@ class GroupLoop:
         was_recovering = self.decision is not None and order_rules.takes_over_the_service(self.decision.context)
         if order_rules.takes_over_the_service(decision.context) and not was_recovering:
             self.executor.cancel(StartService, RejoinService)  # they may take hours, and the recovery waits for every node
-        self._memory, self._decided_upon = decision.memory, self._state_here()
+        self._memory = decision.memory
+        self._decided_upon = self._state_here()
         self.view = view
         self.decision = decision
         self._knowledge.sync_wait = decision.sync_wait
@@ -225,14 +228,14 @@ class GroupLoop:
         if not finished.ok:
             self._session_seen = None
             self._doubts_session.set()
-        if not finished.ok or not isinstance(finished.command, RenewLease):  # a renewal says nothing new of this node
+        if not finished.ok or not isinstance(finished.command, RenewLease):  # a successful renewal does not change the heartbeat
             self._announce()
         self.wake()
 
     # ------------------------------------------------------------------ coordination
 
     async def _coordination_loop(self) -> None:
-        """Follow the group's folder; open a session when there is none. No reading waits for the care of one that there is."""
+        """Watch the group's keys, and open a session if there is none. Reads never wait for the check of an existing session."""
         trouble = RepeatedWarning("coordination.failed", self._knowledge.group.name, self._clock)
         namesakes = RepeatedWarning("name.taken_twice", self._knowledge.group.name, self._clock)
         while True:
@@ -251,7 +254,7 @@ class GroupLoop:
                 await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))
 
     async def _session_loop(self) -> None:
-        """See that the session lives. Right after an election Consul may sit on this question for seconds."""
+        """Check that the session is alive. This has its own task, because Consul may take seconds to answer just after an election."""
         trouble = RepeatedWarning("session.unknown", self._knowledge.group.name, self._clock)
         while True:
             await wait_for_event(self._doubts_session, self._knowledge.group.renew_s)
@@ -269,7 +272,10 @@ class GroupLoop:
             await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))
 
     async def _ensure_session(self) -> None:
-        """Ask about the session each renew period, not with each reading: at once only when a command has failed."""
+        """Open a session unless a live one exists.
+
+        An existing one is checked once per renewal period, or at once after a failed command.
+        """
         session = self._knowledge.session
         asked = self._clock.now()
         renew_s = self._knowledge.group.renew_s
@@ -286,7 +292,10 @@ class GroupLoop:
         self._session_seen = asked
 
     async def _recognise_store(self) -> None:
-        """Another store than the one this node knew (rebuilt, or the wrong one) proves nothing: nobody resumes, nobody takes over."""
+        """Compare the store's identity with the saved one. In a different store, no node resumes or takes over a lease.
+
+        Such a store was rebuilt or is the wrong one, so its contents prove nothing.
+        """
         identity = await self._coordinator.identity()
         known = self.tools.remembered.state.coordinator
         if known is None:
@@ -295,11 +304,11 @@ class GroupLoop:
         self._knowledge.foreign_store = known not in (None, identity)
 
     async def refresh_reading(self) -> None:
-        """Read the group's folder now."""
+        """Read the group's keys now."""
         await self._read(wait=False)
 
     async def _read(self, *, wait: bool) -> None:
-        """One reading, taken with the moment its answer ARRIVED."""
+        """Read the group's keys once, and date the reading by the arrival of the response."""
         knowledge = self._knowledge
         asked_after = self._readings
         connection = self._connections
@@ -325,12 +334,12 @@ class GroupLoop:
             self.wake()
 
     def _was_overtaken(self, snapshot: Snapshot, asked_after: int) -> bool:
-        """A newer answer to a later question was taken meanwhile: this one is old, and not the past restored."""
+        """Return whether a newer reading was applied during this request. The snapshot is then merely old, and no sign of a restore."""
         reading = self._knowledge.reading
         return self._readings != asked_after and reading is not None and snapshot.index < reading.index
 
     async def _after_reading(self, before: Tenure | None) -> None:
-        """Adopt the own lease after a restart, hand a newly confirmed deadline over, keep the high water on disk."""
+        """Act on a new reading: adopt this node's lease after a restart, arm a newly confirmed deadline, and save the high-water mark."""
         knowledge = self._knowledge
         await adopt_recovered_store(self.tools)
         self._adopt_tenure()
@@ -339,16 +348,16 @@ class GroupLoop:
             await hand_over(self.tools)
         record = knowledge.reading.lease.record if knowledge.reading is not None else None
         if record is not None and not knowledge.went_back:
-            is_own = knowledge.tenure is not None  # the holder has every write, and no time for a slow disk
+            is_own = knowledge.tenure is not None  # the leader has every write anyway, and must not wait for a slow disk
             await self.tools.remembered.note_seen(record.epoch, record.sequence, None if is_own else promises_of(record))
             knowledge.joined_epoch = self.tools.remembered.state.joined_epoch or knowledge.joined_epoch
         await settle_vote(knowledge, self.tools.remembered)
         await forget_loss(knowledge, self.tools.remembered, self._clock.now())
 
     def _resume_tenure(self) -> None:
-        """A restarted agent whose service takes writes under a live deadline asks for promises at once, without the coordinator.
+        """Resume the lease from disk after a restart, if the service is a primary and the watchdog's deadline has not passed.
 
-        For that it has its own lease by its disk. As soon as the lease is read, the reading counts.
+        The agent can then use failsafe mode at once, without the coordinator. The lease in the coordinator applies as soon as it is read.
         """
         knowledge = self._knowledge
         remembered = self.tools.remembered
@@ -363,7 +372,7 @@ class GroupLoop:
             knowledge.tenure = tenure
 
     def _adopt_tenure(self) -> None:
-        """A restarted agent finds its own lease: the deadline that the watchdog holds is the only truth about its last SENT."""
+        """Adopt this node's lease from the coordinator after a restart. Only the watchdog's deadline shows when it was last renewed."""
         knowledge = self._knowledge
         lease = self._knowledge.reading.lease if self._knowledge.reading else None
         if lease is None or lease.record is None or lease.entry is None or knowledge.tenure is not None or knowledge.went_back:
@@ -390,13 +399,13 @@ class GroupLoop:
     # ------------------------------------------------------------------ the local service
 
     async def _service_loop(self) -> None:
-        """Read the service's facts at a fixed rate; its death is noticed at once, beside this loop."""
+        """Poll the service at a fixed rate. Its exit is detected immediately, by a separate process watch."""
         while True:
             await asyncio.sleep(self._knowledge.group.renew_s / 2)
             await self.refresh_service()
 
     async def refresh_service(self) -> None:
-        """Read the local service's facts now."""
+        """Poll the local service now."""
         service = self.tools.service
         if service is None:
             return
@@ -419,21 +428,24 @@ class GroupLoop:
             self.wake()
 
     def _place_now(self) -> str:
-        """Behind its links: a container that is made anew, or a release that is switched to, works in another one."""
+        """Return the data directory with symlinks resolved. It changes when a container is recreated or another release is activated."""
         place = None if self.tools.service is None else self.tools.service.data_dir
         return "" if place is None else os.path.realpath(place)
 
     def _state_here(self) -> tuple[object, ...]:
-        """What a look at the service may change. A look that finds all as it was in the last turn is no reason to take another one.
+        """Return the local state that requires a new decision if it has changed since the last iteration.
 
-        A position that only moves on can wait for the next turn; how long a standby has been silent cannot.
+        An advancing position can wait for the next iteration. The time for which a standby has been unresponsive cannot.
         """
         kernel = self.tools.kernel
         port = None if kernel is None else (kernel.epoch, kernel.stands, kernel.problem)
         return *what_matters(self._knowledge.service), self._knowledge.fences, port
 
     async def _settle_port(self) -> None:
-        """A proven standby without the lease serves readers, if it has data; what does not run lets nobody in, whoever starts it."""
+        """Set the port of a node without the lease: open for a verified standby that serves reads, and closed otherwise.
+
+        A stopped service thus gets no clients, even if something else starts it.
+        """
         kernel = self.tools.kernel
         state = self._knowledge.service.state
         has_readers = ENGINES[self._knowledge.group.engine].has_data
@@ -454,19 +466,19 @@ class GroupLoop:
             self._watch.watch(pid, self.service_died, None if life is None else life[1])
 
     def service_died(self) -> None:
-        """Called by the kernel's word, not by the next check."""
+        """Handle the kernel's notification that the service has exited, without waiting for the next poll."""
         self._watched = None
         self.look_anew()
 
     def look_anew(self) -> None:
-        """Read the service's facts now, beside the loops."""
+        """Poll the service immediately, in a separate task."""
         self._tasks.append(asyncio.create_task(self.refresh_service(), name="read after death"))
         self._tasks = [t for t in self._tasks if not t.done() or t.get_name() != "read after death"]
 
-    # ------------------------------------------------------------------ the look at the leader
+    # ------------------------------------------------------------------ probing the leader
 
     async def _probe_loop(self) -> None:
-        """Ask the holder's service from where this node stands, each renew period; and those that the record still waits for."""
+        """Probe the leader's service from this node in every renewal period, and also former leaders with a pending fencing wait."""
         while True:
             period_s = self._knowledge.group.renew_s
             await asyncio.sleep(period_s)
@@ -489,7 +501,7 @@ class GroupLoop:
         self._note_observation(record.holder, record.epoch, writable, sentence)
 
     async def _look_at_debtors(self, period_s: float) -> None:
-        """An old primary that does not let go: who sees it take writes says so, and nobody promotes."""
+        """Probe the former leaders with a pending fencing wait. Reporting one that still accepts writes vetoes the promotion."""
 
         async def look(node: str) -> None:
             writable, sentence = await self._ask(node, period_s)
@@ -505,20 +517,20 @@ class GroupLoop:
         return writable, sentence
 
     def _note_observation(self, node: str, epoch: int, writable: bool | None, sentence: str) -> None:
-        """Patience with a holder begins anew with each of its epochs."""
+        """Record a probe of the leader. The grace period (`quorum.patience`) restarts when the epoch or the result changes."""
         now = self._clock.now()
         before = self._knowledge.observation
         same = before is not None and (before.node, before.epoch, before.writable) == (node, epoch, writable)
         since = before.since if same and before is not None else now
         self._knowledge.observation = Observation(node, epoch, writable, now, since, sentence)
         was_fresh = before is not None and observer_elapsed_s(before.asked, now) <= FRESH_PERIODS * self._knowledge.group.renew_s
-        if not (same and was_fresh and writable):  # a leader that goes on taking writes is no news
+        if not (same and was_fresh and writable):  # a leader that keeps accepting writes needs no new decision
             self.wake()
 
-    # ------------------------------------------------------------------ what follows the leader
+    # ------------------------------------------------------------------ VIPs
 
     def vips_changed(self, routes: tuple[VipView, ...]) -> None:
-        """Take how everything that follows the leader stands here. The others hear of it at once when it moved."""
+        """Record the state of the VIPs on this node, and publish it immediately if it has changed."""
         moved = [route.state for route in routes] != [route.state for route in self._knowledge.routes]
         self._knowledge.routes = routes
         if moved:
@@ -526,7 +538,7 @@ class GroupLoop:
             self.wake()
 
     async def _vips_loop(self) -> None:
-        """See how it stands, each renew period: a hand may have changed it."""
+        """Poll the VIPs in every renewal period, because they may have been changed manually."""
         while True:
             await asyncio.sleep(self._knowledge.group.renew_s)
             await self._poll_vips()
@@ -538,7 +550,7 @@ class GroupLoop:
     # ------------------------------------------------------------------ publishing
 
     async def _publish_loop(self) -> None:
-        """Write the own heartbeat: every renew period, and at once when others should know."""
+        """Write this node's heartbeat in every renewal period, and immediately after an important change."""
         trouble = RepeatedWarning("heartbeat.failed", self._knowledge.group.name, self._clock)
         while True:
             await wait_for_event(self._publish_now, self._knowledge.group.renew_s)
@@ -563,7 +575,7 @@ class GroupLoop:
     # ------------------------------------------------------------------ fences
 
     async def _adopt_fences(self) -> None:
-        """Ask the watchdog what it holds; register what it has to fence, where that is now."""
+        """Register the service's current path with the watchdog, and adopt the deadline that the watchdog holds."""
         knowledge = self._knowledge
         self._place = None if knowledge.ran_before else self._place_now()
         try:
@@ -577,7 +589,10 @@ class GroupLoop:
         knowledge.fences = replace(knowledge.fences, suspended=armed is not None and armed.paused)
 
     async def _adopt_port(self) -> None:
-        """Have the port's lease be what the watchdog holds: an earlier life's, or one that is new to a service which runs already."""
+        """Make the kernel fence match the watchdog's state.
+
+        That state may be from a previous run of the agent, or the kernel fence may be new to a service that is already running.
+        """
         kernel = self.tools.kernel
         fences = self._knowledge.fences
         if kernel is None:
@@ -593,7 +608,7 @@ class GroupLoop:
         self._knowledge.fences = standing_now(self.tools)
 
     async def watchdog_came_back(self) -> None:
-        """A new watchdog answers: it holds nothing yet. What was armed in the old one is void, but it recalls a pause."""
+        """Register with a restarted watchdog. The deadlines of the old one are void, but the new one remembers a pause."""
         self._knowledge.fences = FenceView(frozenset(), suspended=self._knowledge.fences.suspended)
         await self._adopt_fences()
         self.wake()

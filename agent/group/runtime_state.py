@@ -1,4 +1,4 @@
-"""The agent's current knowledge of one group: the only mutable state between decisions, from which each View is built.
+"""The agent's runtime state for one group: the only mutable state between decisions, from which each View is built.
 
 Several tasks of one event loop add coordinator reads, service facts and command outcomes. `view()` freezes them. No decision is made here.
 """
@@ -61,7 +61,7 @@ class LeaderWord:
 
 
 KEPT_TERMS = 3
-"""Earlier shared terms that a node remembers: an edit may take a second try before it reaches the leader."""
+"""The number of previous shared settings that a node reports. An edit may need a second attempt before it reaches the leader."""
 
 
 @dataclass(slots=True)
@@ -74,70 +74,70 @@ class GroupRuntimeState:
     high: HighWaterMark
     session: str | None = None
     foreign_store: bool = False
-    """The coordinator is not the store that this node knew before."""
+    """The coordinator is a different store from the one that this node used before."""
     went_back: bool = False
     reads_since: Instant | None = None
     heard: HighWaterMark = NOWHERE
-    """The highest that anybody alive said it has seen."""
+    """The highest mark that any live node has reported in its heartbeat."""
     reading: GroupReading | None = None
     sightings: Sightings = field(default_factory=Sightings)
     is_news: bool = True
-    """What was read since the last turn says more than that everybody goes on as before."""
+    """A reading since the last iteration showed more than routine progress."""
     committed_index: int = 0
-    """The index of this agent's newest committed write: an older reading is stale, not the past restored."""
+    """The index of this agent's newest committed write. A reading below it that was requested earlier is stale, not a restore."""
     shared_before: tuple[str, ...] = ()
-    """The shared terms of before the last reloads that changed them, the newest first."""
+    """The summaries of the shared settings before the last reloads that changed them, newest first."""
     seen_debtors: dict[str, Observation] = field(default_factory=dict)
-    """What this node sees of predecessors that the record still waits for."""
+    """The last probe of each former leader that has a pending fencing wait."""
     tenure: Tenure | None = None
     service: ServiceView = field(default_factory=lambda: ServiceView(ServiceState.UNKNOWN))
     stopped_for_epoch: int | None = None
     stopped_at: Position | None = None
-    """Where it had replayed to then: what it says later counts the half of a record that it received last."""
+    """The replay position when replication stopped. Later reports would include a partly received last WAL record."""
     is_stranded: bool = False
-    """The last try to follow found that the leader no longer has what comes next; until it follows again."""
+    """The last attempt to follow found that the leader no longer has the WAL that is needed. Cleared once the service streams."""
     fences: FenceView = field(default_factory=lambda: FenceView(frozenset()))
     observation: Observation | None = None
     in_flight: dict[int, InFlight] = field(default_factory=dict)
     outcomes: dict[str, Outcome] = field(default_factory=dict)
     undecided_takeover_index: int | None = None
     own_vote: SentVote | None = None
-    """The last vote that was sent, or is about to be; marked before it is on disk (group/failsafe_voter.py says why)."""
+    """The last vote that was sent, or is about to be. It is set before the disk write; failsafe_voter.py explains why."""
     promise: Promise | None = None
-    """What was promised to a holder, or is about to be; marked before it is on disk. It may be over by now."""
+    """The promise that was given to a leader, or is about to be. It is set before the disk write, and may have expired."""
     leader_word: LeaderWord | None = None
-    """What the holder last said of itself as it asked for a promise."""
+    """The position that the leader reported in its last failsafe request."""
     lost_since: Instant | None = None
-    """The state folder was lost, and this agent started then: what was said before may still count."""
+    """When this agent started without its saved state. Earlier votes, takeovers and promises may still count."""
     is_loss_seen: bool = False
-    """The lease was read since: a takeover of before can only be built upon what was there then."""
+    """The lease has been read since the state was lost. Any earlier takeover expects at most the index that was read then."""
     called_unusable_since: Instant | None = None
-    """Since when a quorum, as read, calls the service of the holder down, which is allowed to act."""
+    """Since when a quorum has voted `down` against a leader that has no pending fencing wait."""
     own_timelines: tuple[tuple[int, int], ...] = ()
     took_writes: bool = False
     sync_wait: SyncWait | None = None
-    """For whom the commits of this node's service wait in vain, as the last turn found."""
+    """The unresponsive standbys for which the local service's commits are waiting, as of the last iteration."""
     loss: str = ""
-    """Why this holder's data rules out its promotion, as the last turn found."""
+    """Why this leader's data rules out its promotion, as of the last iteration."""
     restart_wanted: str = ""
-    """Who wants this standby's service to be started anew; empty: nobody (any more)."""
+    """Why this standby's service must be restarted, or "" if no restart is requested."""
     shutdown_since: Instant | None = None
     routes: tuple[VipView, ...] = ()
     signposts: tuple[EndpointView, ...] = ()
     told: LastHookRun | None = None
     beat: int = 0
     host: str = ""
-    """Where this agent runs, for people."""
+    """The host and process of this agent, for display."""
     failure: Failure | None = None
     coordinator_errors: Mapping[str, str] = field(default_factory=dict)
-    """By kind of request, the error of the last one, until one succeeds."""
+    """The error of the last request of each kind, until a request of that kind succeeds."""
     store: str | None = None
     """The identity of the coordinator in use."""
     last_record: LeaseRecord | None = None
     """The last record that was trusted. It outlives the loss of the coordinator."""
     joined_epoch: int = 0
     diverged: Divergence | None = None
-    """As the last turn found."""
+    """How the local data has diverged, as of the last iteration."""
     consent: str = ""
     """The recovery order for which this node stays read-only and without a lease, as long as it is open."""
     closed_order: str = ""
@@ -146,16 +146,16 @@ class GroupRuntimeState:
     standby_site: SiteReading | None = None
     active_at: Instant | None = None
     move_epoch: int = 0
-    """These two are as in View."""
+    """See `View.active_at` and `View.move_epoch`."""
 
-    # ------------------------------------------------------------------ what comes in
+    # ------------------------------------------------------------------ inputs
 
     def take_snapshot(self, snapshot: Snapshot, floor: int, arrived: Instant) -> bool:
-        """Take a reading of the group's folder; False when it was older than what this agent already wrote.
+        """Apply a read of the group's keys. Return False, and ignore it, if it predates a write that this agent has since committed.
 
-        `floor` is `committed_index` when the question was asked: an answer below it means that the store lost writes.
+        `min_index` is the value of `committed_index` when the request was sent. A response below it means that the store has lost writes.
         """
-        floor = min(floor, self.committed_index)  # a recovery has reset it since the question was asked
+        floor = min(floor, self.committed_index)  # a recovery may have reset it since the request was sent
         if floor <= snapshot.index < self.committed_index:
             return False
         before = self.reading
@@ -163,7 +163,8 @@ class GroupRuntimeState:
         self.reading, self.sightings = read_group(self.group.name, snapshot, self.sightings, arrived, before)
         since = None if self._take_reopened_order(self.reading) else self.reads_since
         self.reads_since = self._reads_since(since, before, answered, snapshot, arrived)
-        hears_others = observer_elapsed_s(self.reads_since, arrived) < self.group.terms.takeover_wait_s  # their words may be waited for
+        # A decision may be waiting for their heartbeats.
+        hears_others = observer_elapsed_s(self.reads_since, arrived) < self.group.terms.takeover_wait_s
         self.is_news = self.is_news or hears_others or tells_news(before, self.reading, self._gap_s)
         self._hear_epochs(self.reading, arrived)
         self._trust(self.reading.lease.record, is_behind=snapshot.index < floor)
@@ -175,14 +176,14 @@ class GroupRuntimeState:
 
     @property
     def _gap_s(self) -> float:
-        """After this long without a reading, a node that is back may have counted as gone."""
+        """The gap between readings after which other nodes may have treated this one as unreachable."""
         return min(self.group.terms.ttl_s / 2, FRESH_PERIODS * self.group.renew_s)
 
     def _reads_since(
         self, since: Instant | None, before: GroupReading | None, answered: Instant | None, snapshot: Snapshot, arrived: Instant
     ) -> Instant:
         was_away = answered is None or observer_elapsed_s(answered, arrived) >= self._gap_s
-        is_earlier = before is not None and snapshot.index < before.index  # restored in between: what is new there was said long ago
+        is_earlier = before is not None and snapshot.index < before.index  # the store was restored, so values that look new are old
         return arrived if was_away or is_earlier or since is None else since
 
     def _trust(self, record: LeaseRecord | None, *, is_behind: bool = False) -> None:
@@ -198,13 +199,13 @@ class GroupRuntimeState:
             self.consent = ""
 
     def _hear_epochs(self, reading: GroupReading, arrived: Instant) -> None:
-        """A node that was away cannot know by itself that the store was restored meanwhile. What it has heard it does not forget."""
+        """Remember the highest mark that a live node reports. A node that was offline has no other way to detect a restore."""
         for member in reading.members.values():
             if is_fresh(member, self.group.renew_s, arrived):
                 self.heard = max(self.heard, HighWaterMark(member.highest_epoch, member.highest_sequence))
 
     def _settle(self, lease: LeaseView) -> None:
-        """Judge the own attempts by what was read. An unreadable or missing key decides nothing: the deadline does."""
+        """Resolve this node's lease writes against the reading. An unreadable or missing key resolves nothing; the deadline applies."""
         if self.tenure is None or lease.record is None or lease.entry is None or self.went_back:
             return
         self.tenure = settle(self.tenure, lease.record, lease.entry.index)
@@ -212,20 +213,20 @@ class GroupRuntimeState:
             self.tenure = None
 
     def _settle_takeover(self, lease: LeaseView) -> None:
-        """A takeover was built upon one index of the lease: once that is gone it has happened, or it never will."""
+        """Clear a pending takeover once the lease has a newer index than it expected. It has then committed, or it never will."""
         sent_over = self.undecided_takeover_index
         if sent_over is not None and lease.entry is not None and lease.entry.index > sent_over and not self.went_back:
             self.undecided_takeover_index = None
 
     def _settle_promise(self, reading: GroupReading, arrived: Instant) -> None:
-        """What the reading says of the own vote, of the promise given and of what other voters call the holder's service."""
+        """Update this node's vote, its promise, and whether a quorum votes against the leader, from the reading."""
         lease = reading.lease
         read = reading.votes.get(self.node)
         sent = self.own_vote
         if self.went_back:
             return
         if read is not None and (sent is None or read.index > sent.over_index):
-            # What was sent over an older index has failed; what a forgotten life sent over this one may yet come.
+            # A vote that expected an older index has failed. One sent before the state was lost may expect this index, and still commit.
             self.own_vote = SentVote(read.epoch, read.down, read.index, settled=sent is not None or self.lost_since is None)
         if lease.record is None or lease.entry is None:
             return
@@ -234,28 +235,28 @@ class GroupRuntimeState:
             self.promise = None
         if self.lost_since is not None and not self.is_loss_seen:
             self.is_loss_seen = True
-            self.undecided_takeover_index = lease.entry.index  # one may be out, over what is there now at the latest
+            self.undecided_takeover_index = lease.entry.index  # an earlier takeover may be outstanding, expecting at most this index
         down = sum(v.down and v.epoch == lease.record.epoch and name in lease.record.voters for name, v in reading.votes.items())
         is_called = not lease.record.debts and down >= lease.record.votes_needed
         self.called_unusable_since = (self.called_unusable_since or arrived) if is_called else None
 
     @property
     def own_affairs(self) -> tuple[object, ...]:
-        """What a reading may settle of this node's own doings."""
+        """This node's lease, vote, promise, pending takeover and trust in the store, any of which a reading may change."""
         return self.tenure, self.own_vote, self.promise, self.undecided_takeover_index, self.went_back
 
     def vote_is_out(self, epoch: int) -> bool:
-        """Whether a vote of this node against `epoch` stands, or one may yet commit."""
+        """Return whether this node has a vote against `epoch` that is stored or may still commit."""
         vote = self.own_vote
         return vote is not None and (not vote.settled or (vote.down and vote.epoch == epoch))
 
     @property
     def vote_is_uncertain(self) -> bool:
-        """Whether only a write that commits can tell what the own vote is."""
+        """Whether this node's stored vote is unknown until another of its writes commits."""
         return self.lost_since is not None if self.own_vote is None else not self.own_vote.settled
 
     def loss_is_over(self, now: Instant) -> bool:
-        """After a lost state folder: nothing that an earlier life promised, voted or sent to take over can count any more."""
+        """Return whether no promise, vote or takeover from before the loss of the state directory can count any more."""
         if self.lost_since is None or not self.is_loss_seen or self.undecided_takeover_index is not None or self.vote_is_uncertain:
             return False
         record = None if self.reading is None else self.reading.lease.record
@@ -263,11 +264,11 @@ class GroupRuntimeState:
         return observer_elapsed_s(self.lost_since, now) >= max(wait_s, self.group.terms.takeover_wait_s)
 
     def take_signposts(self, signposts: tuple[EndpointView, ...]) -> None:
-        """Take how everything stands that sends clients here from elsewhere. It is no reason for a turn; heartbeats tell it."""
+        """Record the state of the DNS records and proxies. This needs no new decision, and is published with the next heartbeat."""
         self.signposts = signposts
 
     def take_service(self, seen: ServiceView, now: Instant) -> bool:
-        """Take facts of the local service; True when something that others should know of at once has changed."""
+        """Apply a poll of the local service. Return whether a change must be published immediately."""
         before = self.service
         if seen.state is not ServiceState.STANDBY or seen.receiving:
             self.stopped_for_epoch = None
@@ -281,12 +282,19 @@ class GroupRuntimeState:
         seen = with_signs_of_life(before, seen, now)
         self.failure = after_poll(self.failure, before, seen, now, replicates=ENGINES[self.group.engine].has_data)
         seen = replace(seen, must_restart=seen.must_restart or self.restart_wanted)
-        own = {"stopped_for_epoch": self.stopped_for_epoch, "is_stranded": self.is_stranded, "own_timelines": self.own_timelines}
-        self.service = replace(seen, seen=now, since=since, took_writes=self.took_writes, **own)  # type: ignore[arg-type]
+        self.service = replace(
+            seen,
+            seen=now,
+            since=since,
+            took_writes=self.took_writes,
+            stopped_for_epoch=self.stopped_for_epoch,
+            is_stranded=self.is_stranded,
+            own_timelines=self.own_timelines,
+        )
         return is_told_at_once(before) != is_told_at_once(self.service)
 
     def note_outcome(self, command: Command, ok: bool, ended: Instant, sentence: str) -> None:
-        """Remember how a command ended; failures in a row are counted, of hooks those of one occasion."""
+        """Record a command's outcome and count consecutive failures. For hooks, only failures of the same event are consecutive."""
         name = command.stored_as
         before = self.outcomes.get(name)
         in_a_row = before is not None and (not isinstance(command, RunHooks) or command == before.command)
@@ -296,7 +304,8 @@ class GroupRuntimeState:
     def note_request(self, kind: str, error: str = "") -> None:
         """Remember how the last request of this kind to the coordinator ended."""
         if error or kind in self.coordinator_errors:
-            self.coordinator_errors = {name: text for name, text in {**self.coordinator_errors, kind: error}.items() if text}
+            errors = {**self.coordinator_errors, kind: error}
+            self.coordinator_errors = {name: text for name, text in errors.items() if text}
 
     # ------------------------------------------------------------------ two sites
 
@@ -314,7 +323,7 @@ class GroupRuntimeState:
         return site.reading
 
     def note_active(self, node: str, asked: Instant) -> None:
-        """The leader `node` was the primary at some time after `asked`."""
+        """Record that the leader `node` was the primary at some time after `probed_at`."""
         if self.standby_site is not None and node in self.group.voters:
             self.active_at = asked
 
@@ -330,7 +339,12 @@ class GroupRuntimeState:
         self.reads_since = site.reads_since
         self.session = site.session
         self.take_group(self.group, site.name)
-        self.tenure = self.own_vote = self.undecided_takeover_index = self.observation = self.active_at = self.store = None
+        self.tenure = None
+        self.own_vote = None
+        self.undecided_takeover_index = None
+        self.observation = None
+        self.active_at = None
+        self.store = None
         self.committed_index = 0
         self.foreign_store = False
         self.is_loss_seen = False
@@ -360,7 +374,7 @@ class GroupRuntimeState:
         return is_back
 
     def open_order(self, identity: str) -> OpenOrder:
-        """Raises `CoordinationRefused` if it has been closed since the decision."""
+        """Return the open order with this ID. Raises `CoordinationRefused` if it was closed after the decision."""
         found = next((each for each in self.orders if each.order.identity == identity), None)
         if found is None:
             raise CoordinationRefused("the order is no longer open")
@@ -371,7 +385,7 @@ class GroupRuntimeState:
         return closing(self.group.name, found.order, found.index, outcome, sentence)
 
     def _valid_consent(self) -> str:
-        """A late reply or a restarted watchdog may have given this node a lease again."""
+        """Return this node's consent, or "" if it no longer holds. A late reply or a restarted watchdog may have restored its lease."""
         if not self.consent or self.tenure is None:
             return self.consent
         return self.consent if any(each.order.keeps_primary for each in self.orders) else ""
@@ -400,20 +414,20 @@ class GroupRuntimeState:
             self.seen_writing = {**self.seen_writing, node: now}
 
     def suspects(self, now: Instant) -> tuple[str, ...]:
-        """The members to probe while no trusted lease says who may be the primary: those whose agents are not heard."""
+        """Return the members whose agents are unreachable, if there is no trusted lease. Any of them could then be a primary."""
         if self.reading is None or self.trusted_record is not None:
             return ()
         members = self.reading.members
         return tuple(name for name in self.group.members if name != self.node and not is_fresh(members.get(name), self.group.renew_s, now))
 
-    # ------------------------------------------------------------------ what goes out
+    # ------------------------------------------------------------------ outputs
 
     def member_value(self, now: Instant) -> MemberValue:
-        """What this node publishes of itself at this moment."""
+        """Return the heartbeat that this node would publish now."""
         return published(self._own_member(now), self.beat, tuple(sorted(layer.value for layer in self.fences.standing)), self.host)
 
     def _own_member(self, now: Instant) -> MemberView:
-        """This node as the others will see it."""
+        """Return this node's view of itself, as the other nodes will see it."""
         service = self.service
         namesakes = self.namesakes(now).get(self.node, "")
         record = self.reading.lease.record if self.reading is not None else None
@@ -432,7 +446,7 @@ class GroupRuntimeState:
             shared=(self.group.shared, *self.shared_before),
             promised_epoch=self._promised_epoch(now),
             leader_wrote_to=self._leader_wrote_to(),
-            highest_epoch=0 if self.foreign_store else self.high.epoch,  # of another store's it says nothing here
+            highest_epoch=0 if self.foreign_store else self.high.epoch,  # marks from another store are meaningless here
             highest_sequence=0 if self.foreign_store else self.high.sequence,
             refuses_writes=refusal,
             refusal_cause=cause,
@@ -467,7 +481,11 @@ class GroupRuntimeState:
         )
 
     def _strangers(self, now: Instant) -> tuple[str, ...]:
-        """Who receives from here and is no member. A member behind a translated address looks like one, and says that it receives."""
+        """Return the replicas that stream from this node but are not members.
+
+        A member behind NAT also looks unknown. They are therefore reported only if they outnumber the members that report streaming from
+        this node but were not recognised.
+        """
         members = {} if self.reading is None else self.reading.members
         receiving = {
             name for name, m in members.items() if m.upstream == self.node and m.receiving and is_fresh(m, self.group.renew_s, now)
@@ -476,30 +494,33 @@ class GroupRuntimeState:
         return self.service.strangers if len(self.service.strangers) > len(unseen) else ()
 
     def namesakes(self, now: Instant) -> Mapping[str, str]:
-        """Which nodes' names two agents have, each with where they are."""
+        """Return a warning for each node name that two agents are using."""
         return {name: sentence for name, heard in sorted(self.sightings.moved.items()) if (sentence := heard.namesakes(now))}
 
     def _unfit(self) -> str:
-        """Why this node could not lead whatever its service is like; empty: it could."""
+        """Return a message if this member cannot lead because a required fence is unavailable, or "" otherwise."""
         missing = sorted(layer.value for layer in self.group.required_fences - self.fences.standing if layer is not FenceLayer.SEAL)
         return f"required fencing is unavailable ({', '.join(missing)})" if missing and self.node in self.group.members else ""
 
     @property
     def ran_before(self) -> bool:
-        """The service may take writes, and nobody here ever knew of a lease: it is its operator's until the group is formed.
+        """Whether the service may accept writes although this node has never seen a lease. It belongs to the operator until the bootstrap.
 
-        Data that is sealed was promoted by an earlier life of this agent, which has lost its memory.
+        Sealed data does not count. It was promoted by a previous run of this agent, whose saved state has been lost.
         """
         is_ours = self.service.sealed and ENGINES[self.group.engine].has_data
         is_idle = self.service.seen is None or self.service.state in (ServiceState.DOWN, ServiceState.STANDBY)
         return self.high.epoch == 0 and not is_idle and not is_ours
 
     def witnessed(self, now: Instant) -> frozenset[tuple[str, int]]:
-        """Which old primaries it says that it saw take writes: what the others should hear of at once when it changes."""
+        """Return the nodes and epochs that this node reports as accepting writes. A change must be published immediately."""
         return frozenset((witness.node, witness.epoch) for witness in self._witnessed(now))
 
     def _witnessed(self, now: Instant) -> tuple[PrimarySighting, ...]:
-        """The holder, and whom the record still waits for: seen from outside, or the own service when it has no lease (any more)."""
+        """Return the recent sightings of writable services, among the leader and the former leaders with a pending fencing wait.
+
+        Other nodes are seen by probes. The local service counts if it is a primary without a lease.
+        """
         record = self.reading.lease.record if self.reading is not None else None
         if record is None:
             return ()
@@ -510,27 +531,27 @@ class GroupRuntimeState:
         )
 
     def _seen_writing(self, node: str) -> Instant | None:
-        """When this node last saw that one's service take writes, if it did at the last look."""
+        """Return when this node last saw that node's service accept writes, or None if the last probe or poll did not show that."""
         if node == self.node:
             return self.service.seen if self.tenure is None and self.service.state is ServiceState.PRIMARY else None
         looks = (self.observation, self.seen_debtors.get(node))
         return next((look.asked for look in looks if look is not None and look.node == node and look.writable is True), None)
 
     def _promised_epoch(self, now: Instant) -> int | None:
-        """Whom it promised to let nobody take over; what a forgotten life may have promised speaks of the epoch that is read."""
+        """Return the epoch of the promise that is in force, or None. One that may predate a state loss applies to the current epoch."""
         record = self.reading.lease.record if self.reading is not None else None
         if self.promise is None or not failsafe.is_in_force(self.promise, self.group.terms, record, now):
             return None
         return record.epoch if self.promise.epoch is None and record is not None else self.promise.epoch
 
     def hear_leader(self, question: Question, now: Instant) -> None:
-        """Keep how far the leader has written, for those that it does not reach."""
+        """Record the leader's position from a failsafe request, to pass it on to the nodes that the leader cannot reach."""
         self.note_writing(question.holder, now)
         if question.epoch >= self.high.epoch and question.wrote_to is not None:
             self.leader_word = LeaderWord(question.epoch, question.wrote_to, now)
 
     def _leader_wrote_to(self) -> Position | None:
-        """As long as the record has not moved since: each renewal says it itself."""
+        """Return the position from the leader's last failsafe request, unless a renewal has recorded a newer one since."""
         lease = None if self.reading is None else self.reading.lease
         word = self.leader_word
         if word is None or lease is None or lease.record is None or lease.sight is None or lease.record.epoch != word.epoch:
@@ -544,13 +565,13 @@ class GroupRuntimeState:
 
     @property
     def streams(self) -> Mapping[str, str]:
-        """Under which name each other node's service receives, as it says once it has looked; empty: its agent is too old to say."""
+        """The replication name of each other node that has polled its service. It is "" if that agent is too old to report it."""
         members = {} if self.reading is None else self.reading.members
         looked = (member for name, member in members.items() if name != self.node and member.state is not ServiceState.UNKNOWN)
         return {member.name: member.streams_as for member in looked}
 
     def standbys(self, now: Instant) -> frozenset[str]:
-        """Who stands by, could lead, and is heard through the coordinator."""
+        """Return the standbys that may lead and have a fresh heartbeat."""
         members = {} if self.reading is None else self.reading.members
         return frozenset(
             name
@@ -559,27 +580,27 @@ class GroupRuntimeState:
         )
 
     def take_group(self, group: GroupSpec, active_site: str | None = None) -> None:
-        """Take a changed specification of the group. Its shared terms of before go on being said beside the new ones."""
+        """Apply a changed specification of the group. The previous shared settings are still published alongside the new ones."""
         group = group.with_active_site(active_site or self.group.active_site)
         if group.shared != self.group.shared:
             self.shared_before = (self.group.shared, *self.shared_before)[:KEPT_TERMS]
         self.group = group
 
     def note_debtor(self, node: str, writable: bool | None, sentence: str, asked: Instant) -> None:
-        """What this node sees of a predecessor; those that the record waits for no more are forgotten."""
+        """Record a probe of a former leader, and forget those that no longer have a pending fencing wait."""
         epoch = 0 if self.reading is None or self.reading.lease.record is None else self.reading.lease.record.epoch
         self.seen_debtors[node] = Observation(node, epoch, writable, asked, asked, sentence)
         self.seen_debtors = {name: look for name, look in self.seen_debtors.items() if name in self.debtors()}
 
     def debtors(self) -> tuple[str, ...]:
-        """Other nodes that the record still waits for."""
+        """Return the other nodes for which the lease record has a pending fencing wait."""
         record = self.reading.lease.record if self.reading is not None else None
         return () if record is None else tuple(sorted({d.node for d in record.debts} - {self.node}))
 
     def view(self, now: Instant) -> View:
-        """Freeze everything into the snapshot that the core decides upon. The own member is shown as it is, not as published.
+        """Return an immutable snapshot for the decision core. It has this node's current state rather than its last heartbeat.
 
-        A reading is never changed in place, so the view may share it.
+        A reading is never modified in place, so the view can share it.
         """
         reading = self.reading or NOTHING
         return View(

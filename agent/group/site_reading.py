@@ -11,7 +11,7 @@ from agent.toolkit.instant import Instant
 
 @dataclass(slots=True)
 class SiteReading:
-    """The first fields are as in GroupRuntimeState, with which a move exchanges them."""
+    """The reading of the standby site. The first fields match those of GroupRuntimeState, and a move swaps them."""
 
     name: str
     reading: GroupReading | None = None
@@ -27,7 +27,7 @@ class SiteReading:
         self.date_contact()
 
     def date_contact(self) -> None:
-        """A heartbeat counts once a reading includes it. An order that is stored later then comes after a sign of life."""
+        """Date the contact by the last heartbeat once a reading includes it. Any order that is stored later then follows a sign of life."""
         if self.reading is not None and self.heartbeat is not None and self.reading.index >= self.heartbeat[0]:
             self.contact = self.heartbeat[1]
 

@@ -20,7 +20,7 @@ RETRY_S = 0.5
 
 
 async def follow(tools: ExecutorContext, wake: Callable[[], None]) -> None:
-    """Follow the group's keys there, until the task is cancelled. Heartbeats alone can wait for the next turn, except during an order."""
+    """Watch the group's keys in the standby site until cancelled. Heartbeats alone cause no new decision, except during an order."""
     knowledge = tools.knowledge
     site = tools.knowledge.standby_site
     assert site is not None
@@ -47,7 +47,7 @@ async def _forget_failed_move(tools: ExecutorContext) -> None:
     knowledge = tools.knowledge
     if knowledge.move_epoch > knowledge.high.epoch and sites.stands_by(knowledge.view(tools.clock.now())):
         knowledge.move_epoch = 0
-        with contextlib.suppress(StorageError):  # after a restart it is forgotten again
+        with contextlib.suppress(StorageError):  # if this fails, it is cleared again after a restart
             await tools.remembered.note_move_consent(0)
 
 
@@ -65,7 +65,7 @@ async def publish(tools: ExecutorContext, is_due: asyncio.Event) -> None:
         write = writing_heartbeat(knowledge.group.name, knowledge.node, knowledge.member_value(sent))
         try:
             result = await coordinator.transact((write,), 2 * renew_s)
-        except CoordinationError:  # `follow` reports it
+        except CoordinationError:  # `read_loop` reports the outage
             await asyncio.sleep(min(RETRY_S, renew_s))
             continue
         if isinstance(result, Committed):

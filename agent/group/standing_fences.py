@@ -11,11 +11,11 @@ from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
 
 LASTING = (StartService, FollowLeader, RejoinService, RunHooks)
-"""They may outlast a lease, and make nobody its holder."""
+"""Commands that may outlast a lease, and never make this node the leader."""
 
 
 def standing_now(tools: ExecutorContext) -> FenceView:
-    """The fences that stand; the same object when nothing has changed."""
+    """Return the current state of the fences. It is the same object as before if nothing has changed."""
     knowledge = tools.knowledge
     watchdog = tools.watchdog
     kernel = tools.kernel
@@ -27,7 +27,8 @@ def standing_now(tools: ExecutorContext) -> FenceView:
         standing.add(FenceLayer.SEAL)
     if kernel is not None and kernel.stands:
         standing.add(FenceLayer.KERNEL)
-    epoch, problem = (None, tools.kernel_absence) if kernel is None else (kernel.epoch, kernel.problem)
+    epoch = None if kernel is None else kernel.epoch
+    problem = tools.kernel_absence if kernel is None else kernel.problem
     fences = knowledge.fences
     stand = frozenset(standing)
     if (fences.standing, fences.watchdog_alive, fences.kernel_epoch, fences.kernel_problem) == (stand, alive, epoch, problem):
@@ -36,9 +37,10 @@ def standing_now(tools: ExecutorContext) -> FenceView:
 
 
 def needs_no_deadline(knowledge: GroupRuntimeState) -> bool:
-    """Whether the watchdog is armed for a node that has no lease: left so, it would kill the new standby.
+    """Return whether the watchdog is still armed although this node has no lease. It would then kill the new standby.
 
-    The last renewal may arm it after the service was stopped for another leader. The watchdog itself proves that nothing here takes writes.
+    The last renewal may arm it after the service was stopped for another leader. The watchdog itself verifies that the service does not
+    accept writes before it disarms.
     """
     if knowledge.tenure is not None or knowledge.reading is None or knowledge.fences.armed_epoch is None:
         return False

@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 
 
 async def _not_wired() -> None:
-    """Nobody asked for fresh facts yet."""
+    """Do nothing. The control loop replaces this default."""
 
 
 async def _no_step(_: str) -> None:
-    """Nobody notes it."""
+    """Ignore a step, for commands that are not journaled."""
 
 
 class CommandJournal(Protocol):
@@ -94,7 +94,10 @@ class RemoteFence(Protocol):
 
 
 def disk_errors(command: Command) -> tuple[type[StorageError], ...]:
-    """What of the journal may fail for this command. On a full disk no commit may wait for a dead standby, nor a choice for a position."""
+    """Return the journal errors that must not stop this command.
+
+    A full disk must not keep commits waiting for a dead standby, or an election waiting for a position.
+    """
     return (StorageError,) if isinstance(command, SetSyncNames | StopReceiving) else ()
 
 
@@ -111,25 +114,25 @@ class ExecutorContext:
     watchdog: Watchdog | None
     crash_point: FailpointHook
     kernel: KernelLease | None = None
-    """The lease of the service's port in the packet filter; None: the layer is not there."""
+    """The kernel fence on the service's port, or None if there is none."""
     kernel_absence: str = ""
-    """Why it is not there, although nobody forbade it."""
+    """Why there is no kernel fence although it is not disabled."""
     vips: Vips | None = None
-    """What follows the leader; None: nothing, or not on this node."""
+    """The group's VIPs, or None if this node has none."""
     signposts: LeaderEndpoints | None = None
-    """What sends clients to the leader from elsewhere; None: nothing, or not on this node."""
+    """The group's DNS records and proxies, or None if this node has none."""
     hooks: tuple[HookSpec, ...] = ()
-    """The operator's commands, in their order."""
+    """The configured hooks, in order."""
     peers: PeerTransport | None = None
-    """How the other agents are asked; None: they cannot prove to each other who they are."""
+    """The client for the other agents, or None if no peer key is configured."""
     remote_fence: RemoteFence | None = None
-    """How an old primary is ended that goes on taking writes; None: no way is configured."""
+    """The method of stopping a former primary that still accepts writes, or None if none is configured."""
     patience: CancellableWait = field(default_factory=CancellableWait)
-    """Of the FollowLeader that runs."""
+    """The cancellable wait of the running FollowLeader command."""
     refresh: Callable[[], Awaitable[None]] = _not_wired
-    """Reads the local service's facts anew; set by the control loop."""
+    """Polls the local service again. Set by the control loop."""
     refresh_reading: Callable[[], Awaitable[None]] = _not_wired
-    """Reads the group's folder anew; set by the control loop."""
+    """Reads the group's keys again. Set by the control loop."""
     reconnect: Callable[[], None] = lambda: None
     """Restarts the tasks that use the coordinators, after a move; set by the control loop."""
 
@@ -139,7 +142,7 @@ class ExecutorContext:
         return cast("ActiveSiteCoordinator", self.coordinator)
 
     def coordinator_for(self, request: OrderRequest) -> Coordinator:
-        """The coordinator in which this order belongs."""
+        """Return the coordinator in which this order is stored."""
         site = self.knowledge.standby_site
         return self.two_sites.by_site[site.name] if site is not None and is_move(self.knowledge.group, request) else self.coordinator
 
@@ -150,13 +153,13 @@ class ExecutorContext:
         return (self.coordinator,) if site is None else (self.coordinator, self.two_sites.by_site[site.name])
 
     def the_service(self) -> Service:
-        """The local service. Only members get commands for it."""
+        """Return the local service. Only members receive commands for it, so it exists."""
         assert self.service is not None
         return self.service
 
     @property
     def owned_deadline(self) -> Instant | None:
-        """Until when this node may act as holder: the agent believes the earlier of its own deadline and the acknowledged one."""
+        """The time until which this node may act as the leader: the earlier of its own deadline and the watchdog's."""
         tenure = self.knowledge.tenure
         if tenure is None or tenure.deadline is None:
             return None
@@ -168,7 +171,7 @@ class ExecutorContext:
         return tenure.deadline.earlier(fences.armed_deadline)
 
     def refuse_when_bound(self, epoch: int) -> None:
-        """Raise `CoordinationRefused` while an own promise forbids to vote against `epoch` or to take it over."""
+        """Raise `CoordinationRefused` while this node's promise forbids a vote against `epoch` or a takeover of it."""
         promise = self.knowledge.promise
         reading = self.knowledge.reading
         record = None if reading is None else reading.lease.record
@@ -179,9 +182,10 @@ class ExecutorContext:
             )
 
     async def guarded(self) -> Armed | None:
-        """Have the watchdog guard the service here; what it holds already. Raises `WatchdogError`.
+        """Register the service with the watchdog, and return the deadline that it already holds. Raises `WatchdogError`.
 
-        It would kill at once what took writes before the group had a leader: that is left to its operator until it is stopped in order.
+        A primary that was running before the bootstrap is not registered, because the watchdog would kill it at once. It is left to the
+        operator until it is stopped cleanly.
         """
         watchdog = self.watchdog
         service = self.service
@@ -196,7 +200,7 @@ class ExecutorContext:
         return await watchdog.adopt(group.name)
 
     async def guard_as_it_runs(self, first: Armed) -> None:
-        """Have the watchdog guard a service that takes writes already, up to its first deadline. Raises `WatchdogError`."""
+        """Register a service that already accepts writes, with its first deadline. Raises `WatchdogError`."""
         if FenceLayer.WATCHDOG not in self.knowledge.group.required_fences:
             return
         if self.watchdog is None or self.service is None:
@@ -211,9 +215,9 @@ class ExecutorContext:
         await watchdog.register(group.name, service.data_dir, service.owner_uid, budget_s, addresses, service.guarded_as, first)
 
     async def release_watchdog(self) -> None:
-        """For a service that is proven not writable: a deadline left armed would only kill what is started next.
+        """Disarm the watchdog for a service that is verified not to be writable. An armed deadline would kill whatever starts next.
 
-        A watchdog that refuses has its reasons, and keeps its deadline.
+        If the watchdog refuses, its deadline stays armed.
         """
         if self.watchdog is None:
             return
@@ -222,11 +226,11 @@ class ExecutorContext:
             self.knowledge.fences = replace(self.knowledge.fences, armed_epoch=None, armed_deadline=None, suspended=False)
 
     def lease_guard(self, command: Command, entry: str) -> Guard:
-        """Permission under the lease of the command's epoch, asked anew at each irreversible step; steps go to the journal."""
+        """Return a guard that checks the lease of the command's epoch before each irreversible step, and journals the steps."""
         return Guard(self._permission(command), self._stepper(command, entry))
 
     def vips_guard(self, command: Command) -> Guard:
-        """The same permission; nothing is journaled, because nothing has to be resumed."""
+        """Return a guard that checks the lease but journals nothing, because routing changes never need to be resumed."""
         return Guard(self._permission(command), _no_step)
 
     def _permission(self, command: Command) -> Callable[[], None]:
@@ -243,11 +247,11 @@ class ExecutorContext:
         return permit
 
     def open_guard(self, command: Command, entry: str) -> Guard:
-        """For commands that only make the service safer: always permitted; steps go to the journal."""
+        """Return a guard that permits and journals every step, for commands that cannot make the service writable."""
         return Guard(lambda: None, self._stepper(command, entry))
 
     def fence_guard(self) -> Guard:
-        """For a fence: always permitted, and no disk stands in its way."""
+        """Return a guard for fencing, which permits every step and never waits for the disk."""
         return Guard(lambda: None, _no_step)
 
     def _stepper(self, command: Command, entry: str) -> Callable[[str], Awaitable[None]]:

@@ -21,7 +21,7 @@ CAUSES = {"CERTIFICATE_VERIFY_FAILED": "the server's certificate failed verifica
 
 
 COMPLAINTS: ContextVar[list[str]] = ContextVar("complaints")
-"""Of one address. Apprise hands its context on to the threads that send."""
+"""The failure causes for the current URL. Apprise passes the context on to the threads that send."""
 
 
 class LogCapture(logging.Handler):
@@ -39,9 +39,9 @@ class LogCapture(logging.Handler):
 
 
 def main() -> int:
-    """Do what standard input says."""
+    """Send the notification that standard input describes, and print the results."""
     try:
-        import apprise  # noqa: PLC0415 - whoever lacks it gets a sentence
+        import apprise  # noqa: PLC0415 - a missing package is reported as a result
     except ImportError:
         return _answer({"missing": True})
     given = json.load(sys.stdin)
@@ -59,7 +59,7 @@ def main() -> int:
                 return {"taken": False, "said": "Apprise does not support this URL"}
             kind = apprise.NotifyType(KINDS[given["level"]])
             taken = one.notify(body=given["body"], title=given["title"], notify_type=kind, body_format=apprise.NotifyFormat.TEXT)
-        except Exception as error:  # noqa: BLE001 - of one of 190 services; the others go on
+        except Exception as error:  # noqa: BLE001 - any of 190 services may fail, and must not stop the others
             return {"taken": False, "said": f"Apprise failed: {type(error).__name__}"}
         return {"taken": bool(taken), "said": "accepted" if taken else next(iter(complaints), "rejected")}
 

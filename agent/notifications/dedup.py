@@ -21,9 +21,9 @@ from agent.notifications.troubles import AlertCondition
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 FOLDER = "_notify/"
-"""Beside the groups' folders; no group's name begins with `_`."""
+"""Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
 MOST_KNOWN = 1000
-"""Of more than that nobody is told."""
+"""The limit on open problems that have been notified. Further ones are not notified."""
 MOST_UNSENT = 3
 MOST_MARKS = 50
 
@@ -36,9 +36,9 @@ class Known:
     by: str
     began_wall_s: float
     times: int = 1
-    """How often."""
+    """The number of notifications that were sent about it."""
     was_down: bool = True
-    """`AlertCondition.is_down` in any of the notifications."""
+    """Whether `AlertCondition.is_down` was set in any of those notifications."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,22 +60,22 @@ class NotificationLog:
     marks: tuple[str, ...] = ()
 
     def also(self, known: Mapping[str, Known], message: Message, marks: tuple[str, ...]) -> NotificationLog:
-        """With one message more, after which people know this."""
+        """Return the log with one more unsent message, and with the problems that are notified once it is sent."""
         unsent = (*self.unsent, Unsent(message, (message.node,)))[-MOST_UNSENT:]
         return NotificationLog(known, unsent, (*self.marks, *marks)[-MOST_MARKS:])
 
     def without(self, messages: frozenset[str]) -> NotificationLog:
-        """These were sent, or will be by the node that has them on its disk."""
+        """Return the log without these messages. They have been sent, or will be by the node that has them on its disk."""
         return replace(self, unsent=tuple(each for each in self.unsent if each.message.identity not in messages))
 
     def passed_on(self, message: str, node: str) -> NotificationLog:
-        """From now on this node sends it, and the one before it does not."""
+        """Return the log with the message assigned to `node`. Its previous owner no longer sends it."""
         before = next((each.tried[-1] for each in self.unsent if each.message.identity == message), node)
         passed = (replace(each, tried=(*each.tried, node)) if each.message.identity == message else each for each in self.unsent)
         return replace(self, unsent=tuple(passed), marks=(*self.marks, f"{message}/{before}")[-MOST_MARKS:])
 
     def is_others(self, message: str, node: str) -> bool:
-        """Whether this node had it, and another one took it over."""
+        """Return whether `node` had this message and another node has taken it over."""
         has = next((each.tried[-1] for each in self.unsent if each.message.identity == message), None)
         return f"{message}/{node}" in self.marks if has is None else has != node
 
@@ -85,14 +85,14 @@ NOTHING = NotificationLog({})
 
 @dataclass(frozen=True, slots=True)
 class VersionedLog:
-    """The value and the index of its key; 0: there is none."""
+    """A channel's log and the index of its key, which is 0 if the key does not exist."""
 
     told: NotificationLog = NOTHING
     index: int = 0
 
 
 def told_in(snapshot: Snapshot) -> dict[str, VersionedLog]:
-    """By channel."""
+    """Return the log of each channel in the snapshot."""
     return {
         key.removeprefix(FOLDER): VersionedLog(decode(NotificationLog, entry.value) or NOTHING, entry.index)
         for key, entry in snapshot.entries.items()
@@ -100,14 +100,14 @@ def told_in(snapshot: Snapshot) -> dict[str, VersionedLog]:
 
 
 def writing(channel: str, told: NotificationLog, index: int) -> Operation:
-    """Write it if its key still has this index."""
+    """Build the operation that writes a channel's log if its key still has `index`."""
     return Operation(Verb.CAS, f"{FOLDER}{channel}", index=index, value=encode(told))
 
 
 BY_DAY = 6
-"""What is not urgent has so many times longer to pass by itself."""
+"""A problem that is not urgent gets this many times longer to resolve by itself."""
 GATHER_S = 3.0
-"""What happens is told so much later, with all that follows from it."""
+"""An event is notified after this delay, so that its consequences are in the same message."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +126,10 @@ class Limit:
     within_s: float
 
     def opens_in_s(self, sent: Iterable[Instant], now: Instant, *, is_urgent: bool) -> float:
-        """When the next one may go. The last quarter is kept for what is urgent: no storm hides a group that takes no writes."""
+        """Return the time until the next message may be sent.
+
+        The last quarter of the limit is reserved for urgent messages, so that a flood of others cannot hide a write outage.
+        """
         allowed = self.messages - (0 if is_urgent else self.messages // 4)
         ages_s = sorted(observer_elapsed_s(at, now) for at in sent)
         return max(0.0, self.within_s - ages_s[allowed - 1]) if len(ages_s) >= allowed else 0.0
@@ -139,7 +142,7 @@ class Seen:
     is_ill: bool
     since: Instant
     down_since: Instant | None = None
-    """The same for `AlertCondition.is_down`."""
+    """Since when `AlertCondition.is_down` has been set without interruption."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +156,7 @@ class Happened:
 
 @dataclass(frozen=True, slots=True)
 class NotifierInput:
-    """One node's input at one moment. `known`: the notified problems, each with when this node learnt that it was notified."""
+    """One node's input at one moment. `notified` has the notified problems, each with when this node learnt of that."""
 
     node: str
     living: frozenset[str]
@@ -164,7 +167,7 @@ class NotifierInput:
     wall_s: float
 
     def may_speak(self, known: Known) -> bool:
-        """Whether it is this node's to go on with what was told."""
+        """Return whether this node sends the follow-ups for a problem. It does if it reported the problem, or the reporter is gone."""
         return known.by == self.node or known.by not in self.living
 
 
@@ -177,12 +180,13 @@ class Telling:
 
 
 def looked(before: Mapping[str, Seen], standings: Iterable[AlertCondition], now: Instant) -> dict[str, Seen]:
-    """After one more look. Where nobody can tell it stays as it was."""
+    """Return the observations after another poll. A condition whose state is unknown keeps its previous observation."""
     after: dict[str, Seen] = {}
     for standing in standings:
         was = before.get(standing.key)
         if standing.is_ill is None:
-            after |= {} if was is None else {standing.key: was}
+            if was is not None:
+                after[standing.key] = was
         else:
             same = was if was is not None and was.is_ill is standing.is_ill else Seen(standing.is_ill, now)
             down_since = (same.down_since or now) if standing.is_ill and standing.is_down else None
@@ -191,29 +195,39 @@ def looked(before: Mapping[str, Seen], standings: Iterable[AlertCondition], now:
 
 
 def anew(seen: Mapping[str, Seen], before: Mapping[str, Known], after: Mapping[str, Known], now: Instant) -> dict[str, Seen]:
-    """After news of what people know: what another node told just now has to last anew before this one contradicts it."""
+    """Restart the timers of the conditions that another node has just notified or resolved.
+
+    This node then contradicts that node only if its own observation lasts for the full delay again.
+    """
     changed = before.keys() ^ after.keys()
     return {key: Seen(each.is_ill, now, each.down_since and now) if key in changed else each for key, each in seen.items()}
 
 
 def due(rules: Rules, sight: NotifierInput, happenings: tuple[Happened, ...]) -> Telling | None:
-    """All that is to be told now, in one message; None: nothing yet."""
-    words = sorted(filter(None, (_word(rules, sight, key) for key in sight.standings)), key=lambda word: not word.notice.is_urgent)
+    """Return all notices that are due now, to be sent as one message, or None if nothing is due yet."""
+    candidates = filter(None, (_word(rules, sight, key) for key in sight.standings))
+    words = sorted(candidates, key=lambda word: not word.notice.is_urgent)
     room = max(0, MOST_KNOWN - len(sight.known))
-    words = [word for word in words if word.key in sight.known] + [word for word in words if word.key not in sight.known][:room]
-    is_due = any(observer_elapsed_s(each.at, sight.now) >= GATHER_S for each in happenings)
+    follow_ups = [word for word in words if word.key in sight.known]
+    first_notices = [word for word in words if word.key not in sight.known]
+    words = follow_ups + first_notices[:room]
+    is_due = any(observer_elapsed_s(event.at, sight.now) >= GATHER_S for event in happenings)
     if not is_due and not any(word.is_due for word in words):
         return None
-    kept = {key: each for key, (each, _) in sight.known.items() if key in sight.standings or not sight.may_speak(each)}
+    kept = {key: problem for key, (problem, _) in sight.known.items() if key in sight.standings or not sight.may_speak(problem)}
     for word in words:
         kept.pop(word.key, None)
-        kept |= {} if word.known is None else {word.key: word.known}
+        if word.known is not None:
+            kept[word.key] = word.known
     return Telling((*(each.notice for each in happenings), *(word.notice for word in words)), kept)
 
 
 @dataclass(frozen=True, slots=True)
 class _Word:
-    """What can be said of one thing. `is_due`: it is worth a message; else it comes along with one. `known`: None: it is over."""
+    """A possible notice about one condition.
+
+    If `is_due`, it justifies a message; otherwise it is sent only along with one. `notified` is None if the problem is resolved.
+    """
 
     key: str
     notice: Notice

@@ -38,7 +38,7 @@ ASK_S = 5.0
 MOST_HAPPENED = 200
 OLD_S = 60.0
 PASS_ON_S = 30.0
-"""Who cannot send a message for so long lets another node try."""
+"""If a node cannot send a message for this long, another node takes it over."""
 
 
 class ChannelDispatcher:
@@ -64,30 +64,30 @@ class ChannelDispatcher:
         self.outbox = make_outbox(lambda message: self._kept.told.is_others(message, node), self._settle)
         self._kept = VersionedLog()
         self._ahead: dict[str, Known | None] = {}
-        """What people were told while the coordinator did not answer."""
+        """The notifications that were sent while the coordinator was unavailable, and are not recorded there yet."""
         self._settled: frozenset[str] = frozenset()
-        """Messages that nobody else has to send any more."""
+        """The messages that no other node needs to send any more."""
         self._dated: dict[object, Instant] = {}
-        """When this node first saw what is stored: it counts by no other clock."""
+        """When this node first saw each stored item. Ages are measured only by this node's clock."""
         self._seen: dict[str, Seen] = {}
         self._happened: tuple[Happened, ...] = ()
         self._lost = 0
 
-    # ------------------------------------------------------------ hearing
+    # ------------------------------------------------------------ inputs
 
     def hear(self, event: Event) -> None:
-        """Something happened on this node."""
-        is_old = self._clock.wall_s() - event.wall_s > OLD_S  # of before there was this channel
+        """Queue an event of this node for notification, if the channel wants it."""
+        is_old = self._clock.wall_s() - event.wall_s > OLD_S  # it predates this channel
         notice = happened(event, self._node) if is_wanted(event.kind.value, self._events) and not is_old else None
         is_told = event.kind is EventKind.LEADER_CHANGED and f"{ConditionKind.NO_WRITES.value}/{event.group}" in self._known()
-        if notice is None or is_told:  # that the group takes writes again says who leads it
+        if notice is None or is_told:  # the notice that the outage is over names the new leader
             return
         mark = f"{event.kind.value}/{event.group}/{event.epoch}" if event.kind is EventKind.LEADER_CHANGED else ""
         self._lost += len(self._happened) >= MOST_HAPPENED
         self._happened = (*self._happened, Happened(notice, self._clock.now(), mark))[-MOST_HAPPENED:]
 
     def hear_told(self, kept: VersionedLog) -> None:
-        """What people know changed, or this node reads it for the first time."""
+        """Apply the channel's log, after it has changed or was read for the first time."""
         before = self._known()
         self._kept = kept
         self._seen = anew(self._seen, before, self._known(), self._clock.now())
@@ -96,7 +96,7 @@ class ChannelDispatcher:
         self._settled |= messages
 
     def _known(self) -> dict[str, Known]:
-        """What people know: as it is stored, and what this node told them beyond that."""
+        """Return the notified problems: those in the stored log, updated with what this node has sent but not yet recorded."""
         known = dict(self._kept.told.known)
         for key, each in self._ahead.items():
             if each is None:
@@ -105,17 +105,17 @@ class ChannelDispatcher:
                 known[key] = each
         return known
 
-    # ------------------------------------------------------------ telling
+    # ------------------------------------------------------------ sending
 
     async def turn(self, standings: Iterable[AlertCondition], living: frozenset[str], *, is_cut_off: bool) -> None:
-        """Look once, and tell what is due."""
+        """Evaluate the conditions once, and queue a message if one is due."""
         now = self._clock.now()
         wall_s = self._clock.wall_s()
-        wanted = {each.key: each for each in standings if each.is_selected_by(self._events)}
+        wanted = {condition.key: condition for condition in standings if condition.is_selected_by(self._events)}
         self._seen = looked(self._seen, wanted.values(), now)
-        self._happened = tuple(each for each in self._happened if not each.mark or each.mark not in self._kept.told.marks)
+        self._happened = tuple(event for event in self._happened if not event.mark or event.mark not in self._kept.told.marks)
         stored = self._date(now)
-        known = {key: (each, stored[key, each]) for key, each in self._known().items()}
+        known = {key: (problem, stored[key, problem]) for key, problem in self._known().items()}
         happenings = self._happened
         telling = due(self._rules, NotifierInput(self._node, living, wanted, self._seen, known, now, wall_s), happenings)
         if telling is None:
@@ -126,7 +126,7 @@ class ChannelDispatcher:
         marks = tuple(each.mark for each in happenings if each.mark)
         written = await self._write(self._kept.told.also(telling.known, message, marks))
         if written is False:
-            return  # somebody was quicker; what is left to say the next look finds
+            return  # another node wrote first; the next poll finds what is still due
         if written is None:
             changed = {key for key in {*telling.known, *known} if telling.known.get(key) != (known[key][0] if key in known else None)}
             self._ahead |= {key: telling.known.get(key) for key in changed}
@@ -135,13 +135,13 @@ class ChannelDispatcher:
         self.outbox.put(message)
 
     def _date(self, now: Instant) -> dict[object, Instant]:
-        """When this node first saw each thing that people know, and each message that is on its way."""
+        """Return when this node first saw each notified problem and each unsent message."""
         known = (*self._known().items(), *((each.message.identity, each.tried) for each in self._kept.told.unsent))
         self._dated = {each: self._dated.get(each, now) for each in known}
         return self._dated
 
     async def _tidy(self, living: frozenset[str], stored: dict[object, Instant], now: Instant) -> None:
-        """Write down what is not stored yet, and take over what another node cannot send."""
+        """Record what is not in the stored log yet, and take over a message that another node cannot send."""
         told = self._kept.told
         for each in told.unsent:
             has = each.tried[-1]
@@ -156,7 +156,7 @@ class ChannelDispatcher:
             self._settled = frozenset()
 
     async def _write(self, told: NotificationLog) -> bool | None:
-        """Whether it was written; if not, this node knows by now what was written instead. None: nobody can tell."""
+        """Write the log. Return True on success, None if the outcome is unknown, and False after a conflict, when it is read again."""
         try:
             outcome = await self._coordinator.transact((writing(self.name, told, self._kept.index),), ASK_S)
             if not isinstance(outcome, Committed):
@@ -165,6 +165,6 @@ class ChannelDispatcher:
         except CoordinationError:
             return None
         self._ahead = {}
-        if outcome.index > self._kept.index:  # else somebody has written since, and this node read that already
+        if outcome.index > self._kept.index:  # otherwise this node has already read a later write
             self._kept = VersionedLog(told, outcome.index)
         return True

@@ -18,10 +18,10 @@ from agent.toolkit.words import clean
 
 VERSION = 1
 MOST_NOTICES = 20
-"""In one message; of what is more, the number."""
+"""The limit for one message. Further notices are only counted."""
 MOST_TEXT = 400
 LATE_S = 20.0
-"""A message that is older says of when it is."""
+"""A message that is older than this when it is sent includes its original time."""
 
 
 class Stage(StrEnum):
@@ -31,7 +31,7 @@ class Stage(StrEnum):
     LASTS = "lasts"
     OVER = "over"
     HAPPENED = "happened"
-    """It does not last."""
+    """A one-off event rather than a lasting condition."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class Notice:
     may_grow: ClassVar[bool] = True
     event: str
     subject: str
-    """The group, check or whatever it is about."""
+    """The name of the group, check or other object that the notice is about."""
     stage: Stage
     level: Level
     sentence: str
@@ -73,32 +73,32 @@ class Message:
     may_grow: ClassVar[bool] = True
     identity: str
     node: str
-    """Who tells."""
+    """The node that created the message."""
     wall_s: float
     notices: tuple[Notice, ...]
     more: int = 0
-    """Notices that were left out."""
+    """The number of notices that were left out."""
     link: str = ""
-    """The page; empty: nobody else could open it."""
+    """The URL of the web UI, or "" if it is not reachable from other hosts."""
     remark: str = ""
-    """On the messages themselves."""
+    """A remark about the notifications themselves, such as a rate limit."""
 
     @property
     def is_urgent(self) -> bool:
         return any(notice.is_urgent for notice in self.notices)
 
 
-# ------------------------------------------------------------------ putting together
+# ------------------------------------------------------------------ building messages
 
 
 def message_of(identity: str, node: str, wall_s: float, link: str, notices: Iterable[Notice], more: int = 0) -> Message:
-    """The worst first; too many are counted."""
+    """Build a message with the most urgent notices first. Notices beyond MAX_NOTICES are only counted."""
     ordered = sorted((_plain(notice) for notice in notices), key=_weight)
     return Message(identity, node, wall_s, tuple(ordered[:MOST_NOTICES]), more + len(ordered[MOST_NOTICES:]), link)
 
 
 def _plain(notice: Notice) -> Notice:
-    """What servers and alerts say is one printable line, and not too long."""
+    """Reduce the texts, which may come from servers and alerts, to single printable lines of limited length."""
     return replace(notice, sentence=clean(notice.sentence, MOST_TEXT), why=clean(notice.why, MOST_TEXT))
 
 
@@ -107,7 +107,7 @@ def _weight(notice: Notice) -> tuple[bool, bool, float]:
 
 
 def joined(messages: tuple[Message, ...]) -> Message:
-    """Several that wait as one. Of what began, went on and ended meanwhile, the last word counts."""
+    """Merge queued messages into one. Only the latest notice about each condition is kept, but every event is."""
     newest = messages[-1]
     if len(messages) == 1:
         return newest
@@ -123,7 +123,7 @@ def joined(messages: tuple[Message, ...]) -> Message:
 
 
 def title_of(message: Message) -> str:
-    """One line for a subject or a lock screen."""
+    """Return a one-line title, for an email subject or a push notification."""
     first = (
         f"{message.notices[0].severity} {message.notices[0].sentence}" if message.notices else f"{message.more} notifications from quorate"
     )
@@ -132,7 +132,7 @@ def title_of(message: Message) -> str:
 
 
 def text_of(message: Message, wall_s: float) -> str:
-    """The whole, for a person. `wall_s`: now; what was held up says of when it is."""
+    """Return the full text. `wall_s` is the current time, so that a delayed message can include its original times."""
     is_late = wall_s - message.wall_s > LATE_S
     lines = [line for notice in message.notices for line in _lines(notice, is_late=is_late)]
     lines += [f"and {message.more} more"] if message.more else []
@@ -150,14 +150,15 @@ def _lines(notice: Notice, *, is_late: bool) -> list[str]:
 
 
 def body_of(message: Message, wall_s: float) -> dict[str, object]:
-    """What a webhook gets. `text` is for chats that take Slack's form; none of the other names means anything there."""
+    """Return the JSON body for a webhook. Chats that accept Slack's format show `text` and ignore the other fields."""
     worst = any(notice.is_urgent for notice in message.notices)
     is_over = all(notice.stage is Stage.OVER or notice.level is Level.GOOD for notice in message.notices)
+    non_urgent_level = Level.GOOD if is_over else Level.FAIR
     return {
         "version": VERSION,
         "text": for_chat(text_of(message, wall_s)),
         "title": title_of(message),
-        "level": (Level.BAD if worst else Level.GOOD if is_over else Level.FAIR).value,
+        "level": (Level.BAD if worst else non_urgent_level).value,
         "node": message.node,
         "time": time_text(message.wall_s),
         "link": message.link,
@@ -181,7 +182,7 @@ def _notice(notice: Notice) -> Mapping[str, str]:
 
 
 def time_text(wall_s: float) -> str:
-    """As JSON has it."""
+    """Format a Unix time as an RFC 3339 timestamp in UTC."""
     return f"{datetime.fromtimestamp(wall_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
@@ -190,5 +191,5 @@ _CALLS = re.compile(r"@(?=(?:all|channel|everyone|here)\b)|\](?=\()", re.IGNOREC
 
 
 def for_chat(text: str) -> str:
-    """Text that stays text in a chat: what a server or an alert says there calls nobody and makes no link."""
+    """Escape the text for a chat, so that a message from a server or an alert cannot mention users or create links."""
     return _CALLS.sub("\\g<0>\u200b", "".join(_CHAT.get(letter, letter) for letter in text))

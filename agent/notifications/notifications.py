@@ -24,7 +24,7 @@ class Notifications:
     """The notifications of one node."""
 
     status: Callable[[], StatusDocument]
-    """What `quorate status` shows. Whoever knows that says so before a file is taken."""
+    """Returns the document that `quorate status` shows. It must be set before the first call of `reconfigure`."""
 
     def __init__(
         self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, metrics: Metrics, folder: Path
@@ -34,7 +34,7 @@ class Notifications:
         self._notifier: Notifier | None = None
 
     async def take(self, configuration: Configuration) -> None:
-        """Go by this file from now on."""
+        """Apply a new configuration."""
         if self._notifier is None and configuration.notifications:
             await asyncio.to_thread(import_module, "agent.notifications.notifier")
             from agent.notifications.notifier import Notifier  # noqa: PLC0415 - see above
@@ -45,11 +45,11 @@ class Notifications:
 
     @property
     def problems(self) -> tuple[str, ...]:
-        """One sentence for each channel that did not take what this node sent last."""
+        """One message for each channel to which this node could not deliver its last notification."""
         found = {} if self._notifier is None else self._notifier.problems
         return tuple(f"the last notification to channel {name} was not delivered: {problem}" for name, problem in found.items())
 
     async def stop(self) -> None:
-        """Tell nothing more."""
+        """Stop sending notifications."""
         if self._notifier is not None:
             await self._notifier.stop()

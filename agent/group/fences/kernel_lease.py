@@ -35,13 +35,13 @@ log = structlog.get_logger()
 T = TypeVar("T")
 
 LATE_MS = 50
-"""A door armed to close this much after the deadline, or later, is closed at once: time went by between reading the clock and arming."""
+"""A port that would close more than this after the deadline is closed at once. Time passed between reading the clock and arming."""
 ATTEMPTS = 3
 TIMEOUT_S = 0.5
 
 
 def _nothing() -> None:
-    """Nobody counts."""
+    """Do nothing. This is the default callback."""
 
 
 class PortControl(Protocol):
@@ -84,46 +84,46 @@ class KernelLease:
         self._worker = worker or Worker(f"port of {group}")
         self._turn = asyncio.Lock()
         self.stands = False
-        """The door obeyed when it was last told something."""
+        """Whether the packet filter carried out the last request."""
         self.epoch: int | None = None
-        """The epoch that the door is leased for, as read back; None: it is closed, or stands open, or is not known."""
+        """The epoch for which the port is armed, as read back. None if the port is closed, is open permanently, or its state is unknown."""
         self.problem = ""
-        """Why the layer does not stand; empty: it does, or nobody has tried."""
+        """Why the kernel fence is not working. Empty if it works or has not been tried."""
 
-    # ------------------------------------------------------------------ what can be wanted
+    # ------------------------------------------------------------------ public operations
 
     async def begin(self) -> None:
-        """Put the door in its frame, closed if it is new. What an earlier life left stays as it is."""
+        """Install the rules with the port closed, unless they exist. Rules that a previous run of the agent left are not changed."""
         await self._do(self._put_in_place, None)
 
     async def arm(self, epoch: int, deadline: Instant) -> None:
-        """Have the door close by itself at the deadline. Only for a deadline that the watchdog has acknowledged, where there is one."""
+        """Open the port until the deadline. If there is a watchdog, it must have acknowledged that deadline."""
         await self._do(lambda: self._lease(deadline), epoch)
 
     async def stand(self, still: Callable[[], bool] = lambda: True) -> None:
-        """Open it without an end, if that is `still` wanted when its turn comes."""
+        """Open the port without a deadline, provided that `is_still_wanted` returns True once earlier operations have finished."""
         await self._do(self._open_standing, None, still)
 
     async def close(self, still: Callable[[], bool] = lambda: True) -> None:
-        """Shut clients out now, if that is `still` wanted when its turn comes."""
+        """Close the port to clients, provided that `is_still_wanted` returns True once earlier operations have finished."""
         await self._do(self._shut, None, still)
 
     async def hang_up(self) -> None:
-        """Free thread and line. The door stays as it is, and a lease runs on to its end."""
+        """Stop the thread and close the connection to the kernel. The rules stay as they are, and an armed deadline still applies."""
         async with self._turn:
             with contextlib.suppress(LateAnswer):
                 await self._worker.run(lambda _: self._port.hang_up(), TIMEOUT_S)
             self._worker.stop()
 
-    # ------------------------------------------------------------------ one after the other, in the thread
+    # ------------------------------------------------------------------ serialised execution
 
     async def _do(self, work: Callable[[], bool], epoch: int | None, still: Callable[[], bool] = lambda: True) -> None:
-        """`work` says whether the kernel had cut clients off by itself since the door was leased."""
+        """Run `work` in the thread and record the result. `work` returns whether the port had already closed by itself."""
         async with self._turn:
             if not still():
                 return
             before = self.epoch
-            self.epoch = before if before == epoch else None  # while it is renewed, the lease of before runs on
+            self.epoch = before if before == epoch else None  # during a renewal, the previous deadline still applies
             try:
                 was_cut = await self._worker.run(lambda ticket: self._claimed(ticket, work), TIMEOUT_S)
             except (ActionError, LateAnswer) as error:
@@ -146,7 +146,11 @@ class KernelLease:
         return work()
 
     async def _not_done(self, error: ActionError | LateAnswer) -> None:
-        """A door that does not obey shuts out clients of a healthy primary: unless it must stand, the watchdog guards alone."""
+        """Handle a failed operation.
+
+        Faulty rules would block the clients of a healthy primary. Unless this fence is required, they are removed, and the watchdog fences
+        alone.
+        """
         if isinstance(error, LateAnswer):
             self._note(f"the packet filter did not respond within {TIMEOUT_S:g} s", keeps_standing=not self.problem)
         elif isinstance(error, ActionTooLate):
@@ -164,13 +168,13 @@ class KernelLease:
                 log.warning("port.stuck", group=self._group, reason=str(error))
 
     def _note(self, problem: str, *, keeps_standing: bool = False) -> None:
-        """`keeps_standing`: once is never; a lease that was armed before runs on meanwhile."""
+        """Record the current problem, or "" for none. `keep_working` tolerates a single timeout, while the armed deadline still applies."""
         if problem and problem != self.problem:
             log.warning("port.unleased", group=self._group, reason=problem)
         self.stands = not problem or (keeps_standing and self.stands)
         self.problem = problem
 
-    # ------------------------------------------------------------------ what the thread does
+    # ------------------------------------------------------------------ operations that run in the thread
 
     def _put_in_place(self) -> bool:
         if self._port.read().state is PortFilterState.MISSING:
@@ -190,9 +194,9 @@ class KernelLease:
         return before is PortFilterState.CLOSED
 
     def _lease(self, deadline: Instant) -> bool:
-        """Read the clock, arm, read back what was armed, read the clock again: what froze us in between leaves no open door behind.
+        """Arm the port, then read it back and check it against the clock, so that a stall in between cannot leave it open too long.
 
-        A lease that expired is not renewed; opening anew is a decision of its own, upon the clock as it is then.
+        An expired port is not renewed. It is opened again in a separate step, from a new reading of the clock.
         """
         try:
             return self._try_to_lease(deadline)
@@ -215,7 +219,7 @@ class KernelLease:
         return was_cut
 
     def _closes_in_time(self, deadline: Instant) -> bool:
-        """Whether the door is leased until the deadline. One that would close too late is closed."""
+        """Return whether the port will close by the deadline. If it would close too late, close it now."""
         door = self._port.read()
         in_time = door.left_ms is not None and door.left_ms - self._left_ms(deadline) <= LATE_MS
         if door.is_open and not in_time:
@@ -223,20 +227,21 @@ class KernelLease:
         return in_time
 
     def _left_ms(self, deadline: Instant) -> int:
-        """Rounded down: never longer than the deadline."""
+        """Return the time left until the deadline, rounded down so that it never exceeds it."""
         return int(remaining_s(deadline, self._clock.now()) * 1000)
 
 
 def kernel_lease_of(
     configuration: Configuration, spec: GroupSpec, node: str, clock: Clock, on_cut: Callable[[], None] = _nothing
 ) -> tuple[KernelLease | None, str]:
-    """The lease of the port of `node`'s instance; or None, and why there is none although it is wanted.
+    """Return the kernel lease for the port of `node`'s instance. If it is wanted but unavailable, return None and the reason.
 
-    `auto` wants none with the local coordinator: the clients of one host come over the loopback interface, which is never shut.
+    `auto` uses none with the local coordinator, because its clients connect over the loopback interface, which is never blocked.
     """
     wanted = configuration.groups[spec.name].fence
     local = configuration.coordination.local is not None
-    if local if wanted == "auto" else FenceLayer.KERNEL not in wanted:
+    is_disabled = local if wanted == "auto" else FenceLayer.KERNEL not in wanted
+    if is_disabled:
         return None, ""
     try:
         door = port_of(configuration, spec, node)
@@ -248,9 +253,9 @@ def kernel_lease_of(
 
 
 def port_of(configuration: Configuration, spec: GroupSpec, node: str) -> Port | None:
-    """The door to the port of `node`'s instance; None: it has no port.
+    """Return the packet filter control for the port of `node`'s instance, or None if it has no port.
 
-    Raises ValueError for a node whose address is a name: no fence waits for a name server.
+    Raises ValueError if a node's address is a host name, because fencing must never wait for DNS.
     """
     group = configuration.groups[spec.name]
     peers = tuple(ip_address(configuration.nodes[name].address) for name in spec.nodes if name != node)
@@ -261,7 +266,10 @@ def port_of(configuration: Configuration, spec: GroupSpec, node: str) -> Port | 
 
 
 def take_away(configuration: Configuration, spec: GroupSpec, node: str) -> str:
-    """Remove a door that an earlier configuration left: nobody would open it any more. The table that this user may not remove."""
+    """Remove the rules that an earlier configuration installed, because nothing would open the port again.
+
+    Return the name of their table if this user cannot remove it, or "" otherwise.
+    """
     with contextlib.suppress(ActionError, ValueError):
         door = port_of(configuration, spec, node)
         if door is None:

@@ -12,17 +12,17 @@ from agent.watchdog.protocol import UseDevice
 
 
 def may_start_watchdog(environment: Mapping[str, str]) -> bool:
-    """Whether this agent starts a watchdog where none answers. Not beside a unit: both would race for its place each time it died."""
+    """Return whether the agent may start a missing watchdog. It may not if systemd runs one, since both would race to restart it."""
     return environment.get("QUORATE_WATCHDOG") != "unit"
 
 
 def device_of(configuration: Configuration, node: str) -> UseDevice:
-    """The device that is to reset this node's machine."""
+    """Return the hardware watchdog device that resets this node's machine, or NO_DEVICE."""
     wanted = configuration.nodes[node].watchdog
     return NO_DEVICE if wanted is None else UseDevice(str(wanted.device), round(wanted.timeout))
 
 
 def needs_watchdog(configuration: Configuration, node: str) -> bool:
-    """Whether this node runs a service of a group in which the watchdog has to stand."""
+    """Return whether this node is a member of a group that requires the watchdog."""
     specs = (group_spec_of(configuration, name) for name in configuration.groups)
     return any(node in spec.members and FenceLayer.WATCHDOG in spec.required_fences for spec in specs)

@@ -24,7 +24,7 @@ class RemoteFencer:
         self._addresses = addresses
 
     async def fence(self, node: str, epoch: int) -> str:
-        """End the service of `node`, or raise `ActionError`; a sentence on how."""
+        """Fence the service on `node` and return a description of how it was done. Raises `ActionError`."""
         address = self._addresses.get(node)
         if address is None:
             raise ActionError(f"node {node} is not in the configuration")

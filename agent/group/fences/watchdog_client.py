@@ -1,6 +1,6 @@
 """The agent's client for the watchdog: finds or starts it, and sends it requests.
 
-Requests go one at a time, each with a timeout. Without a reply the outcome is UNKNOWN: WatchdogError is raised and the connection is
+Requests go one at a time, each with a timeout. Without a reply the outcome is unknown: WatchdogError is raised and the connection is
 dropped, so that a late reply is never mistaken for the next one. The watchdog's death is noticed as soon as its socket closes. After a mere
 timeout it is contacted once more before it counts as dead, so a busy disk or a swapped page does not stop a healthy service. The client
 never stops the watchdog, which must outlive the agent.
@@ -33,14 +33,14 @@ from agent.watchdog.protocol import Reply, Request
 START_TIMEOUT_S = 3.0
 TIMEOUT_S = 2.0
 AGAIN_S = 1.0
-"""So long one that was late may take to answer a greeting."""
+"""After a timeout, the time that the watchdog has to answer a new handshake."""
 HELD_UP_S = 0.1
-"""A timer that is so late was not late by the watchdog's fault."""
+"""If a timeout fires this much too late, the agent itself was stalled, and the watchdog is not to blame."""
 POLL_S = 0.01
 LARGEST_LOG = 256 * 1024
 NO_DEVICE = protocol.UseDevice("", 0)
 KEPT_ENVIRONMENT = ("PATH", "LD_LIBRARY_PATH", "LANG")
-"""All that a started watchdog gets of the agent's environment: no secret, no notification socket."""
+"""The only environment variables that a spawned watchdog inherits. It gets no secrets and no notification socket."""
 
 _Answer = TypeVar("_Answer", bound=Reply)
 
@@ -68,24 +68,27 @@ class WatchdogClient:
         self._child: int | None = None
         self._greeting: protocol.Greeting | None = None
         self._is_doubted = False
-        """It did not answer the last request."""
+        """Whether the watchdog failed to answer the last request."""
         self._greeting_again: asyncio.Task[None] | None = None
         self.on_death: Callable[[], None] | None = None
 
     @property
     def alive(self) -> bool:
-        """Whether a watchdog that was greeted is still connected, or is being greeted once more."""
+        """Whether a watchdog has completed the handshake and is still connected, or is being rechecked after a timeout."""
         return self._greeting_again is not None or (self._socket is not None and self._greeting is not None)
 
     @property
     def greeting(self) -> protocol.Greeting | None:
-        """Who answers, and which protections of its own it has; None without a connection."""
+        """The watchdog's identity and self-protection status, or None if it is not connected."""
         return self._greeting if self.alive else None
 
-    # ------------------------------------------------------------------ finding it
+    # ------------------------------------------------------------------ connecting
 
     async def connect(self, *, spawn: bool) -> None:
-        """Connect; with `spawn`, start a watchdog if none answers. WatchdogError after 3 s, or if it is none that can be relied on."""
+        """Connect to the watchdog. With `spawn`, start one if none is listening.
+
+        Raises WatchdogError if there is no connection within 3 s, or if the watchdog is incompatible.
+        """
         if self.alive:
             return
         self._reap()
@@ -106,7 +109,7 @@ class WatchdogClient:
         asyncio.get_running_loop().add_reader(connection, self._readable)
 
     def _try_connect(self) -> socket.socket | None:
-        """Connect through /proc: a socket's path has room for 107 bytes only."""
+        """Connect to the socket, or return None. The path goes through /proc, because a socket path is limited to 107 bytes."""
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
         folder = -1
         try:
@@ -131,7 +134,7 @@ class WatchdogClient:
         await self._settle_device(greeting)
 
     async def _settle_device(self, greeting: protocol.Greeting) -> None:
-        """Have it use the device that the configuration names, or none. One that it cannot use is reported; it guards all the same."""
+        """Make the watchdog use the configured device, or none. An unusable device is reported, and the watchdog still fences."""
         if not self._device.path and not greeting.device:
             return
         refused = ""
@@ -144,7 +147,7 @@ class WatchdogClient:
 
     @staticmethod
     def _check(greeting: protocol.Greeting) -> None:
-        """Two processes mean the same moment only in one boot and one time namespace."""
+        """Raise WatchdogError unless the protocol, boot and time namespace match. Deadlines are comparable only if the last two do."""
         if greeting.protocol != protocol.VERSION:
             raise WatchdogError(
                 f"the watchdog (pid {greeting.pid}) uses protocol version {greeting.protocol}, but this agent uses {protocol.VERSION}"
@@ -157,7 +160,7 @@ class WatchdogClient:
             )
 
     def _start(self) -> None:
-        """Start it in a session of its own, with nothing of ours but a log file."""
+        """Start the watchdog in its own session, with only a log file for its output."""
         log = self._state_dir / protocol.LOG
         program = Path(agent.__file__).with_name("__main__.py")
         command = [sys.executable, "-I", "-S", str(program), "watchdog", "--state-dir", str(self._state_dir.absolute())]
@@ -191,7 +194,7 @@ class WatchdogClient:
         return ""
 
     def _reap(self) -> bool:
-        """A watchdog that we started is our child: take it off the list when it is dead. Whether it still lives."""
+        """Reap the watchdog if this agent started it and it has exited. Return whether that child is still running."""
         if self._child is None:
             return False
         with contextlib.suppress(ChildProcessError):
@@ -200,7 +203,7 @@ class WatchdogClient:
         self._child = None
         return False
 
-    # ------------------------------------------------------------------ what can be asked of it
+    # ------------------------------------------------------------------ requests
 
     async def register(
         self,
@@ -212,10 +215,10 @@ class WatchdogClient:
         kind: Kind = Kind.POSTGRES,
         first: Armed | None = None,
     ) -> None:
-        """Have a service guarded: held from now on, fenced when its deadline passes. The same again is harmless.
+        """Register a service. The watchdog holds it read-only from now on, and fences it when its deadline passes. Idempotent.
 
-        `addresses`, such as `192.0.2.100/24`, are taken off this host once the service is fenced. `kind`: what `data_dir` names. `first`:
-        the deadline of one that takes writes already; refused where it was ever guarded.
+        `addresses`, such as `192.0.2.100/24`, are removed from this host once the service is fenced. `kind` determines how `data_dir` is
+        interpreted. `initial` is the deadline of a service that already accepts writes; it is refused if the service was ever guarded.
         """
         request = protocol.Register(group, _path(data_dir), uid, fence_budget_s, addresses, kind.value)
         if first is not None:
@@ -224,7 +227,7 @@ class WatchdogClient:
         await self._ask(request, protocol.Done, TIMEOUT_S)
 
     async def hand_over(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:
-        """Arm or move the deadline; what is in force then. WatchdogError: refused, or unknown."""
+        """Arm or move the deadline, and return the one now in force. Raises WatchdogError if it is refused or the outcome is unknown."""
         request = protocol.HandOver(group, epoch, deadline.boot_ns, deadline.raw_ns, nonce)
         answer = await self._ask(request, protocol.Acknowledged, timeout_s)
         if (answer.epoch, answer.boot_ns, answer.raw_ns, answer.nonce) != (epoch, deadline.boot_ns, deadline.raw_ns, nonce):
@@ -233,28 +236,28 @@ class WatchdogClient:
         return Armed(epoch, deadline, nonce)
 
     async def adopt(self, group: str) -> Armed | None:
-        """What is armed (or paused) for this group; None: nothing, or it is being fenced."""
+        """Return the group's armed or suspended deadline, or None if there is none or the service is being fenced."""
         report = await self._ask(protocol.Adopt(group), protocol.GroupReport, TIMEOUT_S)
         if report.phase not in {"armed", "paused"}:
             return None
         return Armed(report.epoch, Instant(report.boot_ns, report.raw_ns), report.nonce, report.phase == "paused")
 
     async def suspend(self, group: str, epoch: int) -> None:
-        """After a pause of this epoch is committed: no deadline passes and nothing is held until the next hand_over."""
+        """Suspend fencing until the next `hand_over`. Call this only after a pause has been committed in this epoch."""
         await self._ask(protocol.Suspend(group, epoch), protocol.Done, TIMEOUT_S)
 
     async def release(self, group: str) -> None:
-        """Disarm a service that is not writable (the watchdog looks itself). It is held from then on."""
+        """Disarm the deadline of a service that is not writable, which the watchdog verifies. It then holds the service read-only."""
         await self._ask(protocol.Release(group), protocol.Done, TIMEOUT_S)
 
     async def close(self) -> None:
-        """End the connection; the watchdog and its deadlines stay."""
+        """Close the connection. The watchdog keeps running, and its deadlines stay armed."""
         if self._greeting_again is not None:
             self._greeting_again.cancel()
             await asyncio.wait({self._greeting_again})
         self._hang_up()
 
-    # ------------------------------------------------------------------ one request, one answer
+    # ------------------------------------------------------------------ request and reply
 
     async def _ask(self, request: Request, kind: type[_Answer], timeout_s: float) -> _Answer:
         try:
@@ -277,9 +280,9 @@ class WatchdogClient:
             return await self._wait(answer, timeout_s)
         except asyncio.CancelledError:
             self._pending = None
-            self._hang_up()  # its answer would be taken for the next one's
+            self._hang_up()  # its reply would be mistaken for that of the next request
             raise
-        except OSError as error:  # a timeout is one, too
+        except OSError as error:  # includes TimeoutError
             self._pending = None
             if isinstance(error, TimeoutError) and self._greeting is not None and not self._is_doubted:
                 self._doubt(self._greeting)
@@ -290,13 +293,13 @@ class WatchdogClient:
             self._pending = None
 
     def _doubt(self, known: protocol.Greeting) -> None:
-        """It may only have been held up: greet it on a new connection. Who waits for an answer does not wait for that."""
+        """Repeat the handshake on a new connection, in the background, because the watchdog may only have been stalled."""
         self._is_doubted = True
         self._hang_up()
         self._greeting_again = asyncio.create_task(self._greet_again(known), name="greet the watchdog again")
 
     async def _greet_again(self, known: protocol.Greeting) -> None:
-        """The very same process still holds all that it was told. Anything else is its death."""
+        """Reconnect to the watchdog. If the same process responds, it still has all its state. Otherwise it counts as dead."""
         try:
             connection = self._try_connect()
             if connection is None:
@@ -312,7 +315,7 @@ class WatchdogClient:
             self._greeting_again = None
 
     async def _wait(self, answer: asyncio.Future[bytes], timeout_s: float) -> bytes:
-        """Wait for it; once more when this process itself was held up: on a host that was frozen that says nothing of the watchdog."""
+        """Wait for the reply. If the agent itself was stalled, as on a frozen host, the timeout proves nothing, so wait once more."""
         asked = self._clock.now()
         try:
             return await asyncio.wait_for(shielded(answer), timeout_s)
@@ -335,7 +338,7 @@ class WatchdogClient:
         return answer
 
     def _readable(self) -> None:
-        """An answer, or the end of the connection."""
+        """Receive a reply, or detect that the connection has closed."""
         if self._socket is None:
             return
         try:
@@ -350,7 +353,7 @@ class WatchdogClient:
             self._pending.set_result(data)
 
     def _lose(self) -> None:
-        """The connection is gone or cannot be trusted any more."""
+        """Drop a connection that has closed or can no longer be trusted, and report the watchdog's death."""
         was_alive = self.alive
         self._greeting_again = None
         self._hang_up()

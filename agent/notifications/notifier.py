@@ -1,6 +1,6 @@
 """Polls this node's status once a second for all channels, and sends heartbeats. It only reads, and never blocks the agent.
 
-A heartbeat (pulse) is a small request at a fixed interval. Its receiver acts as a dead man's switch and alerts when quorate goes silent.
+A heartbeat is a small request at a fixed interval. Its receiver acts as a dead man's switch and alerts when quorate goes silent.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Part:
 
 
 class Notifier:
-    """All channels of one node. `status`: what `quorate status` shows."""
+    """All notification channels of one node. `status` returns the document that `quorate status` shows."""
 
     def __init__(
         self,
@@ -78,15 +78,15 @@ class Notifier:
         self._told: dict[str, VersionedLog] = {}
         self._is_cut_off = False
         self._is_alone = False
-        """There is no other node: nobody else tells anything."""
+        """This is the only node, so no other one writes the logs of sent notifications."""
         self._heard = 0
-        """The number of the last event."""
+        """The number of the last event that was processed."""
         self._tasks: tuple[asyncio.Task[None], ...] = ()
 
-    # ------------------------------------------------------------ living
+    # ------------------------------------------------------------ lifecycle
 
     async def take(self, configuration: Configuration) -> None:
-        """Go by this file from now on. A channel that stays as it is goes on."""
+        """Apply a new configuration. Channels that have not changed keep running."""
         link = page_of(configuration, self._node)
         self._is_alone = len(configuration.nodes) == 1
         self._places = {name: frozenset(check.on or configuration.nodes) for name, check in configuration.checks.items()}
@@ -113,7 +113,7 @@ class Notifier:
         return desk
 
     async def stop(self) -> None:
-        """Tell nothing more. What could not be sent yet is on the disk."""
+        """Stop all channels. Unsent messages remain on disk."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*(self._end(part) for part in self._parts.values()))
@@ -133,17 +133,17 @@ class Notifier:
 
     @property
     def problems(self) -> Mapping[str, str]:
-        """By channel, why it takes nothing from this node."""
+        """The current delivery error of each channel that has one."""
         found = {name: (part.does if isinstance(part.does, Pulse) else part.does.outbox).problem for name, part in self._parts.items()}
         return {name: problem for name, problem in found.items() if problem}
 
-    # ------------------------------------------------------------ looking
+    # ------------------------------------------------------------ polling
 
     def _desks(self) -> list[ChannelDispatcher]:
         return [part.does for part in self._parts.values() if isinstance(part.does, ChannelDispatcher)]
 
     async def _look(self) -> None:
-        """Every event is heard; how things stand is looked at once a second."""
+        """Pass every event to the dispatchers, and evaluate the conditions once a second."""
         looked = self._clock.now()
         with self._audit.listen(self._heard) as listener:
             while True:
@@ -168,7 +168,7 @@ class Notifier:
         await asyncio.gather(*turns)
 
     async def _listen(self) -> None:
-        """Hear what people were told by other nodes, and before this life."""
+        """Watch the coordinator for the notifications that other nodes and earlier runs of this agent have sent."""
         trouble = RepeatedWarning("notifications.not_shared", "", self._clock)
         index = 0
         while True:
@@ -190,12 +190,12 @@ class Notifier:
 
 
 def _kept(name: str, run: Callable[[], Coroutine[None, None, None]]) -> asyncio.Task[None]:
-    """A task that goes on after an error of any kind: who tells people of failures must not fail silently."""
+    """Start a task that logs any error and restarts. The component that reports failures must not itself fail silently."""
     return asyncio.create_task(keep_running(run, BROKEN_S, "notifications.broken", part=name), name=f"notifications {name}")
 
 
 def page_of(configuration: Configuration, node: str) -> str:
-    """The node's page; empty where only its own host could open it."""
+    """Return the URL of the node's web UI, or "" if it is reachable only from its own host."""
     address = configuration.nodes[node].api
     scheme = "http" if configuration.api.tls is None else "https"
     return "" if is_only_here(host_and_port(address)[0]) else f"{scheme}://{address}/"
@@ -214,7 +214,7 @@ class Pulse:
         self._metrics = metrics
         self._status = status
         self.problem = ""
-        """Why the last one was not taken; empty: it was."""
+        """Why the last heartbeat was not delivered, or "" if it was."""
 
     async def run(self) -> None:
         while True:
@@ -228,7 +228,7 @@ class Pulse:
 
 
 def pulse_body(status: StatusDocument) -> dict[str, object]:
-    """What it says: who lives, and the worst that it sees. Pure."""
+    """Return the JSON body of a heartbeat: the node's name and the worst verdict in its status. Pure."""
     first = next(iter(status.verdicts), Verdict(Level.GOOD, "no groups are configured"))
     text = f"{status.node}: {first.line}"
     return {

@@ -30,7 +30,7 @@ from agent.toolkit.waiting import wait_for_event
 log = structlog.get_logger()
 
 KEPT_S = 3600.0
-"""What could not be sent for so long is dropped."""
+"""A message that could not be sent for this long is dropped."""
 MOST_WAITING = 100
 FIRST_PAUSE_S = 5.0
 LONGEST_PAUSE_S = 300.0
@@ -46,7 +46,7 @@ class Waiting:
     message: Message
     done: tuple[str, ...] = ()
     is_held: bool = False
-    """There were too many: it waits for its turn."""
+    """The message is being held back by the rate limit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class Kept:
 
 
 class Outbox:
-    """The queue. `is_others` tells whether another node sends a message; `settled` receives those that no other node must send."""
+    """A channel's queue. `is_taken_over` tests if another node sends a message; `on_settled` gets those that no other node must send."""
 
     def __init__(
         self,
@@ -86,10 +86,10 @@ class Outbox:
         self._bell = asyncio.Event()
         self._is_closing = False
         self.problem = ""
-        """Why nothing gets through; empty: it does."""
+        """Why delivery is failing, or "" if it works."""
 
     def put(self, message: Message) -> None:
-        """Send it soon."""
+        """Queue a message for delivery."""
         self._keep((*self._waiting, Waiting(message)))
         self._bell.set()
 
@@ -99,12 +99,12 @@ class Outbox:
         self._worker.post(self._write)
 
     def _write(self) -> None:
-        with contextlib.suppress(StorageError):  # the state folder itself says when its disk is full
+        with contextlib.suppress(StorageError):  # a full disk is reported by the state directory
             private_folder(self._file.parent)
             replace_file(self._file, dumps(Kept(self._waiting)), durable=False)
 
     async def run(self) -> None:
-        """Begin with what an earlier life left."""
+        """Deliver the queued messages until `finish` is called, starting with those that a previous run of the agent left on disk."""
         with contextlib.suppress(OSError, CodecError, LateAnswer):
             found = await self._worker.run(lambda _: loads(Kept, self._file.read_bytes()), DISK_S)
             here = {each.message.identity for each in self._waiting}
@@ -116,18 +116,18 @@ class Outbox:
             await wait_for_event(self._bell, pause_s)
 
     def finish(self) -> None:
-        """End `run` after what is being sent: else the next life would send it once more."""
+        """Make `run` return after the current delivery. If that were cancelled, the message would be sent again after a restart."""
         self._is_closing = True
         self._bell.set()
 
     async def close(self) -> None:
-        """What waits stays on the disk."""
+        """Wait for the pending disk writes, and stop the thread. Queued messages remain on disk."""
         with contextlib.suppress(LateAnswer):
             await self._worker.run(lambda _: None, DISK_S)
         self._worker.stop()
 
     def _forget(self) -> None:
-        """What another node has sent, and what is too old for anybody."""
+        """Drop the messages that another node has taken over, and those that are too old."""
         now = self._clock.wall_s()
         late = [each for each in self._waiting if now - each.message.wall_s > KEPT_S + (self._limit.within_s if each.is_held else 0)]
         left = tuple(each for each in self._waiting if each not in late and not self._is_others(each.message.identity))
@@ -137,7 +137,7 @@ class Outbox:
             self._keep(left)
 
     async def _send(self) -> float:
-        """Send what may go now; how long to wait then."""
+        """Send the next batch if the rate limit allows it. Return the time to wait before the next attempt."""
         first = self._waiting[0].done
         batch = tuple(each for each in self._waiting if each.done == first)
         message = joined(tuple(each.message for each in batch))
@@ -158,24 +158,24 @@ class Outbox:
         return self._take(batch, said)
 
     def _take(self, batch: tuple[Waiting, ...], said: tuple[DeliveryResult, ...]) -> float:
-        """Go by what the other side said; how long to wait then."""
-        taken = [each for each in said if each.is_taken]
-        refused = [each for each in said if not each.is_taken]
+        """Update the queue from the delivery results. Return the time to wait before the next attempt."""
+        taken = [result for result in said if result.is_taken]
+        refused = [result for result in said if not result.is_taken]
         identities = frozenset(each.message.identity for each in batch)
         if taken:
             self._sent = (*self._sent, self._clock.now())
         if taken or not refused:
             self._settled(identities)
-        done = (*batch[0].done, *(each.mark for each in taken))
+        done = (*batch[0].done, *(result.mark for result in taken))
         left = (replace(each, done=done) if each.message.identity in identities else each for each in self._waiting)
         self._keep(tuple(each for each in left if refused or each.message.identity not in identities))
         self._metrics.notification_ended(self._channel, is_sent=not refused)
-        self._tell("; ".join(f"{each.known_as}: {each.sentence}" for each in refused[:3]))
+        self._tell("; ".join(f"{result.known_as}: {result.sentence}" for result in refused[:3]))
         self._pause_s = min(max(FIRST_PAUSE_S, 2 * self._pause_s), LONGEST_PAUSE_S) if refused else 0.0
         return self._pause_s
 
     def _tell(self, problem: str) -> None:
-        """Say once that it fails, and once that it works again."""
+        """Record the delivery error, and log only when delivery starts failing or works again."""
         if problem and not self.problem:
             log.warning("notification.failed", channel=self._channel, reason=problem)
         elif self.problem and not problem:

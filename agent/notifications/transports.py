@@ -28,16 +28,16 @@ from agent.toolkit.words import quoted
 
 WEBHOOK_S = 10.0
 APPRISE_S = 60.0
-"""Then the child is killed with all that it began."""
+"""After this time the child process is killed, together with its descendants."""
 CHILD = Path(__file__).with_name("apprise_child.py")
 MOST_ANSWER_BYTES = 65536
 TELLING_PIECE = 6
-"""Pieces of an address that are so long may be a secret."""
+"""A part of a URL that is at least this long may be a secret."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeliveryResult:
-    """The delivery result for one address. `mark` identifies the address without revealing it."""
+    """The delivery result for one address. `address_hash` identifies the address without revealing it."""
 
     known_as: str
     is_taken: bool
@@ -46,7 +46,7 @@ class DeliveryResult:
 
 
 def way_of(channel: Channel, node: str) -> Transport:
-    """The transport that the channel configures."""
+    """Return the transport that the channel configures."""
     proxy = None if channel.proxy is None else channel.proxy.get_secret_value()
     if channel.webhook is not None:
         return WebhookTransport(channel.webhook, node, proxy)
@@ -54,7 +54,7 @@ def way_of(channel: Channel, node: str) -> Transport:
     return AppriseTransport(channel.urls_file, proxy)
 
 
-# ------------------------------------------------------------------ one request
+# ------------------------------------------------------------------ webhook
 
 
 class WebhookTransport:
@@ -69,7 +69,7 @@ class WebhookTransport:
         return () if done else (await self.post(body_of(message, wall_s)),)
 
     async def post(self, body: dict[str, object], timeout_s: float = WEBHOOK_S) -> DeliveryResult:
-        """Send any JSON there."""
+        """Post a JSON body to the webhook."""
         known_as = "webhook"
         try:
             url = self._address()
@@ -93,7 +93,7 @@ class WebhookTransport:
 
 
 def _tells(answer: str, url: str) -> bool:
-    """Whether an answer repeats something of the address."""
+    """Return whether the response repeats a part of the URL that may be a secret."""
     parts = urlsplit(url)
     return any(piece in answer for piece in re.split(r"[/?&=]", f"{parts.path}?{parts.query}") if len(piece) >= TELLING_PIECE)
 
@@ -125,7 +125,7 @@ class AppriseTransport:
 
 
 Transport = WebhookTransport | AppriseTransport
-"""`send`: to every address but those that are `done`. It never raises for what others do, or what a file holds."""
+"""`send` delivers to every address that is not in `delivered_to`. Errors of the receiver or in a file are returned, never raised."""
 
 
 def _mark(address: str) -> str:
@@ -138,7 +138,7 @@ def _known_as(line: int, address: str) -> str:
 
 
 def _child_environment(proxy: str | None) -> dict[str, str]:
-    """Makes Apprise trust the system's CA certificates, as webhooks do. Its HTTP library would otherwise use a list of its own."""
+    """Return an environment in which Apprise trusts the system's CA certificates, as webhooks do, instead of its library's own list."""
     environment = kept_environment()
     system = ssl.get_default_verify_paths()
     trust = {
@@ -150,7 +150,7 @@ def _child_environment(proxy: str | None) -> dict[str, str]:
 
 
 async def _ask_child(given: dict[str, object], environment: dict[str, str]) -> list[tuple[bool, str]]:
-    """By address, whether it took the message, and what it said. Raises ActionError."""
+    """Run Apprise, and return for each address whether the message was delivered, with a description. Raises ActionError."""
     said = Tail(MOST_ANSWER_BYTES)
     stdin = memory_file("quorate-notice")
     try:

@@ -21,7 +21,7 @@ from agent.reporting.traffic_verdict import outage_verdict, traffic_verdict
 from checks.base import Status
 
 STATES = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
-"""Events whose state is looked at instead."""
+"""Events that are not notified, because the state that they change is polled instead."""
 LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
 NO_STEP = Step()
 OUTAGES = (ConditionKind.NO_WRITES, ConditionKind.SITE_LOST, ConditionKind.TRAFFIC_OUTAGE)
@@ -30,7 +30,7 @@ REPLACES = {ConditionKind.SITE_LOST: ConditionKind.NO_WRITES, ConditionKind.TRAF
 
 @dataclass(frozen=True, slots=True)
 class AlertCondition:
-    """The state of one condition. `sentence`, `why` and `step` describe the problem; `well` is the text for its resolution."""
+    """The state of one condition. `sentence`, `why` and `step` describe the problem; `resolved_text` announces its resolution."""
 
     event: ConditionKind
     subject: str
@@ -41,7 +41,7 @@ class AlertCondition:
     why: str = ""
     step: Step = NO_STEP
     for_s: float = 0.0
-    """For how long it has been ill already when it is first seen so."""
+    """How long the condition had already been failing when it was first observed."""
     is_down: bool = True
     """False for a check that is only degraded or unknown. It is notified again when it becomes unhealthy."""
 
@@ -50,27 +50,29 @@ class AlertCondition:
         return self.event in OUTAGES or (self.event is ConditionKind.CHECK and self.level is Level.BAD)
 
     def is_selected_by(self, patterns: tuple[str, ...]) -> bool:
-        """A channel that receives a condition also receives the worse one that is reported in its place."""
+        """Return whether a channel with these patterns gets this condition. It also gets a worse condition that replaces a wanted one."""
         names = (self.event, REPLACES.get(self.event, self.event))
         return any(is_wanted(name.value, patterns) for name in names)
 
     @property
     def key(self) -> str:
-        """The same on every node."""
+        """The condition's ID, which is the same on every node."""
         return f"{self.event.value}/{self.subject}"
 
     def notice(self, stage: Stage, wall_s: float, lasted_s: float) -> Notice:
-        """What people are told of it now."""
+        """Return the notice for this condition at the given stage."""
         if stage is Stage.OVER:
             took = f"{lasting(lasted_s)}{' of downtime' if self.event is ConditionKind.NO_WRITES else ''}"
             return Notice(self.event.value, self.subject, stage, Level.GOOD, f"{self.well} after {took}", wall_s)
-        again = "" if stage is not Stage.LASTS else " (reminder)" if self.for_s else f" (reminder, unresolved for {lasting(lasted_s)})"
+        again = ""
+        if stage is Stage.LASTS:
+            again = " (reminder)" if self.for_s else f" (reminder, unresolved for {lasting(lasted_s)})"
         told = (f"{self.sentence}{again}", wall_s - lasted_s, self.why, self.step.words, self.step.command)
         return Notice(self.event.value, self.subject, stage, self.level, *told)
 
 
 def standings_of(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> tuple[AlertCondition, ...]:
-    """Everything that may trouble people. `places`: by check, the nodes that run it."""
+    """Return every condition that can be notified. `check_nodes` has the nodes that run each check."""
     groups = (each for group in document.groups for each in _of_group(group))
     return (*groups, *_of_checks(document, places), *_of_backups(document), *_of_gates(document), *_of_traffic(document))
 
@@ -84,7 +86,7 @@ def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
     is_without = None if writes.taken is None else not writes.taken
     on = f" on {writes.node}" if writes.node else ""
     told = (verdict.level, verdict.sentence, verdict.why, verdict.step)
-    if (lost := group.lost_site) is not None:  # it stands for the other two conditions
+    if (lost := group.lost_site) is not None:  # a lost site replaces the other two conditions
         yield AlertCondition(ConditionKind.SITE_LOST, group.name, True, "", *told, lost.lost_s or 0.0)  # noqa: FBT003
         return
     if group.sites:
@@ -98,7 +100,7 @@ def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
 
 
 def _of_checks(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> Iterator[AlertCondition]:
-    """One condition per check, however many nodes run it. Other nodes report only the checks that are not healthy."""
+    """Yield one condition per check, however many nodes run it. Other nodes report only the checks that are not healthy."""
     others = (replace(node, checks=tuple(c for c in node.checks if node.name in places.get(c.name, ()))) for node in document.others)
     problems = check_problems(replace(document, others=tuple(others)))  # another node may have a different configuration
     reporting = {node.name for node in document.others if node.heard_s is not None and node.silent_s is None}
@@ -142,15 +144,13 @@ def _of_traffic(document: StatusDocument) -> Iterator[AlertCondition]:
 
 def _condition(event: ConditionKind, subject: str, well: str, verdict: Verdict | None, *, is_down: bool = True) -> AlertCondition:
     condition = AlertCondition(event, subject, verdict is not None, well, is_down=is_down)
-    return (
-        condition
-        if verdict is None
-        else replace(condition, level=verdict.level, sentence=verdict.sentence, why=verdict.why, step=verdict.step)
-    )
+    if verdict is None:
+        return condition
+    return replace(condition, level=verdict.level, sentence=verdict.sentence, why=verdict.why, step=verdict.step)
 
 
 def of_channel(node: str, channel: str, problem: str) -> AlertCondition:
-    """Whether this node's messages get through; `problem`: why not."""
+    """Return the condition that this node cannot deliver to a channel. `problem` is the error, or "" if delivery works."""
     words = f"{node} could not deliver its last notification to channel {channel}"
     step = Step("To test the channel", f"quorate notify test {channel}")
     subject = f"{channel} on {node}"
@@ -158,11 +158,11 @@ def of_channel(node: str, channel: str, problem: str) -> AlertCondition:
     return AlertCondition(ConditionKind.CHANNEL, subject, bool(problem), well, Level.FAIR, words, problem, step)
 
 
-# ------------------------------------------------------------------ what only happens
+# ------------------------------------------------------------------ one-off events
 
 
 def happened(event: Event, node: str) -> Notice | None:
-    """The event for people; None: it is told by how things stand, or nobody has to know."""
+    """Return the notice for an event, or None if a condition covers it or it needs no notification."""
     if event.kind in STATES or event.fields.get("outcome") == Outcome.OVER.value:
         return None
     subject = event.group or str(event.fields.get("remediation") or node)
@@ -180,5 +180,5 @@ def happened(event: Event, node: str) -> Notice | None:
 
 
 def is_wanted(event: str, patterns: tuple[str, ...]) -> bool:
-    """Whether one of them names it."""
+    """Return whether the event name matches one of the glob patterns."""
     return any(fnmatchcase(event, pattern) for pattern in patterns)

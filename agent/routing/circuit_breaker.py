@@ -12,30 +12,30 @@ from agent.decision.view import CircuitState
 FIRST_PAUSE_S = 0.1
 LONGEST_PAUSE_S = 10.0
 FAILURES_TO_OPEN = 7
-"""In a row; by then at least six seconds have gone by."""
+"""Consecutive failures. With the backoff, they take at least six seconds."""
 REST_S = 10.0
-"""No longer, or clients stay with the old leader. It costs a provider no more than the looks at a signpost that is well."""
+"""A longer time would leave clients on the old leader. This rate is no higher than that of the polls of a healthy endpoint."""
 
 
 @dataclass(slots=True)
 class Circuit:
-    """The circuit of one provider. Closed: retried after `pause_s`. Open: not contacted. Half open: one request decides."""
+    """The circuit of one provider. Closed: retried after `backoff_s`. Open: not contacted. Half open: one request decides."""
 
     state: CircuitState = CircuitState.CLOSED
     failures: int = 0
 
     def begin(self) -> None:
-        """A question is about to be asked."""
+        """Note that a request is about to be sent. An open circuit becomes half open."""
         if self.state is CircuitState.OPEN:
             self.state = CircuitState.HALF_OPEN
 
     def succeed(self) -> None:
-        """It was answered."""
+        """Close the circuit after a successful request."""
         self.state = CircuitState.CLOSED
         self.failures = 0
 
     def fail(self) -> float:
-        """It was not. How long to leave it alone now, in seconds, before jitter."""
+        """Count a failed request, and return the time to wait before the next one, without jitter."""
         self.failures += 1
         if self.failures < FAILURES_TO_OPEN:
             return pause_s(self.failures)
@@ -44,10 +44,10 @@ class Circuit:
 
 
 def pause_s(tries: int) -> float:
-    """The pause after so many tries in vain, at least one."""
+    """Return the delay after this many consecutive failures, which must be at least one."""
     return min(LONGEST_PAUSE_S, FIRST_PAUSE_S * 2.0 ** min(tries - 1, 20))
 
 
 def with_jitter(seconds: float, fraction: float) -> float:
-    """Up to a quarter more; `fraction` is drawn from [0, 1). So that many agents do not ask in step, and none before it may."""
+    """Add up to 25 % to a delay, so that agents do not send in step. `fraction` is random in [0, 1). The delay is never shortened."""
     return seconds * (1 + fraction / 4)

@@ -1,4 +1,4 @@
-"""Keeps DNS records and proxies (signposts) pointed at this node while it is the leader, and repairs any drift.
+"""Keeps DNS records and proxies (endpoints) pointed at this node while it is the leader, and repairs any drift.
 
 Each has its own task, so a provider that hangs delays neither the others nor the failover. The decision core says when to update
 (decision/signposts), and the lease guard is consulted right before each write. A task reads the target, updates it if necessary, and reads
@@ -25,20 +25,20 @@ log = structlog.get_logger()
 
 LOOK_EVERY_S = 10.0
 PERMISSION_AGAIN_S = 1.0
-"""After a refusal by the lease's guard: either the core leaves it alone by then, or the lease goes on."""
+"""The delay after the lease guard refused an update. By then the decision core has stopped the updates, or the lease is valid again."""
 LOOK_WITHIN_S = 5.0
 TURN_WITHIN_S = 10.0
 CLOSE_WITHIN_S = 1.0
 FORMED_ANEW = " (if the group was bootstrapped again, delete the old epoch marker; see QuorateSignpostElsewhere in alerts/README.md)"
 LONGEST_WAIT_S = 300.0
-"""A provider that asks for more is asked again after this long all the same."""
+"""The limit on the delay that a provider can request before it is contacted again."""
 
 
 Tell = Callable[[EndpointEvent], None]
 
 
 class LeaderEndpoints:
-    """The DNS records and proxies of one group. `leader` is this node's client address; `changed` is called when a state changes."""
+    """The DNS records and proxies of one group. `leader` is this node's client address; `on_change` is called on each state change."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class LeaderEndpoints:
         self._changed(tuple(keeper.view for keeper in self._keepers))
 
     def point(self, epoch: int, guard: Guard) -> None:
-        """Begin to turn them here, each at once and for itself. Returns at once."""
+        """Start pointing the endpoints to this node, each in its own task. Returns immediately."""
         self.rest()
         leader = replace(self._leader, epoch=epoch)
         for keeper in self._keepers:
@@ -67,7 +67,7 @@ class LeaderEndpoints:
         self._note()
 
     def rest(self) -> None:
-        """Leave them alone, as they are."""
+        """Stop managing the endpoints, and leave them as they are."""
         for task in self._tasks:
             task.cancel()
         for keeper in self._keepers:
@@ -75,7 +75,7 @@ class LeaderEndpoints:
         self._note()
 
     async def close(self) -> None:
-        """Leave them alone and free their connections, within `CLOSE_WITHIN_S`: a stopping agent is soon to be back."""
+        """Stop managing the endpoints and close their connections. It takes at most CLOSE_TIMEOUT_S, so that the agent can restart soon."""
         self.rest()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_WITHIN_S):
@@ -84,7 +84,7 @@ class LeaderEndpoints:
 
 
 class _Keeper:
-    """One signpost, and what this node knows of it."""
+    """Keeps one endpoint pointed at this node, and tracks its state."""
 
     def __init__(self, signpost: AnyEndpoint, clock: Clock, changed: Callable[[], None], tell: Tell) -> None:
         self.signpost = signpost
@@ -95,19 +95,21 @@ class _Keeper:
         self._circuit = Circuit()
         self._began = clock.now()
         self._tries = 0
-        """Looks in a row that found it elsewhere although it was turned: servers that have not heard of it yet."""
+        """The number of consecutive reads that still showed another target after an update, as when DNS servers lag behind."""
 
     def begin(self, epoch: int) -> None:
-        """A new epoch: what failed in an older one is forgotten."""
-        self._circuit, self._began, self._tries = Circuit(), self._clock.now(), 0
+        """Start a new epoch, and forget the failures of earlier ones."""
+        self._circuit = Circuit()
+        self._began = self._clock.now()
+        self._tries = 0
         self.view = EndpointView(self.view.name, epoch)
 
     def end(self) -> None:
-        """It is somebody else's."""
+        """Clear the state, because this node no longer manages the endpoint."""
         self.view = EndpointView(self.view.name)
 
     async def keep(self, leader: Leader, guard: Guard) -> None:
-        """Look, turn and look again, until somebody cancels it."""
+        """Reconcile the endpoint repeatedly, until the task is cancelled."""
         while True:
             self._circuit.begin()
             self._note(here=self.view.here, sentence=self.view.sentence)
@@ -115,7 +117,7 @@ class _Keeper:
             await asyncio.sleep(with_jitter(rest_s, self._clock.fraction()))
 
     async def _look_and_turn(self, leader: Leader, guard: Guard) -> float:
-        """One round; how long to leave it alone then, in seconds."""
+        """Read the endpoint and, if necessary, update it and read it again. Return the delay before the next round."""
         try:
             direction = await self._look_in_time(leader)
             if direction is not None and direction.epoch is not None and direction.epoch > leader.epoch:
@@ -140,7 +142,7 @@ class _Keeper:
         return self._take(leader, direction)
 
     async def _look_in_time(self, leader: Leader) -> EndpointState | None:
-        """None: nobody knows yet. One slow party (a name server, one of several proxies) must not keep the others from being turned."""
+        """Read the endpoint, or return None on a timeout. One slow name server or proxy must not prevent the update of the others."""
         try:
             return await self._look(leader)
         except TimeoutError:
@@ -151,7 +153,7 @@ class _Keeper:
             return await self.signpost.read_state(leader)
 
     def _take(self, leader: Leader, direction: EndpointState) -> float:
-        """It was looked at, and turned if it had to be."""
+        """Record the state after a successful round, and return the delay before the next one."""
         self._circuit.succeed()
         if direction.here and not self.view.here:
             took_s = holder_elapsed_s(self._began, self._clock.now())
@@ -167,7 +169,7 @@ class _Keeper:
             self._note(here=False, sentence=direction.sentence)
 
     def _stand_back(self, error: Exception) -> float:
-        """It is somebody else's now, or soon: no failure of its provider."""
+        """Record that the lease has ended or a newer leader owns the endpoint. This does not count as a failure of the provider."""
         self._circuit.succeed()
         if isinstance(error, Overtaken) and str(error) != self.view.sentence:
             self._say(EndpointEventKind.OVERTAKEN, str(error))
@@ -175,7 +177,7 @@ class _Keeper:
         return LOOK_EVERY_S if isinstance(error, Overtaken) else PERMISSION_AGAIN_S
 
     def _fail(self, sentence: str) -> float:
-        """Nobody knows where it points. The same trouble is told once."""
+        """Record a failure, after which the endpoint's target is unknown. A repeated error is reported only once."""
         rest_s = self._circuit.fail()
         if sentence != self.view.sentence:
             self._say(EndpointEventKind.FAILED, sentence)
@@ -185,7 +187,8 @@ class _Keeper:
     def _note(self, *, here: bool | None, sentence: str) -> None:
         before = self.view
         self.view = replace(self.view, here=here, sentence=sentence, circuit=self._circuit.state)
-        if (self.view.circuit is CircuitState.CLOSED) != (before.circuit is CircuitState.CLOSED):  # each try in between is no news
+        # Do not report each switch between open and half open.
+        if (self.view.circuit is CircuitState.CLOSED) != (before.circuit is CircuitState.CLOSED):
             self._say(
                 EndpointEventKind.CIRCUIT,
                 f"the provider's circuit breaker changed from {before.circuit.value} to {self.view.circuit.value}",

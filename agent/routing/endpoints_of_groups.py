@@ -19,11 +19,11 @@ from agent.routing.endpoints import LeaderEndpoints
 from agent.toolkit.clock import Clock
 
 EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53"}
-"""The extra of quorate that brings a library."""
+"""The quorate extra that installs each library."""
 
 
 def signposts_of(name: str, group: Group, site: str | None = None) -> tuple[AnyEndpoint, ...]:
-    """The updaters of a leader in `site`, in the order of the file. One whose package is missing reports that on every use."""
+    """Return the endpoints of a leader in `site`, in configuration order. One whose package is missing reports that on every use."""
     entries = enumerate(group.follows_leader)
     return tuple(made for number, follower in entries for made in _made(f"groups.{name}.follows_leader[{number}]", follower, site))
 
@@ -65,7 +65,7 @@ class Lacking(LeaderEndpoint[BaseModel]):
 
 
 def leader_here(configuration: Configuration, group: str, node: str) -> Leader:
-    """How clients reach the group's service on this node. The epoch comes with each election."""
+    """Return how clients reach the group's service on this node. The epoch is filled in at each election."""
     of = configuration.groups[group]
     return Leader(group, 0, node, configuration.nodes[node].address, instance_of(of, node).outer_port, site_in(configuration, of, node))
 
@@ -78,7 +78,7 @@ async def signposts_here(
     group: str,
     changed: Callable[[tuple[EndpointView, ...]], None],
 ) -> LeaderEndpoints | None:
-    """Those that `node` turns while it leads the group; None: it has none. Their clients are imported in a thread."""
+    """Return the endpoints that `node` updates while it leads the group, or None if it has none. Libraries are imported in a thread."""
     of = configuration.groups[group]
     made = await asyncio.to_thread(signposts_of, group, of, site_in(configuration, of, node)) if node in of.members else ()
     return LeaderEndpoints(made, leader_here(configuration, group, node), clock, changed, partial(tell, group)) if made else None

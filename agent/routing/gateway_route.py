@@ -15,7 +15,7 @@ from actions.vip.options import DEFAULT_ROUTE, MAIN_TABLE, GatewayOptions
 
 _EVERYWHERE = {4: "0.0.0.0/0", 6: "::/0"}
 _DEFAULT_METRIC = {4: 0, 6: 1024}
-"""What the kernel makes of a metric of 0."""
+"""The metric that the kernel substitutes for 0."""
 
 
 class GatewayRoute:
@@ -44,7 +44,7 @@ class GatewayRoute:
         return held is not None
 
     async def rival(self) -> str | None:
-        """Whoever has its source: without that it cannot be raised."""
+        """Return the other host that has the source address, if any. The route cannot be added without that address."""
         return None if await self._carrier.points_here() else self._carrier.answered
 
     async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
@@ -58,7 +58,7 @@ class GatewayRoute:
             await self._put(kernel, wanted, lifetime, anew=anew)
 
     async def renew(self, lifetime: Lifetime) -> bool:
-        """Only IPv6 has routes that end by themselves; whether one of IPv4 still stands the next look says."""
+        """Extend the route's lifetime. Only IPv6 routes expire; a missing IPv4 route is found by the next poll."""
         if self._to.version == 4:
             return True
         async with conversation() as kernel:
@@ -75,10 +75,10 @@ class GatewayRoute:
                 await kernel.remove_route(held)
 
     async def announce(self) -> None:
-        """Nobody else has to know."""
+        """Do nothing, because a route needs no announcement."""
 
     async def _put(self, kernel: Netlink, route: Route, lifetime: Lifetime, *, anew: bool) -> None:
-        """The clock is read before and after, as for the address."""
+        """Add or replace the route. As for the address, the lease is checked before and after the change."""
         await kernel.put_route(route, valid_s(lifetime()), anew=anew)
         try:
             lifetime()
@@ -87,6 +87,6 @@ class GatewayRoute:
             raise
 
     async def _held(self, kernel: Netlink) -> Route | None:
-        """It, whatever its source."""
+        """Return the installed route with this destination, gateway and metric, regardless of its source address."""
         key = (self._to, self._via, self._metric)
         return next((each for each in await kernel.routes(self._to.version, self._table) if (each.to, each.via, each.metric) == key), None)

@@ -1,6 +1,6 @@
 """Manages a group's VIPs and their routes on this node. decision/vips.py decides when they change.
 
-Each is a Follower (for a VIP, actions/vip/address.py). `Vips` checks, probes, assigns, renews and removes them, tracks their state, and
+Each is a VipDriver (for a VIP, actions/vip/address.py). `Vips` checks, probes, assigns, renews and removes them, tracks their state, and
 repeats the announcements. The lease guard permits each change, and an address's lifetime is the remaining lease time. One lock keeps a
 renewal from restoring an address that was just removed. Conflict probes run outside the lock, because they take longer than a renewal may
 wait.
@@ -25,9 +25,9 @@ from agent.toolkit.instant import observer_elapsed_s
 log = structlog.get_logger()
 
 BURST_S = (0.1, 0.4, 1.0)
-"""Pauses between the announcements after the first: whoever missed one hears the next."""
+"""The delays between the announcements that follow the first, for hosts that missed one."""
 ANNOUNCE_EVERY_S = 60.0
-"""And then: a neighbour's table that was lost or spoilt mends."""
+"""The interval of later announcements, which repair a neighbour's lost or wrong cache entry."""
 
 RIVAL_KEPT_S = 2 * PROBE_HELD_S
 
@@ -71,7 +71,7 @@ class VipDriver(Protocol):
 
 
 class Vips:
-    """The VIPs and routes of one group on this node. `changed` is called whenever their known state changes."""
+    """The VIPs and routes of one group on this node. `on_change` is called whenever their known state changes."""
 
     def __init__(self, followers: tuple[VipDriver, ...], clock: Clock, changed: Callable[[tuple[VipView, ...]], None]) -> None:
         self._followers = followers
@@ -83,13 +83,13 @@ class Vips:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """What the watchdog takes off when the deadline has passed."""
+        """The addresses that the watchdog removes when the deadline passes."""
         return tuple(follower.address for follower in self._followers if follower.address is not None)
 
-    # ------------------------------------------------------------------ looking
+    # ------------------------------------------------------------------ polling and probing
 
     async def look(self) -> None:
-        """See how everything stands. What cannot be seen is unknown, and says why."""
+        """Check which VIPs and routes are assigned to this host. If a check fails, the state is unknown and the error is recorded."""
         async with self._lock:
             for follower in self._followers:
                 self._forget_rival(follower.name)
@@ -99,13 +99,13 @@ class Vips:
                     self._note(follower, present=None, sentence=str(error))
 
     def _forget_rival(self, name: str) -> None:
-        """Who leads asks again and again; what a node learnt while it led is soon worth nothing."""
+        """Forget an old address conflict. A leader probes repeatedly, so only the result of a former leader becomes this stale."""
         known = self._known[name]
         if known.rival and known.asked is not None and observer_elapsed_s(known.asked, self._clock.now()) > RIVAL_KEPT_S:
             self._set(replace(known, rival="", sentence=""))
 
     async def ask(self) -> None:
-        """Ask who else answers. Raises ActionError when the link cannot be asked."""
+        """Probe all addresses for conflicts. Raises ActionError if the network cannot be probed."""
         for follower in self._followers:
             await self._ask(follower)
 
@@ -116,12 +116,12 @@ class Vips:
         self._set(replace(before, rival=rival, asked=self._clock.now(), sentence=sentence))
         return rival
 
-    # ------------------------------------------------------------------ changing
+    # ------------------------------------------------------------------ assigning and removing
 
     async def raise_all(self, guard: Guard, lifetime: Lifetime) -> tuple[str, ...]:
-        """Raise what does not point here yet and answers nowhere else; the names of what was not raised, because it does.
+        """Assign each missing VIP or route that no other host is using. Return the names of those that were skipped for a conflict.
 
-        Raises ActionTooLate when the permission has ended, ActionError with the first thing that could not be raised.
+        Raises ActionTooLate if the lease has ended. Other errors do not stop the loop; the first ActionError is raised at the end.
         """
         blocked: list[str] = []
         failed: list[ActionError] = []
@@ -150,7 +150,7 @@ class Vips:
         return not known.rival and known.asked is not None and observer_elapsed_s(known.asked, self._clock.now()) < PROBE_FRESH_S
 
     async def renew(self, lifetime: Lifetime) -> None:
-        """Let what points here go on. Never raises: what could not be renewed falls by itself, and the next look finds it."""
+        """Extend the lifetime of the assigned VIPs. Never raises: one that cannot be renewed expires, and the next poll detects that."""
         if not any(known.present for known in self._known.values()):
             return
         async with self._lock:
@@ -166,7 +166,7 @@ class Vips:
                     self._set(replace(self._known[follower.name], sentence=str(error)))
 
     async def drop_all(self) -> None:
-        """Take off everything, wherever it came from. Raises ActionError with the first thing that could not be taken off."""
+        """Remove all VIPs and routes, regardless of what assigned them. If any removal fails, raise the first ActionError at the end."""
         failed: list[ActionError] = []
         async with self._lock:
             for follower in self._followers:
@@ -181,14 +181,14 @@ class Vips:
             raise failed[0]
 
     async def close(self) -> None:
-        """Announce no more. What stands stays: it falls by its lifetime."""
+        """Stop the announcements. Assigned VIPs remain until their lifetime expires."""
         for name in tuple(self._announcing):
             self._hush(name)
 
-    # ------------------------------------------------------------------ what is known
+    # ------------------------------------------------------------------ state
 
     def _note(self, follower: VipDriver, *, present: bool | None, sentence: str = "") -> None:
-        """Take how it stands. Where it stands it is announced, also when an earlier life or a hand put it there."""
+        """Record whether a VIP is assigned. If it is, announce it, even if an earlier run of the agent or an operator assigned it."""
         before = self._known[follower.name]
         self._set(replace(before, present=present, sentence=sentence or (before.sentence if before.rival else "")))
         if present is not True:
@@ -207,7 +207,10 @@ class Vips:
             task.cancel()
 
     async def _announce(self, follower: VipDriver) -> None:
-        """It was announced when it was raised. Whether it stands is asked each time: this host may have been frozen, and fenced."""
+        """Repeat the announcement that was made on assignment.
+
+        The VIP is checked before each one, because this host may have been frozen and fenced in the meantime.
+        """
         pauses = iter(BURST_S)
         while True:
             await asyncio.sleep(next(pauses, ANNOUNCE_EVERY_S))

@@ -16,7 +16,7 @@ from agent.toolkit.errors import ConfigurationError
 
 
 def build_vips(name: str, group: Group, node: str, site: str | None = None) -> tuple[VipDriver, ...]:
-    """The VIPs that `node`, which is in `site`, holds while it leads. Raises ConfigurationError if the package they need is missing."""
+    """Return the VIPs that `node` in `site` holds while it leads. Raises ConfigurationError if the package they need is missing."""
     entries = [follower.vip for follower in group.follows_leader if follower.vip is not None and applies_in(site, follower.vip)]
     try:
         return tuple(route for options in entries for route in _made(options, name, node))
@@ -29,8 +29,8 @@ def build_vips(name: str, group: Group, node: str, site: str | None = None) -> t
 
 
 def _made(options: Options, group: str, node: str) -> Iterator[VipDriver]:
-    """One for each address, then one for each route: a route needs its address."""
-    from actions.vip.address import NetlinkVip, Vip  # noqa: PLC0415 - see above
+    """Yield a driver for each address and then for each route, because a route needs its source address."""
+    from actions.vip.address import NetlinkVip, Vip  # noqa: PLC0415 - imported only if a VIP is configured
 
     if isinstance(options, KeepalivedVipOptions):
         from actions.vip.keepalived import KeepalivedVip  # noqa: PLC0415

@@ -10,7 +10,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 SURVEY_S = 20.0
 Question = Callable[[], Awaitable[str]]
-"""Bounded by itself. Answers what is wrong, in one sentence; empty: nothing."""
+"""A query with its own timeout. It returns one sentence that describes a problem, or "" if there is none."""
 
 
 class BackgroundPoller:
@@ -24,11 +24,12 @@ class BackgroundPoller:
         self._found = ""
 
     def finding(self) -> str:
-        """What the last survey found first; empty: nothing. The next one begins when it is due."""
+        """Return the first problem that the last poll found, or "". Start the next poll if it is due."""
         now = self._clock.now()
         is_due = self._began is None or observer_elapsed_s(self._began, now) >= SURVEY_S
         if is_due and (self._running is None or self._running.done()):
-            self._began, self._running = now, asyncio.ensure_future(self._ask())
+            self._began = now
+            self._running = asyncio.ensure_future(self._ask())
         return self._found
 
     async def _ask(self) -> None:
@@ -36,7 +37,7 @@ class BackgroundPoller:
         self._found = next(filter(None, answers), "")
 
     async def close(self) -> None:
-        """End what is being asked."""
+        """Cancel the poll that is in progress."""
         if self._running is not None:
             self._running.cancel()
             await asyncio.wait({self._running})

@@ -16,19 +16,19 @@ class Clock(Protocol):
     """Source of time and randomness."""
 
     def now(self) -> Instant:
-        """The current time on both lease clocks."""
+        """Return the current time on both lease clocks."""
         ...
 
     def wall_s(self) -> float:
-        """Unix time, for display and logs only. No rule may depend on it."""
+        """Return the Unix time, for display and logs only. No rule may depend on it."""
         ...
 
     def nonce(self) -> str:
-        """A unique ID of 16 hex digits."""
+        """Return a unique ID of 16 hex digits."""
         ...
 
     def fraction(self) -> float:
-        """A random number in [0, 1), for jitter."""
+        """Return a random number in [0, 1), for jitter."""
         ...
 
 

@@ -27,7 +27,7 @@ from typing import Any, TypeVar, cast
 from agent.toolkit.words import shorten
 
 CLASS = "class"
-"""The key of a class name; a Python keyword, so no field has it."""
+"""The JSON key that holds a class name. It is a Python keyword, so no field can have that name."""
 
 Json = None | bool | int | float | str | list["Json"] | dict[str, "Json"]
 T = TypeVar("T")
@@ -41,18 +41,18 @@ class CodecError(ValueError):
 
 Writer = Callable[[Any], Json]
 PLAIN = frozenset({type(None), bool, int, str})
-"""Types whose values are JSON as they are."""
+"""Types whose values need no conversion to JSON."""
 
 
 def to_json(value: object) -> Json:
-    """The value as plain JSON. Raises `CodecError` for a type that the codec does not know, and for NaN and infinity."""
+    """Convert the value to plain JSON. Raises `CodecError` for an unsupported type, and for NaN and infinity."""
     kind: Any = type(value)
     return _writer(kind)(value)
 
 
 @cache
 def _writer(kind: Any) -> Writer:
-    """How a value of exactly this type is written. Made once for each type."""
+    """Return the function that converts values of exactly this type. It is built once per type."""
     if issubclass(kind, Enum):
         return {member: to_json(member.value) for member in kind}.__getitem__
     if dataclasses.is_dataclass(kind):
@@ -64,7 +64,7 @@ def _writer(kind: Any) -> Writer:
 
 
 def _stored_name(kind: Any) -> str:
-    """Its own name, unless it keeps an earlier one for those who know it by that."""
+    """Return the name under which a class is stored. A renamed class keeps its old name in `stored_as`, for compatibility."""
     return str(getattr(kind, "stored_as", kind.__name__))
 
 
@@ -107,7 +107,7 @@ _IN_ONE_LINE = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=
 
 
 def dumps(value: object, indent: int | None = None) -> bytes:
-    """The value as JSON text, in one line unless `indent` is given."""
+    """Encode the value as JSON text, on one line unless `indent` is given."""
     encoder = _IN_ONE_LINE if indent is None else json.JSONEncoder(ensure_ascii=False, allow_nan=False, indent=indent)
     return encoder.encode(to_json(value)).encode("utf-8", "surrogatepass")
 
@@ -116,7 +116,7 @@ def dumps(value: object, indent: int | None = None) -> bytes:
 
 
 class _Misfit(Exception):
-    """What is wrong, and the way to it from the value that is being read: put together only when something is."""
+    """A decoding error, with its path. The path is built only while the error propagates, so valid input costs nothing."""
 
     def __init__(self, problem: str, place: str = "") -> None:
         super().__init__(problem)
@@ -124,12 +124,12 @@ class _Misfit(Exception):
         self.place = place
 
     def below(self, step: str) -> _Misfit:
-        """The same, seen from one step further out."""
+        """Return the same error with `segment` prepended to its path."""
         return _Misfit(self.problem, step + self.place)
 
 
 def loads(kind: type[T], text: bytes) -> T:
-    """The value in JSON text. Raises `CodecError`."""
+    """Decode JSON text as a value of type `kind`. Raises `CodecError`."""
     try:
         raw = json.loads(text)
     except (ValueError, RecursionError) as error:
@@ -138,7 +138,7 @@ def loads(kind: type[T], text: bytes) -> T:
 
 
 def from_json(kind: type[T], raw: object) -> T:
-    """The value of type `kind` in plain JSON. Raises `CodecError`."""
+    """Convert plain JSON to a value of type `kind`. Raises `CodecError`."""
     wanted: Any = kind
     try:
         value: T = _reader(wanted)(raw)
@@ -152,7 +152,7 @@ Reader = Callable[[object], Any]
 
 @cache
 def _reader(kind: Any) -> Reader:
-    """How a value of this type is read. Made once for each type; dataclasses look into their fields only when first used."""
+    """Return the function that reads values of this type. It is built once per type; dataclass fields are inspected on first use."""
     origin = typing.get_origin(kind)
     if origin in {typing.Union, types.UnionType}:
         return _union_reader(typing.get_args(kind))
@@ -239,9 +239,11 @@ def _read_fixed(kinds: tuple[Any, ...], raw: object) -> tuple[Any, ...]:
 
 
 def _read_mapping(key_kind: Any, value_kind: Any, raw: object) -> dict[Any, Any]:
-    pairs = (
-        list(raw.items()) if isinstance(raw, dict) else [_read_fixed((object, object), pair) for pair in _read_items(_reader(object), raw)]
-    )
+    pairs: list[tuple[Any, ...]]
+    if isinstance(raw, dict):
+        pairs = list(raw.items())
+    else:
+        pairs = [_read_fixed((object, object), pair) for pair in _read_items(_reader(object), raw)]
     read_key = _reader(key_kind)
     read_value = _reader(value_kind)
     return {_read_below(f".{key} (key)", read_key, key): _read_below(f".{key}", read_value, item) for key, item in pairs}
@@ -252,8 +254,10 @@ def _read_dataclass(kind: Any, raw: object) -> Any:
         raise _Misfit(f"{_shown(raw)} is not a valid {kind.__name__}")
     kind = _class_of(kind, raw)
     fields = _fields(kind)
-    if not raw.keys() <= fields.keys() and not getattr(kind, "may_grow", False) and (unknown := raw.keys() - fields.keys() - {CLASS}):
-        raise _Misfit(f"{kind.__name__} has no such field", f".{min(unknown)}")
+    if not raw.keys() <= fields.keys() and not getattr(kind, "may_grow", False):
+        unknown = raw.keys() - fields.keys() - {CLASS}
+        if unknown:
+            raise _Misfit(f"{kind.__name__} has no such field", f".{min(unknown)}")
     values: dict[str, Any] = {}
     for name, (reader, is_needed) in fields.items():
         if name in raw:
@@ -279,7 +283,7 @@ def _class_of(kind: Any, raw: dict[str, object]) -> Any:
 
 
 def _descendants(kind: type[Any]) -> Iterable[type[Any]]:
-    """All subclasses; of two with one name the later, for `slots=True` makes a class anew."""
+    """Yield all subclasses. `slots=True` recreates a class, so a name can occur twice; the later one is the real class."""
     for child in kind.__subclasses__():
         yield child
         yield from _descendants(child)
@@ -297,7 +301,7 @@ def _names(kind: Any) -> tuple[str, ...]:
 
 @cache
 def _fields(kind: Any) -> Mapping[str, tuple[Reader, bool]]:
-    """How each field is read, and whether it must be there."""
+    """Return the reader of each field, and whether the field is required."""
     hints = typing.get_type_hints(kind, include_extras=True)
     return {
         field.name: (_reader(hints[field.name]), field.default is dataclasses.MISSING and field.default_factory is dataclasses.MISSING)

@@ -3,7 +3,7 @@
 QuorateError
 ├── ConfigurationError      the configuration is invalid: show its problems, exit 78, change nothing
 ├── UsageError              the command line is invalid: report it, exit 64
-├── CoordinationError       the coordinator did not respond: the outcome is UNKNOWN, so read it back
+├── CoordinationError       the coordinator did not respond: the outcome is unknown, so read it back
 │   └── CoordinationRefused     it rejected the request (a bad token, a network file system): the outcome is known
 ├── RequestRefused          the agent rejected an operator's request, and changed nothing
 ├── ActionError             an action failed, and the message says why; the next iteration decides again

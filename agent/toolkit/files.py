@@ -25,7 +25,7 @@ class PerhapsWritten(StorageError):
 
 
 def private_folder(path: Path) -> Path:
-    """Make the folder for this user only (mode 0700) unless it is there. Raises `StorageError`."""
+    """Create the directory with mode 0700 unless it exists, and return it. Raises `StorageError`."""
     try:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
@@ -34,7 +34,7 @@ def private_folder(path: Path) -> Path:
 
 
 def replace_file(path: Path, content: bytes, durable: bool) -> None:
-    """Put `content` at `path` at once and whole; `durable`: it outlives a power cut when this returns. Raises `StorageError`."""
+    """Replace the file atomically. If `durable`, the contents survive a power failure once this returns. Raises `StorageError`."""
     draft = path.with_name(f"{path.name}.new")
     is_there = False
     try:
@@ -57,14 +57,14 @@ def replace_file(path: Path, content: bytes, durable: bool) -> None:
 
 
 def write_all(fd: int, content: bytes) -> None:
-    """Write all of it: the system may take it in parts."""
+    """Write all of `content`, continuing after partial writes."""
     left = memoryview(content)
     while left:
         left = left[os.write(fd, left) :]
 
 
 def sync_folder(folder: Path) -> None:
-    """Make the folder's names durable."""
+    """Flush the directory's entries to disk."""
     fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(fd)
@@ -73,12 +73,12 @@ def sync_folder(folder: Path) -> None:
 
 
 def failed(path: Path, error: OSError) -> StorageError:
-    """The error as one sentence."""
+    """Return a StorageError with a one-line message for a failed write."""
     return StorageError(f"cannot write {path}: {error.strerror or error}")
 
 
 def reason_of(error: StorageError) -> str:
-    """What the system said, in its own words."""
+    """Return the operating system's message for the error."""
     cause = error.__cause__
     return (cause.strerror if isinstance(cause, OSError) else None) or str(error)
 
@@ -100,7 +100,7 @@ def open_regular(path: Path) -> BinaryIO:
 
 
 def is_locked(path: Path) -> bool:
-    """Whether a process holds an exclusive lock on the file. False if it cannot be opened."""
+    """Return whether a process holds an exclusive lock on the file. Returns False if it cannot be opened."""
     try:
         with path.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)

@@ -10,7 +10,7 @@ _ZONE = re.compile(r"[\w.-]+", re.ASCII)
 
 
 def is_host(text: str) -> bool:
-    """Whether the text is an IP address (IPv6 without brackets) or a host name."""
+    """Return whether the text is an IP address (IPv6 without brackets) or a host name."""
     address, has_zone, zone = text.partition("%")
     try:
         ip_address(address)

@@ -30,7 +30,7 @@ def open_session(
     headers: Mapping[str, str] | None = None,
     trace: aiohttp.TraceConfig | None = None,
 ) -> aiohttp.ClientSession:
-    """`tls` is the context for https URLs. `cache_names` keeps addresses for 10 s. A `max_connections` of 0 is unlimited."""
+    """Open a session. `tls` is the context for https, `cache_names` caches DNS for 10 s, and a `max_connections` of 0 is unlimited."""
     connector: aiohttp.BaseConnector
     if unix_socket is not None:
         connector = aiohttp.UnixConnector(unix_socket)
@@ -50,12 +50,12 @@ def open_session(
 
 
 async def read_body(response: aiohttp.ClientResponse, limit_bytes: int) -> bytes:
-    """The first `limit_bytes` of the body. The rest is not read."""
+    """Return the first `limit_bytes` of the body. The rest is not read."""
     return await read_stream(response.content, limit_bytes)
 
 
 async def read_stream(content: aiohttp.StreamReader, limit_bytes: int) -> bytes:
-    """The same for a body without a response object."""
+    """Return the first `limit_bytes` of a stream. The rest is not read."""
     body = bytearray()
     while len(body) < limit_bytes and (part := await content.read(limit_bytes - len(body))):
         body += part
@@ -67,7 +67,7 @@ class _Resolver(AbstractResolver):
         self._resolve = resolve
 
     async def resolve(self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET) -> list[ResolveResult]:
-        """The addresses of both families."""
+        """Return both the IPv4 and the IPv6 addresses, regardless of `family`."""
         del family
         return [
             ResolveResult(

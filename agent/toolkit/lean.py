@@ -14,11 +14,11 @@ from typing import cast
 
 @contextmanager
 def without(library: str) -> Iterator[None]:
-    """Within this, an import of `library` fails as if it were not installed; afterwards it works. One that is imported already stays."""
+    """Make an import of `library` fail within the block, as if it were not installed. Has no effect if it is already imported."""
     if library in sys.modules:
         yield
         return
-    sys.modules[library] = cast("ModuleType", None)  # how Python itself says: do not look for it
+    sys.modules[library] = cast("ModuleType", None)  # None in sys.modules makes the import raise ImportError
     try:
         yield
     finally:

@@ -10,14 +10,14 @@ _MFD_CLOEXEC = 1
 
 
 def memory_file(name: str) -> int:
-    """The descriptor of a new file that exists only in memory. Raises OSError."""
+    """Create a file that exists only in memory, and return its descriptor. Raises OSError."""
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name)
     return _checked(ctypes.CDLL(None, use_errno=True).memfd_create(name.encode(), _MFD_CLOEXEC))
 
 
 def pidfd_open(pid: int) -> int:
-    """As `os.pidfd_open`."""
+    """Return a pidfd for the process, like `os.pidfd_open`."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     return _checked(ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, 0))))

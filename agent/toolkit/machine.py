@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 def machine_id() -> str:
-    """The name of this installation; empty when the machine has none. A clone has the same one."""
+    """Return the ID of this operating system installation, or "" if it has none. A cloned machine has the same ID."""
     try:
         return Path("/etc/machine-id").read_text(encoding="ascii").strip()
     except (OSError, ValueError):
@@ -14,5 +14,5 @@ def machine_id() -> str:
 
 
 def boot_id() -> str:
-    """The kernel's name for this boot; another value means that every deadline of before is void."""
+    """Return the kernel's ID for this boot. If it changes, all earlier deadlines are void."""
     return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()

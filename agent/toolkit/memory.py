@@ -5,16 +5,16 @@ from __future__ import annotations
 import ctypes
 
 ARENA_MAX = -8
-"""mallopt's number for how many pools there are."""
+"""The mallopt parameter for the maximum number of arenas."""
 
 
 def share_one_pool() -> None:
-    """Each thread would get a pool of its own, and keep what is free in it. Call it before there are threads."""
+    """Make all threads share one malloc arena, so that each does not keep its own free memory. Call this before starting threads."""
     _call("mallopt", ARENA_MAX, 1)
 
 
 def give_back() -> None:
-    """Hand what is free to the system. To start takes some megabytes for a moment, which would be kept for good."""
+    """Return free memory to the system. Startup briefly needs several megabytes, which would otherwise never be released."""
     _call("malloc_trim", 0)
 
 

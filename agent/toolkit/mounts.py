@@ -10,7 +10,7 @@ MOUNTS = Path("/proc/self/mounts")
 
 
 def missing_mount(directory: Path, fstab: Path = FSTAB, mounts: Path = MOUNTS) -> Path | None:
-    """The mount point at or above `directory` that is not mounted; None if there is none, or if that cannot be determined. Blocks."""
+    """Return the unmounted mount point at or above `directory`, or None if there is none or that cannot be determined. Blocks."""
     try:
         missing = _mount_points(fstab) - _mount_points(mounts)
     except OSError:

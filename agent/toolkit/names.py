@@ -23,13 +23,13 @@ class UnresolvedName(OSError):
 
 
 def look_up(host: str) -> list[str]:
-    """All addresses of a name, each once. Blocks. Raises OSError or UnicodeError."""
+    """Return the distinct addresses of a host name. Blocks. Raises OSError or UnicodeError."""
     found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     return list(dict.fromkeys(str(entry[4][0]) for entry in found))
 
 
 def is_address(host: str) -> bool:
-    """Whether `host` is a literal IP address."""
+    """Return whether `host` is a literal IP address."""
     try:
         ip_address(host.partition("%")[0])
     except ValueError:
@@ -45,7 +45,7 @@ class Resolver:
         self._pending: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Future[list[str]]] = {}
 
     async def resolve(self, host: str) -> list[str]:
-        """The addresses of `host`, at least one. Raises UnresolvedName."""
+        """Return the addresses of `host`, at least one. Raises UnresolvedName."""
         if is_address(host):
             return [host]
         key = (asyncio.get_running_loop(), host)
@@ -65,7 +65,7 @@ class Resolver:
 
 
 class LastKnown:
-    """Resolves names, and falls back to a name's last addresses when its lookup fails or takes longer than `patience_s`."""
+    """Resolves names, and falls back to a name's last addresses when its lookup fails or takes longer than `timeout_s`."""
 
     def __init__(self, patience_s: float, lookup: Lookup = look_up) -> None:
         self.patience_s = patience_s
@@ -76,11 +76,11 @@ class LastKnown:
         """Names whose last completed lookup failed."""
 
     async def resolve(self, host: str) -> list[str]:
-        """The current or last addresses. Raises UnresolvedName only for a name that has never been resolved."""
+        """Return the current or the last known addresses. Raises UnresolvedName only for a name that has never been resolved."""
         return (await self.find(host))[0]
 
     async def find(self, host: str) -> tuple[list[str], bool]:
-        """The same, and whether the name still resolves."""
+        """Return the addresses as `resolve` does, and whether the name still resolves."""
         if host not in self._known:
             return await self._resolver.resolve(host), True
         with contextlib.suppress(UnresolvedName, TimeoutError):
@@ -89,7 +89,7 @@ class LastKnown:
         return self._known[host], host not in self._lost
 
     def _learn(self, host: str) -> list[str]:
-        """Runs in the lookup's thread, so that a late result counts for the next call."""
+        """Look up a name and store the result. This runs in the lookup's thread, so a late result is available to the next call."""
         try:
             found = self._known[host] = self._lookup(host)
         except (OSError, UnicodeError):
@@ -104,7 +104,7 @@ RESOLVER = Resolver()
 
 
 async def addresses_of(host: str) -> list[str]:
-    """The addresses of a host; an IP address is returned in its canonical form. Raises UnresolvedName."""
+    """Return the addresses of a host. An IP address is returned in its canonical form. Raises UnresolvedName."""
     with contextlib.suppress(ValueError):
         return [str(ip_address(host))]
     return await RESOLVER.resolve(host)

@@ -13,7 +13,7 @@ from agent.toolkit.units import DURATION_PATTERN, SIZE_PATTERN, format_duration,
 
 
 def absolute(path: Path) -> Path:
-    """The path itself; raises ValueError for a relative one: a daemon's working directory is nobody's business."""
+    """Return the path, or raise ValueError if it is relative. A configuration must not depend on the daemon's working directory."""
     if not path.is_absolute():
         hint = "; a variable is written ${HOME}" if str(path)[:1] in "~$" else ""
         raise ValueError(f"expected an absolute path, one that begins with /{hint}")
@@ -21,7 +21,7 @@ def absolute(path: Path) -> Path:
 
 
 def parsed(parse: Callable[[str], object], text: str, expected: str, *, fits: bool = True) -> str:
-    """As `parse` writes it; raises ValueError with what was expected where it does not take the text, or that does not fit."""
+    """Return the text as `parse` formats it. Raises ValueError with the message `expected` if parsing fails or `is_valid` is False."""
     with contextlib.suppress(ValueError):
         if fits:
             return str(parse(text))

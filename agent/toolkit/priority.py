@@ -7,12 +7,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 NICENESS = -15
-"""The thread weighs as much as 28 ordinary ones. The systemd units permit this value with LimitNICE."""
+"""Gives the thread the scheduler weight of 28 ordinary ones. The systemd units permit this value with LimitNICE."""
 
 
 @contextmanager
 def high_priority() -> Iterator[None]:
-    """Does nothing without CAP_SYS_NICE or a sufficient RLIMIT_NICE, or if the operator has chosen a priority or a scheduling policy."""
+    """Raise this thread's priority within the block.
+
+    Does nothing without CAP_SYS_NICE or a sufficient RLIMIT_NICE, or if the operator has chosen a priority or a scheduling policy.
+    """
     is_raised = _raise_priority()
     try:
         yield

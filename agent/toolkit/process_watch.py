@@ -16,7 +16,7 @@ from agent.toolkit.processes import STARTED, stat_fields
 
 
 def process_start_time(pid: int) -> int | None:
-    """When the process began, in clock ticks since boot; None: there is no such process."""
+    """Return the process's start time in clock ticks since boot, or None if there is no such process."""
     try:
         return int(stat_fields(pid)[STARTED])
     except OSError:
@@ -42,14 +42,14 @@ class ProcessWatch:
         self._watches: dict[int, tuple[asyncio.AbstractEventLoop, Callable[[], None]]] = {}
 
     def watch(self, pid: int, callback: Callable[[], None], start_time_ticks: int | None = None) -> Callable[[], None]:
-        """Call `callback` once, from the loop, when the process ends; soon if it has ended already. Returns what gives the watch up.
+        """Call `callback` once from the event loop when the process exits, or soon if it already has. Return a function that cancels this.
 
-        `start_time_ticks`: the process that is meant; without it, whichever has the pid now. Raises OSError when the kernel grants no
-        watch (no file descriptors left).
+        `start_time_ticks` identifies the process; without it, the one that has the pid now is watched. Raises OSError if the kernel refuses
+        the watch, for example because no file descriptors are left.
         """
         loop = asyncio.get_running_loop()
         try:
-            # First the descriptor, then the look: so the start time that is compared is of the process that the descriptor holds, or later.
+            # Open the pidfd before reading the start time. If the time then matches, the pidfd refers to the intended process.
             descriptor = pidfd_open(pid)
         except ProcessLookupError:
             return loop.call_soon(callback).cancel
@@ -62,7 +62,7 @@ class ProcessWatch:
         return lambda: self._give_up(descriptor) if self._watches.get(descriptor) is watched else None
 
     def close(self) -> None:
-        """Give up all watches; their callbacks are not called."""
+        """Cancel all watches without calling their callbacks."""
         for descriptor in tuple(self._watches):
             self._give_up(descriptor)
 

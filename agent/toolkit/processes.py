@@ -13,7 +13,7 @@ from pathlib import Path
 from agent.toolkit.machine import boot_id
 
 STARTED = 19
-"""Which of the fields says when the process began, in clock ticks since the boot."""
+"""The position of the start time, in clock ticks since boot, in the result of `stat_fields`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,27 +27,27 @@ class Life:
 
 
 def stat_fields(pid: int | str) -> list[bytes]:
-    """What /proc/PID/stat says after the name in brackets, which may hold anything: state, parent and so on. Raises OSError."""
+    """Return the fields of /proc/PID/stat after the command name, which may contain any character. Raises OSError."""
     return Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
 
 
 def cpu_time_s(fields: list[bytes]) -> float:
-    """User and system time in the result of `stat_fields`."""
+    """Return the sum of the user and system time in a result of `stat_fields`."""
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def own_life() -> Life:
-    """The life of this process."""
+    """Return the identity of this process."""
     return life_of(os.getpid())
 
 
 def life_of(pid: int) -> Life:
-    """Raises OSError if there is no such process."""
+    """Return the identity of a process. Raises OSError if there is no such process."""
     return Life(pid, int(stat_fields(pid)[STARTED]), boot_id(), _namespace())
 
 
 def is_over(life: Life, here: Life) -> bool:
-    """Whether that process is gone, as seen from the process `here`. A zombie is gone: it runs no code."""
+    """Return whether `process` has exited, as far as `observer` can tell. A zombie counts as exited, because it runs no code."""
     if life.boot != here.boot:
         return True
     if life.namespace != here.namespace:
@@ -63,7 +63,7 @@ def is_over(life: Life, here: Life) -> bool:
 
 def _namespace() -> str:
     names = []
-    for kind in ("pid", "time"):  # ticks since boot are told differently in another time namespace
+    for kind in ("pid", "time"):  # ticks since boot differ between time namespaces
         with contextlib.suppress(OSError):
             names.append(str(Path(f"/proc/self/ns/{kind}").readlink()))
     return " ".join(names)

@@ -13,7 +13,7 @@ from typing import Generic, TypeVar
 
 T = TypeVar("T")
 FileSignature = tuple[tuple[int, ...] | None, ...]
-"""What tells one state of the files from another."""
+"""The metadata of the files, which changes whenever one of them does."""
 
 log = logging.getLogger(__name__)
 
@@ -28,7 +28,7 @@ class ReloadingFile(Generic[T]):
         self._told: FileSignature | None = None
 
     def get(self) -> T:
-        """What the files say now, or said last. Raises what `make` raises as long as they never said anything."""
+        """Return the value for the current files, or the last good value. If there has never been one, the error of `make` is raised."""
         seen = tuple(_look_at(file) for file in self._files)
         if self._kept is not None and self._kept[0] == seen:
             return self._kept[1]

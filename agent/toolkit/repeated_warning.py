@@ -22,12 +22,12 @@ class RepeatedWarning:
         self._told: Instant | None = None
 
     def tell(self, reason: str) -> None:
-        """It is there, or still there."""
+        """Log the problem, unless it was logged within REPEAT_INTERVAL_S."""
         now = self._clock.now()
         if self._told is None or observer_elapsed_s(self._told, now) >= TELL_AGAIN_S:
             log.warning(self._event, group=self._group, reason=reason)
             self._told = now
 
     def over(self) -> None:
-        """It is gone: the next one is news."""
+        """Note that the problem is resolved, so that its next occurrence is logged immediately."""
         self._told = None

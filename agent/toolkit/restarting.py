@@ -13,12 +13,12 @@ RESTART_S = 5.0
 
 
 def start_loop(run: Callable[[], Awaitable[None]], name: str) -> asyncio.Task[None]:
-    """Start a task that nothing awaits. A plain task would end at its first exception, without a log line."""
+    """Start a background task that restarts after errors. A plain task that nothing awaits would end silently at its first exception."""
     return asyncio.create_task(keep_running(run, RESTART_S, "task.failed", task=name), name=name)
 
 
 async def keep_running(run: Callable[[], Awaitable[None]], pause_s: float, event: str, **context: str) -> None:
-    """Run it until it returns. After an exception, log `event` with the traceback and start it again after `pause_s`."""
+    """Call `run` until it returns. After an exception, log `event` with the traceback and call it again after `delay_s`."""
     while True:
         try:
             return await run()

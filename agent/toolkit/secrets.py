@@ -30,7 +30,7 @@ _SECRET_TEXT = re.compile(
 
 
 def hide_secrets(text: str) -> str:
-    """The text without passwords in connection strings and URLs, and without tokens."""
+    """Return the text with tokens, and passwords in connection strings and URLs, masked."""
 
     def mask(found: re.Match[str]) -> str:
         return f"{found[1] or found[3] or found[5]}{MASK}"
@@ -39,12 +39,12 @@ def hide_secrets(text: str) -> str:
 
 
 def is_secret_key(key: str) -> bool:
-    """Whether a value under this key must never be quoted. `password_file` is a path and may be."""
+    """Return whether a value under this key must never be quoted. `password_file` is only a path, so it may be."""
     return _SECRET_KEY.search(key) is not None
 
 
 def read_secret(file: Path, *, trim: bool = False) -> str:
-    """The file's first line. Blanks at its ends are part of it, unless `trim` is set. Raises ConfigurationError, which names the file."""
+    """Return the file's first line, with surrounding whitespace unless `trim` is set. Raises ConfigurationError, which names the file."""
     try:
         with open(file, "rb", opener=open_without_waiting) as opened:
             line = opened.readline(LONGEST_SECRET_BYTES + 8).removeprefix(codecs.BOM_UTF8).rstrip(b"\n").partition(b"\r")[0]
@@ -64,7 +64,7 @@ def read_secret(file: Path, *, trim: bool = False) -> str:
 
 
 def current_secret(file: Path, *, trim: bool = False) -> str:
-    """The same, at the cost of one `stat`. A file that has become unusable still gives its previous secret."""
+    """Return the secret like `read_secret`, but cached at the cost of one `stat`. If the file becomes unusable, the last one is kept."""
     return _reloading_secret(file, trim).get()
 
 
@@ -74,7 +74,7 @@ def _reloading_secret(file: Path, trim: bool) -> ReloadingFile[str]:
 
 
 def read_private_file(file: Path, most_bytes: int, otherwise: str) -> str:
-    """The text of a file that holds several secrets. A file that every user may read is refused."""
+    """Return the text of a file that holds several secrets. Raises ConfigurationError if all users can access it."""
     exposed = exposure(file)
     if exposed is not None:
         raise ConfigurationError((exposed,))
@@ -82,7 +82,7 @@ def read_private_file(file: Path, most_bytes: int, otherwise: str) -> str:
 
 
 def read_small_file(file: Path, most_bytes: int, otherwise: str) -> str:
-    """The file's text. Raises ConfigurationError with one line; `otherwise` says what was expected of a file over `most_bytes`."""
+    """Return the file's text. Raises ConfigurationError with one line, which ends with `size_hint` if the file exceeds `max_bytes`."""
     try:
         with open(file, "rb", opener=open_without_waiting) as opened:
             content = opened.read(most_bytes + 1)
@@ -91,13 +91,13 @@ def read_small_file(file: Path, most_bytes: int, otherwise: str) -> str:
     if len(content) > most_bytes:
         raise ConfigurationError((f"{file}: the file is larger than {size_text(most_bytes)}; {otherwise}",))
     try:
-        return content.decode("utf-8-sig")  # a mark that Windows puts before the text is no part of it
+        return content.decode("utf-8-sig")  # strips the byte order mark that Windows adds
     except UnicodeDecodeError:
         raise ConfigurationError((f"{file}: invalid UTF-8",)) from None
 
 
 def exposure(file: Path) -> str | None:
-    """A warning when users other than the owner and its group may read the file; None when not, or when nobody can tell."""
+    """Return a warning if users other than the owner and group can access the file. Return None if not, or if its mode is unknown."""
     try:
         mode = stat.S_IMODE(file.stat().st_mode)
     except OSError:

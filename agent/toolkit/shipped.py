@@ -9,13 +9,13 @@ _PLACES = ("alerts", "grafana", *(f"config/{name}" for name in _IN_CONFIG))
 
 
 def directory() -> Path:
-    """agent/shipped in an installed wheel, otherwise the repository."""
+    """Return the directory of the shipped files: agent/shipped in an installed wheel, otherwise the repository."""
     package = Path(__file__).parents[1]
     return package / "shipped" if (package / "shipped").is_dir() else package.parent
 
 
 def paths_below(root: Path) -> list[PurePosixPath]:
-    """The relative paths of all files, sorted, without the tests of the alerting rules."""
+    """Return the sorted relative paths of all shipped files, without the tests of the alerting rules."""
     found = (path for place in _PLACES for path in (root / place, *(root / place).rglob("*")) if path.is_file())
     relative = (PurePosixPath(path.relative_to(root)) for path in found)
     return sorted(path for path in relative if not {"tests", "__pycache__"} & set(path.parts))

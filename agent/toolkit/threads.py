@@ -1,8 +1,8 @@
 """Threads for blocking calls: one for a single call, or a `Worker` that runs jobs in order. Disk I/O never blocks the event loop.
 
-A disk can hang for minutes. The caller then gets `LateAnswer` at its deadline, which says whether the job was stopped before its change
-(`undone`) or may still complete. A job whose caller has stopped waiting never starts. The queue is bounded and the thread is a daemon, so a
-hung disk never keeps the agent from exiting.
+A disk can hang for minutes. The caller then gets `JobTimeout` at its deadline, which shows whether the job was stopped before its change
+(`was_cancelled`) or may still complete. A job whose caller has stopped waiting never starts. The queue is bounded and the thread is a
+daemon, so a hung disk never keeps the agent from exiting.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ T = TypeVar("T")
 
 
 def in_thread(work: Callable[[], T], name: str = "call") -> asyncio.Future[T]:
-    """What `work` gives or raises. It has a thread of its own, which may hang and keeps nobody from exiting.
+    """Run `work` in a new daemon thread, and return a future for its result. If it hangs, the agent can still exit.
 
-    Whoever waits keeps the deadline; what nobody waits for any more ends by itself.
+    The caller enforces the deadline. Work that is no longer awaited runs to its end, and its result is discarded.
     """
     loop = asyncio.get_running_loop()
     answer: asyncio.Future[T] = loop.create_future()
@@ -31,7 +31,7 @@ def in_thread(work: Callable[[], T], name: str = "call") -> asyncio.Future[T]:
     def run() -> None:
         try:
             settle = partial(answer.set_result, work())
-        except Exception as error:  # noqa: BLE001 - it is handed to whoever waits
+        except Exception as error:  # noqa: BLE001 - it is passed to the waiter
             settle = partial(answer.set_exception, error)
         _deliver(loop, answer, settle)
 
@@ -40,7 +40,7 @@ def in_thread(work: Callable[[], T], name: str = "call") -> asyncio.Future[T]:
 
 
 class LateAnswer(Exception):
-    """The job timed out. If `undone`, it changed nothing and never will; otherwise it may still complete."""
+    """The job timed out. If `was_cancelled`, it changed nothing and never will; otherwise it may still complete."""
 
     def __init__(self, undone: bool) -> None:
         super().__init__("the job timed out")
@@ -64,14 +64,14 @@ class Ticket:
         return self._withdrawn
 
     def claim(self) -> None:
-        """Call right before the change becomes final. Raises `Withdrawn`."""
+        """Claim the right to commit. Call this immediately before the change becomes final. Raises `Withdrawn`."""
         with self._lock:
             if self._withdrawn:
                 raise Withdrawn
             self._claimed = True
 
     def withdraw(self) -> bool:
-        """Stop the job if it has not claimed yet; whether it was stopped."""
+        """Stop the job unless it has already claimed the ticket, and return whether it was stopped."""
         with self._lock:
             self._withdrawn = not self._claimed
             return self._withdrawn
@@ -86,7 +86,7 @@ class Worker:
         self._stopped = False
 
     async def run(self, work: Callable[[Ticket], T], timeout_s: float) -> T:
-        """The result of `work`, done in the thread. Raises what it raises, or `LateAnswer`: at once when the queue is full."""
+        """Run `work` in the thread, and return its result or raise its error. Raises `JobTimeout` on a timeout, or if the queue is full."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
         ticket = Ticket()
@@ -96,7 +96,7 @@ class Worker:
                 return
             try:
                 result = work(ticket)
-            except Exception as error:  # noqa: BLE001 - it is handed to whoever waits
+            except Exception as error:  # noqa: BLE001 - it is passed to the waiter
                 _deliver(loop, future, partial(future.set_exception, error))
             else:
                 _deliver(loop, future, partial(future.set_result, result))
@@ -113,19 +113,19 @@ class Worker:
             future.cancel()
 
     def post(self, job: Callable[[], object]) -> bool:
-        """Do `job` later, for nobody in particular; it must not raise. False: the queue is full, it will not be done."""
+        """Queue a job without waiting for it. The job must not raise. Return False if the queue is full or the worker has stopped."""
         if self._stopped:
             return False
         try:
             self._jobs.put_nowait(job)
         except queue.Full:
             return False
-        with contextlib.suppress(RuntimeError):  # it runs already
+        with contextlib.suppress(RuntimeError):  # the thread is already running
             self._thread.start()
         return True
 
     def stop(self) -> None:
-        """End the thread after the job it is doing; what still waits is not done."""
+        """Stop the thread after its current job. Queued jobs are not run."""
         self._stopped = True
         with contextlib.suppress(queue.Full):
             self._jobs.put_nowait(lambda: None)
@@ -140,5 +140,5 @@ def _deliver(loop: asyncio.AbstractEventLoop, future: asyncio.Future[T], settle:
         if not future.done():
             settle()
 
-    with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits
+    with contextlib.suppress(RuntimeError):  # the loop is closed, so there is no waiter
         loop.call_soon_threadsafe(settle_if_awaited)

@@ -47,7 +47,7 @@ AMBIGUOUS_ZONES = {
 
 
 def parse_time(text: str) -> float:
-    """Unix time. It accepts ISO 8601, what PostgreSQL prints, and what `format_time` prints. Raises ValueError."""
+    """Parse ISO 8601, PostgreSQL's format or the output of `format_time`, and return the Unix time. Raises ValueError."""
     match = _TIME.fullmatch(text.strip())
     shown = f'"{clean(text, 60)}"'
     if match is None:
@@ -68,5 +68,5 @@ def parse_time(text: str) -> float:
 
 
 def format_time(wall_s: float) -> str:
-    """In UTC, with a fraction of a second only if there is one."""
+    """Format a Unix time in UTC, with a fraction of a second only if there is one."""
     return f"{datetime.fromtimestamp(wall_s, UTC).replace(tzinfo=None).isoformat(' ')}Z"

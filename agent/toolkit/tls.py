@@ -48,12 +48,12 @@ class Tls:
     """Further certificates to trust."""
 
     def context(self) -> ReloadingTlsContext:
-        """The shared context for these settings. Raises TlsError if its files have never been usable."""
+        """Return the shared context for these settings. Raises TlsError if its files have never been usable."""
         system_file = ssl.get_default_verify_paths().cafile if self.verify and self.ca is None else None
         return _shared_context(self, None if system_file is None else Path(system_file))
 
     def load(self) -> ssl.SSLContext:
-        """A new context from the files as they are now, for a blocking socket. The caller sends `server_name`. Raises TlsError."""
+        """Build a new context from the current files, for a blocking socket. The caller must send `server_name`. Raises TlsError."""
         return _client_context(self)
 
 
@@ -64,7 +64,7 @@ def _shared_context(tls: Tls, system_file: Path | None) -> ReloadingTlsContext:
 
 
 def server_context(cert: Path, key: Path, client_ca: Path | None) -> ReloadingTlsContext:
-    """The server's side. With `client_ca`, clients must present a certificate. Raises TlsError."""
+    """Return a server's context. With `client_ca`, clients must present a certificate. Raises TlsError."""
 
     def build() -> ssl.SSLContext:
         context = _new_context(ssl.PROTOCOL_TLS_SERVER)
@@ -84,7 +84,7 @@ class ReloadingTlsContext(ssl.SSLContext):
     _server_name: str | None
 
     def __new__(cls, files: Sequence[Path], build: Callable[[], ssl.SSLContext], server_name: str | None = None) -> Self:
-        """Raises what `build` raises."""
+        """Create the context and load its files once. Errors from `build` are raised."""
         context = super().__new__(cls, ssl.PROTOCOL_TLS_CLIENT)
         context._current = ReloadingFile(files, build)
         context._server_name = server_name
@@ -92,7 +92,7 @@ class ReloadingTlsContext(ssl.SSLContext):
         return context
 
     def latest(self) -> ssl.SSLContext:
-        """The context of the next connection."""
+        """Return the context for the next connection."""
         return self._current.get()
 
     def wrap_bio(
@@ -103,12 +103,12 @@ class ReloadingTlsContext(ssl.SSLContext):
         server_hostname: str | bytes | None = None,
         session: ssl.SSLSession | None = None,
     ) -> ssl.SSLObject:
-        """Called by asyncio for each connection."""
+        """Wrap a connection with the latest context. asyncio calls this for each connection."""
         return self.latest().wrap_bio(incoming, outgoing, server_side, self._server_name or server_hostname, session)
 
 
 def _new_context(protocol: ssl._SSLMethod) -> ssl.SSLContext:
-    """Verifies as curl and Go do: any certificate in a CA file is a trust anchor, and RFC 5280 is not enforced to the letter.
+    """Return a context that verifies as curl and Go do: any certificate in a CA file is a trust anchor, and RFC 5280 is not strict.
 
     `ssl.create_default_context` sets VERIFY_X509_STRICT from Python 3.13 on, which rejects a CA made by a plain `openssl req -x509`.
     """
@@ -151,13 +151,16 @@ def _load_certificate(context: ssl.SSLContext, cert: Pem, key: Pem | None) -> No
 
 
 def _refuse_passphrase() -> str:
-    """Without a callback, OpenSSL would prompt on the terminal."""
+    """Reject an encrypted key. Without this callback, OpenSSL would prompt for the passphrase on the terminal."""
     raise OSError(0, "the key is protected by a passphrase")
 
 
 @contextmanager
 def _as_file(pem: Pem) -> Iterator[Path]:
-    """OpenSSL reads keys only from files, and would wait forever for a named pipe. Inline data never reaches a disk."""
+    """Yield a path for the PEM data, because OpenSSL reads keys only from files.
+
+    Inline data never reaches a disk. A named pipe is rejected, because OpenSSL would wait for it forever.
+    """
     if isinstance(pem, Path):
         open_regular(pem).close()
         yield pem

@@ -71,6 +71,6 @@ class PostgresTls(BaseModel):
 
     @property
     def parameters(self) -> dict[str, str]:
-        """As connection string parameters."""
+        """The settings as connection string parameters."""
         files = {"sslrootcert": self.ca, "sslcert": self.cert, "sslkey": self.key}
         return {"sslmode": self.mode, **{name: str(file) for name, file in files.items() if file is not None}}

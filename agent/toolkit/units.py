@@ -24,7 +24,7 @@ _SIZE_WANTED = "expected a size with a unit, such as 64kB, 16MiB or 1GiB"
 
 
 def parse_duration_s(written: object) -> float:
-    """Seconds of `500ms`, `5s`, `2m`, `1.5h`, `30d`. A float was parsed before, and is returned as it is. Raises ValueError."""
+    """Parse a duration such as `500ms`, `1.5h` or `30d` into seconds. A float is already parsed, and is returned. Raises ValueError."""
     if isinstance(written, float):
         return written
     number, unit = _quantity(written, tuple(SECONDS_PER_UNIT), _DURATION_WANTED)
@@ -35,7 +35,7 @@ def parse_duration_s(written: object) -> float:
 
 
 def parse_size_bytes(written: object) -> int:
-    """Bytes of `64kB`, `16MiB`, `1.5GiB`. Raises ValueError with one sentence, also when it is no whole number of bytes."""
+    """Parse a size such as `64kB` or `1.5GiB` into bytes. Raises ValueError if it is invalid or not a whole number of bytes."""
     number, unit = _quantity(written, tuple(BYTES_PER_UNIT), _SIZE_WANTED)
     size_bytes = number * BYTES_PER_UNIT[unit]
     if size_bytes != size_bytes.to_integral_value():
@@ -46,7 +46,7 @@ def parse_size_bytes(written: object) -> int:
 
 
 def format_duration(seconds: float) -> str:
-    """The duration in the largest unit that needs no fraction, else in the smallest. `parse_duration_s` gives the same float back."""
+    """Format a duration in the largest unit that needs no fraction, or else in ms. `parse_duration_s` restores the exact value."""
     exact = Decimal(repr(float(seconds)))
     for unit in ("h", "m", "s", "ms"):
         amount = exact / SECONDS_PER_UNIT[unit]
@@ -56,7 +56,7 @@ def format_duration(seconds: float) -> str:
 
 
 def format_size(size_bytes: int) -> str:
-    """The size in the largest unit that needs no fraction. `parse_size_bytes` gives the same number back."""
+    """Format a size in the largest unit that needs no fraction. `parse_size_bytes` restores the exact value."""
     for unit, factor in sorted(BYTES_PER_UNIT.items(), key=lambda pair: -pair[1]):
         if size_bytes >= factor and size_bytes % factor == 0:
             return f"{size_bytes // factor}{unit}"

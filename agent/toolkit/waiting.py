@@ -11,7 +11,7 @@ T = TypeVar("T")
 async def wait_for_event(bell: asyncio.Event, within_s: float) -> None:
     """Wait until the event is set. The timeout also sets it, which suits loops that continue either way and then clear it.
 
-    A fifth of the cost of `asyncio.timeout`, which has to cancel its task and to take that back.
+    This costs a fifth as much as `asyncio.timeout`, which has to cancel and then uncancel its task.
     """
     if bell.is_set():
         return
@@ -23,7 +23,7 @@ async def wait_for_event(bell: asyncio.Event, within_s: float) -> None:
 
 
 async def wait_for_future(future: asyncio.Future[Any], within_s: float | None) -> None:
-    """`asyncio.wait` for a single future, without its sets and counters. Neither the timeout nor a cancellation cancels the future."""
+    """Wait for one future, more cheaply than `asyncio.wait`. Neither the timeout nor a cancellation cancels the future."""
     if future.done():
         return
     loop = future.get_loop()
@@ -44,7 +44,10 @@ async def wait_for_future(future: asyncio.Future[Any], within_s: float | None) -
 
 
 async def shielded(future: asyncio.Future[T]) -> T:
-    """Like `asyncio.shield`, which from Python 3.14 on logs a traceback if the future fails after its waiter was cancelled."""
+    """Await the future without ever cancelling it.
+
+    This replaces `asyncio.shield`, which from Python 3.14 on logs a traceback if the future fails after its waiter was cancelled.
+    """
     if not future.done():
         future.add_done_callback(lambda done: done.cancelled() or done.exception())
         await wait_for_future(future, None)

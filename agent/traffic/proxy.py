@@ -16,12 +16,12 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.words import clean
 
 RETRY_S = 5.0
-"""Between two attempts at the same update. An attempt may run a command."""
+"""The interval between attempts at the same update. An attempt may run a command."""
 MAX_PROBLEM = 300
 
 
 class OwnProxy:
-    """`slow_s` is None if latency is not compared. Unless `is_counted`, the proxy's counters are not read."""
+    """This node's proxy. `slow_s` is None if latency is not compared. The proxy's counters are read only if `is_counted`."""
 
     def __init__(self, proxy: WeightedProxy[Any], clock: Clock, slow_s: float | None, *, is_counted: bool) -> None:
         self._proxy = proxy
@@ -33,7 +33,7 @@ class OwnProxy:
         self._baseline: Mapping[str, Counts] = {}
 
     async def poll(self, state: SplitState, before: ProxyReport) -> ProxyReport:
-        """`before` is the previous report, also that of an earlier agent process, whose counts are continued."""
+        """Apply the weights and return a new report. It continues the counts of `previous`, which may be from an earlier agent process."""
         report = replace(await self._apply(state.weights), serial=state.serial, abandoned_job=state.abandoned_job)
         if before.serial != state.serial:
             self._baseline = {}
@@ -44,7 +44,7 @@ class OwnProxy:
         return await self._counted(report, before) if self._is_counted else report
 
     async def _read(self) -> tuple[ProxyState, str]:
-        """The state, or an empty one with the error."""
+        """Return the proxy's state and "", or an empty state and the error."""
         try:
             return await self._proxy.read(), ""
         except ActionError as error:
@@ -75,7 +75,7 @@ class OwnProxy:
         )
 
     async def _update(self, target: Weights, *, is_loaded: bool) -> str:
-        """The error, if it fails. A proxy may still load the weights after the timeout."""
+        """Apply the weights, and return the error or "". After a timeout, the proxy may still load them."""
         if is_loaded:
             self._failure = None
         if self._failure is not None and target == self._attempted and observer_elapsed_s(self._failure[0], self._clock.now()) < RETRY_S:

@@ -38,7 +38,7 @@ class Traffic:
         return any(split.is_connected is False for split in self.splits.values())
 
     async def take(self, configuration: Configuration) -> None:
-        """Use this configuration from now on. The proxy of a split that was removed keeps its weights."""
+        """Apply a new configuration. The proxy of a split that was removed keeps its weights."""
         near = nodes_sharing_coordinator(configuration, self._tools.node)
         names = [name for name in configuration.traffic if proxy_nodes(configuration, name)[0] in near]
         for name in self.splits.keys() - names:
@@ -58,7 +58,7 @@ class Traffic:
 
     @property
     def status(self) -> tuple[TrafficStatus, ...]:
-        """From memory."""
+        """The status of each split, from memory without any request."""
         return tuple(split.status() for _, split in sorted(self.splits.items()))
 
     async def stop(self) -> None:

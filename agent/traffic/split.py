@@ -44,7 +44,7 @@ class TrafficSplit:
         self.name = name
         self.store = SplitStore(tools.coordinator, name)
         self.keys: SplitKeys | None = None
-        """As last read, however long ago."""
+        """The split's keys at the last read, however long ago that was."""
         self.is_connected: bool | None = None
         """Whether the coordinator answered the last request; None before the first."""
         self._file = StateFile(tools.directory, name)
@@ -94,10 +94,10 @@ class TrafficSplit:
             await asyncio.wait({self._task}, timeout=STOP_S)
         self._file.close()
 
-    # -------------------------------------------------------------- what is known
+    # -------------------------------------------------------------- state
 
     def hear(self, snapshot: Snapshot | None) -> None:
-        """None: the coordinator did not answer."""
+        """Apply a read of the traffic keys. `snapshot` is None if the coordinator did not respond."""
         self.is_connected = snapshot is not None
         if snapshot is None:
             return
@@ -112,7 +112,7 @@ class TrafficSplit:
             self._bell.set()
 
     def report_age_s(self, node: str) -> float | None:
-        """None if this agent has not seen the node's report change."""
+        """Return the time since the node's report last changed, or None if this agent has not seen it change."""
         changed = self._report_changed.get(node)
         return None if changed is None else observer_elapsed_s(changed, self._tools.clock.now())
 
@@ -166,7 +166,12 @@ class TrafficSplit:
 
     def _proxy_status(self, node: str) -> ProxyStatus:
         is_own = node == self._tools.node
-        report = self._report if is_own else None if self.keys is None else self.keys.reports.get(node)
+        if is_own:
+            report = self._report
+        elif self.keys is None:
+            report = None
+        else:
+            report = self.keys.reports.get(node)
         is_reporting = is_own or (self.is_connected is True and node in self._tools.gates.living())
         problem = "" if report is None else report.problem
         if not is_reporting and self.is_connected and (report is None or report.problem or report.wanted != self._state.weights):
@@ -176,7 +181,7 @@ class TrafficSplit:
         report = report or ProxyReport()
         return ProxyStatus(node, report.actual, report.serial, is_reporting, problem, report.outage if is_reporting else "")
 
-    # -------------------------------------------------------------- following
+    # -------------------------------------------------------------- applying the weights
 
     async def _run(self) -> None:
         while True:
@@ -213,10 +218,10 @@ class TrafficSplit:
         if state.weights != before.weights:
             audit.note(EventKind.TRAFFIC_CHANGED, None, None, f"traffic {self.name}: {weights_text(state.weights)}", traffic=self.name)
 
-    # -------------------------------------------------------------- by hand
+    # -------------------------------------------------------------- operator requests
 
     async def set_weights(self, given: Weights | None, who: str, why: str, *, is_forced: bool) -> int:
-        """Store an operator's weights, or with None end an override, and return the serial. An open rollout then ends as aborted."""
+        """Store an operator's weights, or end an override if they are None. Return the new serial. An open rollout ends as aborted."""
         if given is None and self.spec.balance_hold_s is None:
             raise RequestRefused(f"{self.name} has no `balance`, so there is no override to release")
         try:
@@ -231,8 +236,10 @@ class TrafficSplit:
             active = max(self.spec.sides, key=lambda side: (weights.get(side, 0), side == stored.active))
             serial = max(stored.serial, keys.shared.highest_serial, self._state.serial) + 1
             rollouts = {side: each for side, each in stored.rollouts.items() if not (each.is_rejected and weights.get(side))}
-            if stored.is_provisional and (new := self.spec.other(stored.active)) in rollouts and not weights.get(new):
-                rollouts[new] = replace(rollouts[new], outcome="aborted")
+            if stored.is_provisional:
+                new = self.spec.other(stored.active)
+                if new in rollouts and not weights.get(new):
+                    rollouts[new] = replace(rollouts[new], outcome="aborted")
             if await self.store.write(TrafficRecord(serial, active, weights, who=who, why=why, rollouts=rollouts), keys.index):
                 return serial
         raise RequestRefused("the weights were changed concurrently. Try again")

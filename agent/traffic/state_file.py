@@ -17,7 +17,7 @@ TIMEOUT_S = 2.0
 
 
 class StateFile:
-    """A failing disk never stops a change of the weights."""
+    """The file that stores a split's state. A failing disk never stops a change of the weights."""
 
     def __init__(self, directory: Path, split: str) -> None:
         self._path = directory / "traffic" / f"{split}.json"

@@ -1,4 +1,4 @@
-"""What a traffic split gets from the agent."""
+"""The dependencies that the agent passes to traffic splits."""
 
 from __future__ import annotations
 

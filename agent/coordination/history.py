@@ -87,7 +87,7 @@ class HistoryEntry:
     duration_s: float
     timeline: int | None
     lost_bytes: int | None
-    """Acknowledged WAL that the new primary lacks, measured against the last renewal, so a lower bound. None: not known."""
+    """Acknowledged WAL that the new primary lacks, measured against the last renewal, so a lower bound. None if unknown."""
     sentence: str
     steps: tuple[HistoryStep, ...] = ()
     """The steps that led to this leader, in chronological order. Empty if they are unknown."""

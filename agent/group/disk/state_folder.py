@@ -109,7 +109,7 @@ class GroupState:
     recovered_epoch: int = 0
     """The last recovery that was found in `coordinator`."""
     site: str = ""
-    """The site whose coordinator this node uses; empty: the group has not moved."""
+    """The site whose coordinator this node uses, or "" if the group has not moved."""
     move_epoch: int = 0
     """See `View.move_epoch`."""
     writer: Writer | None = None

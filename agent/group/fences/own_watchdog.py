@@ -1,4 +1,4 @@
-"""This node's watchdog settings: whether one is required, who starts it, and which device it feeds. Pure."""
+"""This node's watchdog settings: whether one is required, what starts it, and which device it feeds. Pure."""
 
 from __future__ import annotations
 

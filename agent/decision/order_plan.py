@@ -25,9 +25,9 @@ from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.words import size_text
 
 EPOCH_MARGIN = 1000
-"""Nodes that are assumed down may have begun epochs that no other node knows."""
+"""Added to the epoch of a recovery, because nodes that are assumed down may have begun epochs that no other node knows."""
 MAX_CLOCK_SKEW_S = 3600.0
-"""A commit time that is further in the future is not shown."""
+"""A commit time that is further than this in the future is not shown."""
 RUNNING = (ServiceState.STANDBY, ServiceState.PRIMARY)
 
 
@@ -41,11 +41,14 @@ class OrderPlan:
     steps: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     token: str = ""
-    """Changes whenever the operator would have to confirm again. It is valid only on the node that made the plan."""
+    """Changes whenever the operator would have to confirm the plan again. It is valid only on the node that made the plan."""
 
 
 def plan(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
-    """`wall_s` dates the loss for people and ranks recoveries. No wait depends on it."""
+    """Return the plan for a request, or the reason for refusing it.
+
+    `wall_s` is used to date the loss for the operator and to rank recoveries. No wait depends on it.
+    """
     request = replace(request, assume_down=tuple(sorted({node for name in request.assume_down for node in _nodes_named(ctx, name)})))
     ctx = for_order(ctx, request)
     planner = {OrderKind.FAILOVER: _failover, OrderKind.RECOVER: _recovery, OrderKind.REINIT: _reinit}[request.kind]
@@ -59,13 +62,18 @@ def for_order(ctx: Context, request: OrderRequest) -> Context:
 
 
 def _nodes_named(ctx: Context, name: str) -> tuple[str, ...]:
-    """The nodes of the site with this name, or else the name itself."""
+    """Return the nodes of the site with this name, or else the name itself."""
     return (() if ctx.group.sites is None else ctx.group.sites.nodes_in(name)) or (name,)
 
 
 def _token(ctx: Context, order: Order) -> str:
-    """The size of a loss counts only while no primary makes it grow."""
-    size = None if order.loss is None else 0 if running_primary(ctx) else order.loss.lost_bytes or 0
+    """Return a digest of the facts that the operator confirms. The size of a loss counts only while no primary makes it grow."""
+    if order.loss is None:
+        size = None
+    elif running_primary(ctx):
+        size = 0
+    else:
+        size = order.loss.lost_bytes or 0
     heard = [moment.boot_ns for node in order.request.assume_down for moment in order_checks.signs_of_life(ctx, node)]
     facts = (order.request, order_checks.highest_epoch(ctx), order.nonce, order.nodes, order.keeps_primary, order.copy_all, order.modes)
     return hashlib.blake2s(repr((facts, size, heard)).encode(), digest_size=8).hexdigest()
@@ -86,7 +94,7 @@ def _failover(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
 
 
 def _replayed(member: MemberView) -> Position | None:
-    """The final position can be below the received one, which may end inside a record."""
+    """Return the position that the member has replayed. Its final position can be below the received one, which may end inside a record."""
     return None if member.position is None else replace(member.position, lsn=member.position.lsn - (member.replay_lag_bytes or 0))
 
 
@@ -112,7 +120,7 @@ def _promotion_warnings(ctx: Context, named: MemberView) -> Iterator[str]:
 
 
 def _strict_warning(ctx: Context, order: Order) -> Iterator[str]:
-    """In strict mode the new primary acknowledges no commit until another member can be its synchronous standby."""
+    """Yield a warning if, in strict mode, commits will wait because no member can be the new primary's synchronous standby."""
     if not ctx.group.is_strict:
         return
     named = ctx.view.members[order.request.node]
@@ -125,24 +133,26 @@ def _strict_warning(ctx: Context, order: Order) -> Iterator[str]:
         )
 
 
-# ------------------------------------------------------------------ the loss
+# ------------------------------------------------------------------ data loss
 
 
 def _others(ctx: Context, nodes: Mapping[str, MemberView], named: MemberView) -> list[MemberView]:
-    """The members whose data counts. What a held member has was given up before, and stays there."""
+    """Return the other members whose data counts. A diverged member's extra writes were abandoned earlier, and remain on it."""
     return [member for name, member in nodes.items() if name != named.name and name in ctx.group.members and member.diverged is None]
 
 
 def _missing_bytes(ctx: Context, named: MemberView, *, restored: bool = False) -> int:
-    """The most that any member, reachable or not, or the last leader is known to have had beyond the named one."""
+    """Return the most data that any member, reachable or not, or the last leader is known to have had beyond the target."""
     epoch = order_checks.highest_epoch(ctx)
     recorded = [each.wrote_to for each in order_checks.recollections(ctx) if each.epoch == epoch]
     recorded += [member.leader_wrote_to for member in reachable(ctx).values()]
     members = _others(ctx, ctx.view.members, named)
-    if has_the_newest_data(ctx, named) and not restored:  # its own position may be old
+    if has_the_newest_data(ctx, named) and not restored:  # its reported position may be out of date
         members = [member for member in members if not is_on_the_timeline_of(member, named)]
         recorded = []
-    return max([0, *(extra_bytes(member, named) for member in members), *(_behind(named, at) for at in recorded if at is not None)])
+    beyond_target = [extra_bytes(member, named) for member in members]
+    beyond_target += [_behind(named, at) for at in recorded if at is not None]
+    return max([0, *beyond_target])
 
 
 def _behind(named: MemberView, position: Position) -> int:
@@ -151,7 +161,7 @@ def _behind(named: MemberView, position: Position) -> int:
 
 
 def _loss(ctx: Context, named: MemberView, wall_s: float, *, restored: bool = False) -> DataLoss:
-    """Each sentence begins with the member's name."""
+    """Return what promoting the target may lose. Each message begins with the target's name."""
     record = ctx.record
     is_trusted = not order_checks.is_untrusted(ctx)
     if is_trusted and not restored and record is not None and named.name in (record.sync_set or ()) and not missing_bytes(named, record):
@@ -171,10 +181,10 @@ def _loss(ctx: Context, named: MemberView, wall_s: float, *, restored: bool = Fa
 
 
 def complete_until_wall_s(ctx: Context, named: MemberView, wall_s: float) -> float | None:
-    """The time up to which the member has every write; None: unknown.
+    """Return the time up to which the member has every write, or None if that is unknown.
 
-    Postgres reports the time of a commit. Redis reports only when it last received something, which may have been written long before.
-    That time counts only if the replica has the position in a renewal whose age is known.
+    Postgres reports the time of a commit. Redis reports only when it last received something, which may have been written long before. That
+    time counts only if the replica has the position recorded by a renewal whose age is known.
     """
     since = named.last_write_wall_s
     if since is None or ctx.engine.survives_a_crash:
@@ -193,9 +203,10 @@ def complete_until_wall_s(ctx: Context, named: MemberView, wall_s: float) -> flo
 
 
 def longest_loss_s(ctx: Context, age_s: float) -> float | None:
-    """An upper bound for the loss, given the age of the member's data. None if the loss may still grow, or the clocks disagree.
+    """Return an upper bound for the period of lost writes, or None if the loss may still grow or the clocks disagree.
 
-    The last renewal does not end it: a primary outlives that in failsafe mode, in a pause, and when only the link between sites fails.
+    `age_s` is the age of the member's data. The period does not end with the last renewal, because a primary outlives that in failsafe
+    mode, in a pause, and when only the link between sites fails.
     """
     record = ctx.record
     has_leader = record is not None and record.state is LeaseState.HELD and record.holder in reachable(ctx)
@@ -210,7 +221,10 @@ def _time_of_day(wall_s: float) -> str:
 
 
 def has_the_newest_data(ctx: Context, member: MemberView) -> bool:
-    """Whether it was the last primary and cannot have lost anything since. Its position is a lower bound while it is not running."""
+    """Return whether the member was the last primary and cannot have lost anything since.
+
+    While it is not running, its reported position is only a lower bound.
+    """
     is_complete = was_last_primary(ctx, member) and ctx.engine.survives_a_crash and member.state is not ServiceState.STANDBY
     return member.state is ServiceState.PRIMARY or is_complete
 
@@ -221,7 +235,7 @@ def was_last_primary(ctx: Context, member: MemberView) -> bool:
 
 
 def _loses_nothing(ctx: Context, named: MemberView) -> bool:
-    """A prediction. The named member verifies it with the final positions."""
+    """Predict whether promoting the target loses nothing. The target verifies this later with the final positions."""
     others = _others(ctx, reachable(ctx), named)
     primary = running_primary(ctx)
     source = primary if primary is not None and named.receiving and named.upstream == primary.name else named
@@ -268,7 +282,11 @@ def _recovery(ctx: Context, request: OrderRequest, wall_s: float) -> OrderPlan:
 
 
 def _recovery_epoch(ctx: Context, request: OrderRequest, wall_s: float) -> int:
-    """Of two independent recoveries, the later one wins. Two sites never choose the same number."""
+    """Return the epoch that a recovery begins.
+
+    It is based on the Unix time if another recovery may happen independently, so that the later one wins. With two sites it is even in one
+    and odd in the other, so that they never choose the same number.
+    """
     group = ctx.group
     highest = order_checks.highest_epoch(ctx)
     if not request.assume_down and ctx.view.standby_site is None:

@@ -1,7 +1,7 @@
 """Carries orders out: the conditions and commands of their rules. Pure. docs/protocol.md gives the reasons.
 
-In a recovery, each node makes its service read-only, gives up any lease and publishes its consent. The named member then replaces the lease
-in one transaction, which fails if the order was closed or the lease key has changed.
+In a recovery, each node makes its service read-only, drops any lease and publishes its consent. The named member then replaces the lease in
+one transaction, which fails if the order was closed or the lease key has changed.
 """
 
 from __future__ import annotations
@@ -48,6 +48,7 @@ def _with_override(ctx: Context, record: LeaseRecord, order: Order) -> LeaseReco
 
 
 def has_less_than_planned(ctx: Context, order: Order) -> str:
+    """Return a message if the local service has less data than the plan showed, as after a Redis restart, or else an empty string."""
     if order.position is None or (ctx.view.service.position or EMPTY) >= order.position:
         return ""
     return f"{ctx.view.node} has less data than the plan showed"
@@ -57,11 +58,13 @@ def has_less_than_planned(ctx: Context, order: Order) -> str:
 
 
 def may_force(ctx: Context) -> bool:
+    """Return whether this node may take the lease for an operator's forced failover that names it."""
     found = _own(ctx, OrderKind.FAILOVER)
     return found is not None and ctx.may_try(TakeLease) and not why_void(ctx, found) and not failover_obstacle(ctx, found.order)
 
 
 def failover_obstacle(ctx: Context, order: Order) -> str:
+    """Return what keeps this node from carrying out a forced failover, or an empty string. The usual takeover safeguards apply."""
     if refusal := order_checks.failover_refusal(ctx, ctx.view.node):
         return refusal.sentence
     if reason := next(iter(safeguards.forbids_takeover(ctx)), ""):
@@ -100,12 +103,12 @@ def _has_consented(ctx: Context) -> bool:
 
 
 def takes_over_the_service(ctx: Context) -> bool:
-    """Whether a recovery suspends the rules that start, promote and rewind the service."""
+    """Return whether a recovery suspends the rules that start, promote and rewind the service."""
     return ctx.recovery is not None and not ctx.recovery.order.keeps_primary
 
 
 def leaves_the_lease(ctx: Context) -> bool:
-    """A leader renews until its service has stopped."""
+    """Return whether a recovery suspends the ordinary lease rules. A leader keeps renewing until its service has stopped."""
     return ctx.recovery is not None and (ctx.recovery.order.keeps_primary or not (ctx.is_live and ctx.may_be_writable))
 
 
@@ -116,17 +119,20 @@ def _must_stop(ctx: Context) -> bool:
 
 
 def _last_start(ctx: Context) -> Outcome | None:
-    """Only a start for this order counts: a member that is stuck has a record of ordinary starts that failed."""
+    """Return the outcome of the last start for this order. Ordinary starts do not count: a stuck member has a history of failed ones."""
     assert ctx.recovery is not None
     last = ctx.view.outcomes.get(StartService.stored_as)
-    is_for_it = (
-        last is not None and last.command.epoch == ctx.recovery.order.epoch and observer_elapsed_s(ctx.recovery.seen, last.ended) > 0
-    )
+    if last is None or last.command.epoch != ctx.recovery.order.epoch:
+        return None
+    is_for_it = observer_elapsed_s(ctx.recovery.seen, last.ended) > 0
     return last if is_for_it else None
 
 
 def prepare_service(ctx: Context) -> tuple[Command, ...]:
-    """The next step towards a read-only service whose position is final. The commands carry the order's epoch, which is never stale."""
+    """Return the next step towards a read-only service whose position is final.
+
+    The commands carry the order's epoch, which is never stale.
+    """
     order = _recovery(ctx)
     service = ctx.view.service
     if _must_stop(ctx):
@@ -144,6 +150,7 @@ def prepare_service(ctx: Context) -> tuple[Command, ...]:
 
 
 def must_consent(ctx: Context) -> bool:
+    """Return whether this node must consent to the recovery now. Unless the order keeps the primary, its service must be read-only."""
     if ctx.recovery is None or _has_consented(ctx) or not ctx.may_try(ConsentToRecovery):
         return False
     if ctx.is_busy(Resource.LEASE) or (ctx.view.coordination.session is None and ctx.view.standby_site is None):
@@ -160,6 +167,7 @@ def consent(ctx: Context) -> tuple[Command, ...]:
 
 
 def others_are_not_ready(ctx: Context) -> str:
+    """Return which other node has not yet consented or reported its final position, as a message, or an empty string."""
     order = _recovery(ctx)
     nodes = order_checks.reachable(ctx)
     for name in order.nodes:
@@ -174,7 +182,7 @@ def others_are_not_ready(ctx: Context) -> str:
 
 
 def _recovery_obstacle(ctx: Context) -> str:
-    """What the named member is still waiting for."""
+    """Return what the named member is still waiting for, or an empty string."""
     order = _recovery(ctx)
     node = ctx.view.node
     if waiting := others_are_not_ready(ctx):
@@ -190,7 +198,7 @@ def _recovery_obstacle(ctx: Context) -> str:
 
 
 def _recovery_failure(ctx: Context, found: OpenOrder) -> str:
-    """Why the named member gives up at once."""
+    """Return why the named member must abandon the recovery at once, or an empty string."""
     order = found.order
     if refusal := order_checks.recovery_refusal(ctx, order.request):
         return refusal.sentence
@@ -208,6 +216,7 @@ def _recovery_failure(ctx: Context, found: OpenOrder) -> str:
 
 
 def would_lose(ctx: Context, order: Order) -> str:
+    """Return a message if another member has data that this one lacks although the plan showed no loss, or else an empty string."""
     own = ctx.view.members[ctx.view.node]
     for name in order.awaited:
         if (extra := extra_bytes(ctx.view.members[name], own)) > 0:
@@ -216,6 +225,7 @@ def would_lose(ctx: Context, order: Order) -> str:
 
 
 def may_recover(ctx: Context) -> bool:
+    """Return whether this node, as the member that the recovery names, may write the new lease now."""
     if ctx.recovery is None or not _is_named(ctx) or ctx.is_busy(Resource.LEASE) or not ctx.may_try(RecoverGroup):
         return False
     if not (ctx.may_try(MoveToSite) if ctx.view.is_of_standby_site else ctx.view.coordination.session is not None):
@@ -224,7 +234,10 @@ def may_recover(ctx: Context) -> bool:
 
 
 def recover(ctx: Context) -> tuple[Command, ...]:
-    """A member of the standby site first changes to its own site's coordinator. If the order fails, `follow-site` takes it back."""
+    """Build the command that writes the recovered lease.
+
+    A member of the standby site first switches to its own site's coordinator. If the order fails, the `follow-site` rule switches back.
+    """
     order = _recovery(ctx)
     if ctx.view.is_of_standby_site and ctx.group.active_site is not None:
         return (MoveToSite(order.epoch, ctx.group.active_site),)
@@ -239,7 +252,11 @@ def follow_site(ctx: Context) -> tuple[Command, ...]:
 
 
 def recovered_record(ctx: Context, order: Order) -> LeaseRecord:
-    """Only the named member is eligible until it has led, in `async` too. Members that are assumed down are waited for, and watched."""
+    """Return the record with which a recovery begins its epoch.
+
+    Until the named member has been promoted, no other is eligible, even in `async`. Otherwise its failure would elect a member whose
+    history the operator has rejected. Each member that is assumed down gets a pending fencing wait, and is probed for the veto.
+    """
     node = ctx.view.node
     position = ctx.view.service.position or EMPTY
     before = ctx.record
@@ -259,11 +276,12 @@ def recovered_record(ctx: Context, order: Order) -> LeaseRecord:
 
 
 def _own_ancestors(ctx: Context) -> tuple[Promotion, ...]:
-    """The recorded promotions that the local data has gone through. The others are no longer part of the group's history."""
+    """Return the recorded promotions that the local data has gone through. The others are no longer part of the group's history."""
     service = ctx.view.service
     if ctx.record is None or service.position is None or ctx.record.system_identifier != service.system_identifier:
         return ()
-    began = dict(zip((*(branch.timeline for branch in service.history[1:]), service.position.timeline), service.history, strict=False))
+    children = (*(branch.timeline for branch in service.history[1:]), service.position.timeline)
+    began = dict(zip(children, service.history, strict=False))
     return tuple(p for p in ctx.record.promotions if began.get(p.timeline) == Branch(p.parent_timeline, p.switch_lsn))
 
 
@@ -314,7 +332,11 @@ def _judge_rebuild(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] 
 
 
 def why_void(ctx: Context, found: OpenOrder) -> str:
-    """Why the named member must no longer act on what the operator confirmed. An order found after a gap may be hours old."""
+    """Return why the named member must no longer act on the order, or an empty string.
+
+    An order is bound to the lease that it was planned for. One that is first seen after a restart or a gap in reading may be hours old, and
+    must not act in the next outage.
+    """
     order = found.order
     record = ctx.record
     since = ctx.view.coordination.since
@@ -354,7 +376,7 @@ def _judge(ctx: Context, found: OpenOrder) -> tuple[IntentOutcome, str] | None:
 
 
 def finish(ctx: Context) -> tuple[Command, ...]:
-    """The command that closes the first order that has ended, if any has."""
+    """Return the command that closes the first order that has ended, if any has."""
     if not ctx.view.orders or ctx.is_blind or not ctx.may_try(FinishOrder):
         return ()
     orders = sites.current_orders(ctx.view, ctx.now)

@@ -9,37 +9,37 @@ from agent.decision.view import MemberView, ServiceState, View
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 FRESH_PERIODS = 3
-"""A voter counts while its heartbeat moved within this many renew periods of the reader's clock."""
+"""A heartbeat is fresh if it has changed within this many renewal periods, by the reader's clock."""
 
 
 def votes_needed(voters: int) -> int:
-    """k: a majority of the voters; one of two (with two a majority would need the dead one's vote)."""
+    """Return how many votes (k) a takeover needs: a majority, or one of two, since a majority of two would include the failed leader."""
     return 1 if voters <= 2 else voters // 2 + 1
 
 
 def votes_to_force(record: LeaseRecord) -> int:
-    """How many votes take a lease over a live holder's head: those of any takeover, and a majority of all voters.
+    """Return how many votes a forced takeover needs: as many as any takeover, and a majority of all voters.
 
-    With two voters that is more than there can be: one's word against the other's does not tell whose network is bad.
+    With two voters that is never reached, because a disagreement between two nodes does not show which of them has the network fault.
     """
     return max(record.votes_needed, len(record.voters) // 2 + 1)
 
 
 def is_fresh(member: MemberView | None, renew_s: float, now: Instant) -> bool:
-    """Whether this node's heartbeat moved lately. Nothing is concluded from a stale one, neither up nor down."""
+    """Return whether the member's heartbeat has changed recently. A stale heartbeat proves neither that it is up nor that it is down."""
     return member is not None and observer_elapsed_s(member.moved, now) <= FRESH_PERIODS * renew_s
 
 
 def has_spoken(member: MemberView | None, since: Instant | None) -> bool:
-    """Whether its heartbeat has moved since this node reads without a gap (`since`; None: it does not read)."""
+    """Return whether the member's heartbeat has changed after `since`, the end of the last gap in reading (None while it lasts)."""
     return since is not None and member is not None and observer_elapsed_s(since, member.moved) > 0
 
 
 def counted_votes(record: LeaseRecord, view: View, now: Instant) -> tuple[CountedVote, ...]:
-    """The votes `down` that speak of this very epoch, by voters of the record that are alive. Sorted by name.
+    """Return the `down` votes for the record's epoch from those of its voters that are reachable, sorted by name.
 
-    Only of those who have spoken since this node reads without a gap. What is new after a gap may be old all the same: whoever said it
-    can have died in the gap.
+    A voter's heartbeat must also have changed since the last gap in this node's reads. One that merely looks new after a gap may be as old
+    as the gap, and the voter may have failed meanwhile.
     """
     against = {voter: vote.index for voter, vote in view.votes.items() if vote.down and vote.epoch == record.epoch}
     if not against:
@@ -51,7 +51,10 @@ def counted_votes(record: LeaseRecord, view: View, now: Instant) -> tuple[Counte
 
 
 def may_be_promised(record: LeaseRecord, view: View, now: Instant) -> bool:
-    """Whether so few voters are known to be free of a promise to this holder that it may lead on without the coordinator."""
+    """Return whether the leader may be extending its lease in failsafe mode.
+
+    That is ruled out only if at least k reachable voters report that they have not acknowledged it.
+    """
     if record.state is not LeaseState.HELD:
         return False
     heard = [view.members.get(name) for name in record.voters if name != record.holder]
@@ -60,7 +63,7 @@ def may_be_promised(record: LeaseRecord, view: View, now: Instant) -> bool:
 
 
 def last_words(view: View, now: Instant) -> dict[str, MemberView | None]:
-    """What each other member said last; whose words are old, of that nobody knows the state."""
+    """Return each other member's last heartbeat, with the state set to unknown if the heartbeat is stale."""
     others = {name: view.members.get(name) for name in view.group.members if name != view.node}
     for name, member in others.items():
         if member is not None and not is_fresh(member, view.group.renew_s, now):

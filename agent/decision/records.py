@@ -1,4 +1,4 @@
-"""The lease records that the rules write, built from the one before. Pure. Nonces are filled in by the executor, at the last moment."""
+"""Builds the lease records that the rules write, each from the previous one. Pure. The executor fills in the nonce before sending."""
 
 from __future__ import annotations
 
@@ -14,15 +14,16 @@ from agent.decision.safeguards import reserved_timeline, resume_refusal, switcho
 from agent.decision.view import IntentKind, ServiceState
 
 KEPT_PROMOTIONS = 32
-"""Promotions that a record remembers: more than any standby that is still worth rewinding has missed."""
+"""How many promotions a record lists. No standby that is still worth rewinding has missed more."""
 KEPT_NEWEST = 12
-"""Of these, so many of the last whatever they are: more epochs in vain than lengthen the next one (safeguards.tries_for_s)."""
+"""This many of the newest promotions are always kept. That covers all failed ones that affect `safeguards.min_promotion_time_s`."""
 
 
 def first_record(ctx: Context) -> LeaseRecord:
-    """The record of a group that never had one, or of which the members have forgotten it: above all that the others still know of one.
+    """Return the first record of a group that never had one, or whose members have forgotten it.
 
-    A witness remembers; and the votes, the receipts and the last word of whoever is away still lie there.
+    Its epoch is higher than any of which a trace remains: in a witness, or in the votes, fencing confirmations and last heartbeats of nodes
+    that are down.
     """
     votes = ctx.view.votes.values()
     receipts = ctx.view.receipts.values()
@@ -50,7 +51,7 @@ def first_record(ctx: Context) -> LeaseRecord:
 
 
 def _first_promotions(ctx: Context, epoch: int) -> tuple[Promotion, ...]:
-    """A number for the promotion that follows; of a service that takes writes already the last one that it made, if any."""
+    """Return a reservation for the coming promotion or, if the service is already the primary, its last promotion, if any."""
     position = ctx.view.service.position
     history = ctx.view.service.history
     if ctx.state is not ServiceState.PRIMARY or position is None:
@@ -59,11 +60,12 @@ def _first_promotions(ctx: Context, epoch: int) -> tuple[Promotion, ...]:
 
 
 def taken_record(ctx: Context, cause: str) -> LeaseRecord:
-    """The record of a new epoch over the one that is seen."""
+    """Return the record of a new epoch that replaces the record last read."""
     assert ctx.record is not None
     epoch = max(ctx.record.epoch, ctx.view.highest_epoch) + 1
     voters = _voters(ctx, ctx.record)
-    becomes_sync = ctx.record.sync_set is None and _inherited_set(ctx) is not None  # it was elected within max_lag of that position
+    # An `async` election allowed it to be up to max_lag behind the acknowledged position.
+    becomes_sync = ctx.record.sync_set is None and _inherited_set(ctx) is not None
     return replace(
         first_record(ctx),
         epoch=epoch,
@@ -85,9 +87,11 @@ def taken_record(ctx: Context, cause: str) -> LeaseRecord:
 
 
 def _inherited_set(ctx: Context) -> tuple[str, ...] | None:
-    """Who takes another's lease promises nobody yet; a holder that comes back to its own still promises whom it did (durability.py).
+    """Return the sync set with which a new epoch begins (see durability.py).
 
-    Also where its own file says `async`: until it takes writes, nobody else has what was acknowledged before.
+    It is empty after a takeover, because the new leader's standby may lack earlier writes. A leader that reacquires its own lease keeps its
+    set. A recorded `sync` applies even if this node is configured for `async`: until it accepts writes, no other member has everything that
+    was acknowledged before.
     """
     assert ctx.record is not None
     if ctx.record.sync_set is None:
@@ -96,14 +100,17 @@ def _inherited_set(ctx: Context) -> tuple[str, ...] | None:
 
 
 def _had_all(ctx: Context) -> tuple[str, ...]:
-    """Who might have been chosen instead. A holder that comes back to its own, and never led in it, hands on who had all before it."""
+    """Return the members that could have been elected instead of this node.
+
+    A leader that reacquires its own lease, and was never promoted under it, carries over the members that had every write before.
+    """
     assert ctx.record is not None
     record = candidate.as_given_up(ctx.record, ctx.view.node, ctx.view.service)
     return () if record.sync_set is None else tuple(sorted({record.holder, *record.sync_set}))
 
 
 def _inherited_debts(ctx: Context) -> tuple[Debt, ...]:
-    """Whoever is not proven over stays owed to whoever comes next; a holder that did not end by itself, too."""
+    """Return the fencing waits of a new epoch: all that have not ended and, in a forced takeover, one for the replaced leader."""
     assert ctx.record is not None
     if not ctx.is_forceable:
         return ctx.debts
@@ -112,7 +119,7 @@ def _inherited_debts(ctx: Context) -> tuple[Debt, ...]:
 
 
 def vacated_record(ctx: Context, cause: str) -> LeaseRecord:
-    """The last record of an epoch. A switchover names its heir and where the service ended."""
+    """Return the record that releases the lease. For a switchover, it names the target and the primary's final position."""
     assert ctx.tenure is not None
     target = switchover_target(ctx)
     record = candidate.as_given_up(ctx.tenure.record, ctx.view.node, ctx.view.service)
@@ -132,7 +139,7 @@ def vacated_record(ctx: Context, cause: str) -> LeaseRecord:
 
 
 def renewed_record(ctx: Context) -> LeaseRecord:
-    """The record that a renewal writes: what was confirmed last, with everything that has to change by now."""
+    """Return the record that a renewal writes: the last confirmed one, with all changes that are due."""
     assert ctx.tenure is not None
     return replace(
         wanted_record(ctx),
@@ -145,13 +152,13 @@ def renewed_record(ctx: Context) -> LeaseRecord:
 
 
 def _wrote_to(ctx: Context) -> Position | None:
-    """Only a service that takes writes knows; what was known of it before stands until then."""
+    """Return the primary's position, or the previously recorded one while the service is not the primary."""
     assert ctx.tenure is not None
     return ctx.view.service.position if ctx.state is ServiceState.PRIMARY else ctx.tenure.record.wrote_to
 
 
 def wanted_record(ctx: Context) -> LeaseRecord:
-    """The confirmed record with this node's wishes in it: the very same one when a renewal has nothing to change."""
+    """Return the confirmed record with the changes that this node wants, or the same object if there are none."""
     assert ctx.tenure is not None
     record = ctx.tenure.record
     voters = _voters(ctx, record)
@@ -173,13 +180,13 @@ def wanted_record(ctx: Context) -> LeaseRecord:
 
 
 def _changed(record: LeaseRecord, **wishes: object) -> LeaseRecord:
-    """Like `replace`, but `record` itself when it says all that already."""
+    """Return `record` with these values, like `dataclasses.replace`, or the same object if it already has them."""
     differs = {name: wish for name, wish in wishes.items() if getattr(record, name) != wish}
     return replace(record, **differs) if differs else record  # type: ignore[arg-type]
 
 
 def _forced_epochs(ctx: Context, record: LeaseRecord) -> tuple[int, ...]:
-    """Those that still count; none once an operator resumes a group that is not paused (any more)."""
+    """Return the forced epochs that still count. An operator's resume clears them, once the group is not paused."""
     wish = ctx.pause_intent
     if wish is not None and wish.kind is IntentKind.RESUME and not record.paused:
         return ()
@@ -187,10 +194,11 @@ def _forced_epochs(ctx: Context, record: LeaseRecord) -> tuple[int, ...]:
 
 
 def _voters(ctx: Context, record: LeaseRecord) -> tuple[str, ...]:
-    """Those of the own file. A new one counts once it is heard: else more votes would be needed and no more could be cast.
+    """Return the voters to record, from this node's configuration.
 
-    If no old voter is left, all count at once, or the holder could never be voted out. Nodes that a recovery assumed down count
-    only once they are heard.
+    A new voter counts only once it is reachable, because it would otherwise raise the quorum without being able to vote. If no previous
+    voter remains, all new ones count at once, or the leader could never be voted out. Nodes that a recovery assumed down always count only
+    once they are reachable.
     """
     known = {*record.voters, ctx.view.node}
     members = ctx.view.members
@@ -201,9 +209,11 @@ def _voters(ctx: Context, record: LeaseRecord) -> tuple[str, ...]:
 
 
 def _shared(ctx: Context, record: LeaseRecord) -> str:
-    """The own terms once all members have them that ever spoke; until then what most of them have, of the recorded and this node's earlier.
+    """Return the summary of shared settings to record.
 
-    So a file that is reloaded on one node after the other makes nobody ineligible on its way, whoever is first and whoever leads meanwhile.
+    It is this node's own once every member with a heartbeat has it. Until then it is whichever most members have, among the recorded one
+    and this node's current and earlier ones. So a change that is reloaded on one node after another makes no member ineligible, whichever
+    node is first and whichever leads meanwhile.
     """
     own = ctx.view.members.get(ctx.view.node)
     mine = (ctx.group.shared, *(() if own is None else own.shared))
@@ -214,11 +224,12 @@ def _shared(ctx: Context, record: LeaseRecord) -> str:
 
 
 def _prior_wait_s(ctx: Context, record: LeaseRecord) -> float:
-    """Shorter terms carry the longer wait with them until no deadline of the longer ones is armed any more.
+    """Return the longer takeover_wait that the record must keep after the timeouts were shortened, or 0 once it is not needed.
 
-    (The watchdog's deadline never moves back. If the agent dies right after it sent the shorter ttl, the service lives on until the
-    longer one ends, and an observer that has just started saw no other terms than the shorter ones. A restarted agent has the watchdog's
-    deadline for its own, until a renewal of its own is confirmed: that says nothing of the two.)
+    It is needed while a deadline based on the longer ttl may be armed, because the watchdog's deadline never moves back. If the agent fails
+    just after sending the shorter ttl, the service runs until the longer one ends, and an observer that has just started has seen only the
+    shorter one. A restarted agent uses the watchdog's deadline as its own until one of its renewals is confirmed, so comparing the two
+    proves nothing until then.
     """
     longest_s = record.longest_wait_s
     if longest_s <= ctx.group.terms.takeover_wait_s:
@@ -231,7 +242,10 @@ def _prior_wait_s(ctx: Context, record: LeaseRecord) -> float:
 
 
 def _sync_set(ctx: Context, record: LeaseRecord) -> tuple[str, ...] | None:
-    """The set the plan asks for. It never grows while the service's names are being changed: what it shows is about to be untrue."""
+    """Return the sync set to record.
+
+    It never grows while the service's synchronous standbys are being changed, because what the service reports is about to be out of date.
+    """
     plan = ctx.sync_plan
     if ctx.state is not ServiceState.PRIMARY or ctx.record is None or not plan.record_changes:
         return record.sync_set
@@ -239,7 +253,10 @@ def _sync_set(ctx: Context, record: LeaseRecord) -> tuple[str, ...] | None:
 
 
 def _names_are_uncertain(ctx: Context) -> bool:
-    """A change of the names is under way, or the last one failed and may yet take effect. A promotion changes them, too."""
+    """Return whether a change of the synchronous standbys is in progress, or has failed and may still take effect.
+
+    A promotion changes them too.
+    """
     if ctx.is_busy(SetSyncNames.resource) or ctx.in_flight(PromoteService):
         return True
     told = (ctx.view.outcomes.get(kind.stored_as) for kind in (SetSyncNames, PromoteService))
@@ -248,7 +265,10 @@ def _names_are_uncertain(ctx: Context) -> bool:
 
 
 def wanted_names(ctx: Context) -> tuple[str, ...] | None:
-    """What the service must be told of whom its commits wait for; None: nothing. Never without somebody who is promised in a record."""
+    """Return the synchronous standbys to configure in the service, or None if no change is needed or safe.
+
+    They always include every member that is in the sync set of a record that may be in force.
+    """
     if _forgot_promises(ctx):
         return None
     names = ctx.sync_plan.names
@@ -258,12 +278,12 @@ def wanted_names(ctx: Context) -> tuple[str, ...] | None:
 
 
 def _forgot_promises(ctx: Context) -> bool:
-    """A restarted agent does not know which set its last life sent, until a renewal of its own has committed."""
+    """Return whether a renewal from before an agent restart may still commit with an unknown sync set. It may until a new one commits."""
     return ctx.tenure is not None and ctx.tenure.dated is None
 
 
 def promised(ctx: Context) -> frozenset[str]:
-    """Who has, by a record of this epoch that was read, is confirmed, was sent or is being sent, every acknowledged write."""
+    """Return the members of the sync set of every record of this epoch that was read, confirmed or sent, or is being sent."""
     tenure = ctx.tenure
     read = ctx.record if ctx.record is not None and (tenure is None or ctx.record.epoch == tenure.epoch) else None
     records = [read, *([] if tenure is None else [tenure.record, *(a.record for a in tenure.attempts)])]
@@ -272,7 +292,7 @@ def promised(ctx: Context) -> frozenset[str]:
 
 
 def _promotions(ctx: Context, record: LeaseRecord) -> tuple[Promotion, ...]:
-    """What happened replaces what was reserved for it; a holder that stands by reserves its next number before it promotes.
+    """Return the promotions to record. A completed one replaces its reservation, and a leader reserves a timeline before promoting.
 
     During a promotion the server shows the new timeline before it leaves recovery. Reserving another number then would leave a gap.
     """
@@ -291,7 +311,7 @@ def _promotions(ctx: Context, record: LeaseRecord) -> tuple[Promotion, ...]:
 
 
 def _with_reservation(ctx: Context, epoch: int, promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
-    """A number above all that was ever used or reserved, for this node in this epoch."""
+    """Return `promotions` with a reservation for this node and epoch, of a timeline above all that were ever used or reserved."""
     position = ctx.view.service.position
     if position is None:
         return promotions
@@ -300,9 +320,9 @@ def _with_reservation(ctx: Context, epoch: int, promotions: tuple[Promotion, ...
 
 
 def _kept(promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
-    """Not too many. Of epochs that nobody led the oldest goes first: what did happen tells the group's history.
+    """Return at most MAX_PROMOTIONS promotions. Unused reservations are dropped first, because the others are the group's history.
 
-    The newest stay in any case: the highest number must not be used again, and how often the lease went round in vain counts, too.
+    The newest always stay: the highest timeline must not be reused, and the number of consecutive failed promotions sets the back-off.
     """
     while len(promotions) > KEPT_PROMOTIONS:
         oldest = next((p for p in promotions[:-KEPT_NEWEST] if p.is_reserved), promotions[0])
@@ -311,7 +331,10 @@ def _kept(promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
 
 
 def _completed(ctx: Context, promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
-    """Holders died before they recorded their promotions, but this node's history went through them: it knows where each branched off."""
+    """Return `promotions` with those reservations completed that the local history has gone through.
+
+    Their leaders failed before recording the promotion, but the local history shows where each timeline branched off.
+    """
     service = ctx.view.service
     if service.position is None or not service.history:
         return promotions
@@ -326,7 +349,11 @@ def _completed(ctx: Context, promotions: tuple[Promotion, ...]) -> tuple[Promoti
 
 
 def _paused(ctx: Context, record: LeaseRecord) -> bool:
-    """Pause is committed first and disarms after; resume arms first and clears after."""
+    """Return the pause flag to record.
+
+    A pause is committed first, and the fences are disarmed afterwards. A resume arms the fences first, and clears the flag afterwards. So
+    the fences are armed whenever the lease can expire.
+    """
     wish = ctx.pause_intent
     if wish is None:
         return record.paused
@@ -336,4 +363,4 @@ def _paused(ctx: Context, record: LeaseRecord) -> bool:
         return record.paused
     is_sealed = ctx.view.service.sealed and not ctx.in_flight(UnsealService)
     is_fenced = ctx.is_armed and ctx.is_port_leased and (is_sealed or not ctx.must_stand(FenceLayer.SEAL))
-    return record.paused and not (is_fenced and ctx.has_time)  # with an old date the holder would be late at once: renew first
+    return record.paused and not (is_fenced and ctx.has_time)  # renew first, or the deadline would have passed as soon as the pause ended

@@ -1,7 +1,7 @@
-"""The rule table; start reading at TABLE. The first matching rule of each concern applies, and several concerns may act at once.
+"""The rule table; start reading at TABLE. For each resource the first matching rule applies, and several resources may be acted on at once.
 
-A row is a name, a sentence, when it holds (conditions.py) and its commands (command_builders.py). Rows are pure functions of a Context.
-docs/rules.md is drawn from TABLE.
+A rule has a name, a description, a condition (conditions.py) and its commands (command_builders.py). Conditions and commands are pure
+functions of a Context. docs/rules.md is generated from TABLE.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ from agent.decision.votes import may_call_down, wants_withdrawal
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """One rule. `commands` is called only if `holds` is true."""
+    """One rule. `commands` is called only if `matches` is true."""
 
     concern: Resource
-    """One row of each may act in a turn."""
+    """At most one rule for each resource applies in a decision."""
     name: str
     sentence: str
     holds: Callable[[Context], bool]
@@ -45,7 +45,7 @@ class Rule:
 _MAIN_PROCESS_EXITED = "the main process has exited"
 _NOT_RUNNING = "the service is no longer running"
 CRASH_CAUSES = (_MAIN_PROCESS_EXITED, _NOT_RUNNING)
-"""Causes of a fence that only cleans up after a service that has already ended."""
+"""The causes of a fence that only cleans up after a service that has already exited."""
 
 _lease = partial(Rule, Resource.LEASE)
 _failsafe = partial(Rule, Resource.FAILSAFE)
@@ -360,7 +360,7 @@ TABLE: tuple[Rule, ...] = (
         lambda c: wants_withdrawal(c) and c.may_try(CastVote),
         command_builders.vote(down=False),
     ),
-    # -------- proven over, here and elsewhere
+    # -------- fencing confirmations and remote fencing
     _receipt(
         "receipt-busy",
         "Wait for the fencing confirmation that is being written.",
@@ -382,7 +382,7 @@ TABLE: tuple[Rule, ...] = (
         conditions.must_fence_remotely,
         command_builders.fence_remotely,
     ),
-    # -------- intents
+    # -------- operator requests
     _intent(
         "intent-busy",
         "Wait for the request that is being completed, and until reads include this node's last write.",
@@ -411,7 +411,7 @@ TABLE: tuple[Rule, ...] = (
         order_rules.must_consent,
         order_rules.consent,
     ),
-    # -------- what follows the leader
+    # -------- VIPs
     _routes(
         "routes-drop",
         "A VIP is assigned here, but this node is not the leader or its service is down. Remove the VIP, after any fencing.",
@@ -436,7 +436,7 @@ TABLE: tuple[Rule, ...] = (
         vips.must_probe,
         lambda c: (ProbeVips(conditions.epoch(c)),),
     ),
-    # -------- what sends clients to the leader from elsewhere
+    # -------- DNS records and proxies
     _signposts(
         "signposts-busy",
         "Wait for the change of DNS records and proxies that is in progress.",

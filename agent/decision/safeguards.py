@@ -1,4 +1,4 @@
-"""Preconditions of irreversible actions. Each safeguard returns the reasons that forbid its action; none permits it. Pure."""
+"""Preconditions of irreversible actions. Each safeguard returns the reasons that forbid its action, so an empty result permits it. Pure."""
 
 from __future__ import annotations
 
@@ -15,17 +15,22 @@ from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
 LONGEST_TRY_S = 600.0
 KILLED = "quorate killed its service"
-"""Begins the cause of a release after a running service was fenced. Agents of all versions compare it: do not reword it."""
+"""The prefix of a release's cause when a running service was fenced. Agents of all versions compare it: do not reword it."""
 CRASHED = "the service crashed"
 SWITCHOVER = "switchover"
 SHUTDOWN = "it was shutting down"
 MAY_HAVE_MOVED = "the group may have been recovered in the other site"
 MAX_FAILED_PROMOTIONS = 3
-"""After so many failed promotions in a row the holder lets somebody else try."""
+"""After this many consecutive failed promotions, the leader lets another member try."""
 
 
 def forbids_promotion(ctx: Context) -> tuple[str, ...]:
-    """Why the local service must not become writable now. The lease, its time, the fences, the service's own state: all must fit."""
+    """Return every reason why the local service must not become writable now.
+
+    Together the checks keep a promotion from creating a second primary or discarding acknowledged writes. This node must hold the newest
+    lease, with time to spare. Every earlier primary must be fenced. The local fences must be armed for this epoch, so that the new primary
+    can be stopped in turn. The service must be a disconnected standby that has lost no data.
+    """
     tenure = ctx.tenure
     if tenure is None:
         return ("this node does not hold the lease",)
@@ -55,10 +60,10 @@ def forbids_promotion(ctx: Context) -> tuple[str, ...]:
 
 
 def reserved_timeline(ctx: Context) -> int | None:
-    """The timeline number that the confirmed record keeps for this node's next promotion; None: none, or it is used up.
+    """Return the unused timeline that the confirmed record reserves for this node's next promotion, or None.
 
-    A holder can die between its promotion and the renewal that records it. Without a reservation its successor would take the same number
-    again, perhaps at the same LSN, and nobody could tell the two histories apart.
+    A leader can fail between its promotion and the renewal that records it. Without a reservation, its successor would use the same number
+    again, perhaps at the same LSN, and the two histories could not be distinguished.
     """
     tenure = ctx.tenure
     position = ctx.view.service.position
@@ -69,17 +74,21 @@ def reserved_timeline(ctx: Context) -> int | None:
 
 
 def missing_before_promotion(ctx: Context) -> tuple[str, ...]:
-    """Required layers that do not stand, but for the seal: that one is set by the promotion itself."""
+    """Return the required fencing layers that are not available, except the seal, which the promotion itself sets."""
     return tuple(layer for layer in ctx.missing_fences if layer != FenceLayer.SEAL.value)
 
 
 def remaining_left_s(ctx: Context) -> float:
-    """Seconds left of the own lease; 0 without one."""
+    """Return the time until this node's deadline, or 0 if it has none."""
     return 0.0 if ctx.deadline is None else remaining_s(ctx.deadline, ctx.now)
 
 
 def forbids_takeover(ctx: Context) -> tuple[str, ...]:
-    """Why this node must not send a takeover over the record it sees."""
+    """Return every reason why this node must not try to take over the recorded lease.
+
+    Its view of the lease must be current and trustworthy, no acknowledgement or veto may protect the old leader, and the local service must
+    be read-only and possible to fence.
+    """
     record = ctx.record
     if record is None:
         return ("there is no readable lease",)
@@ -103,13 +112,16 @@ def forbids_takeover(ctx: Context) -> tuple[str, ...]:
 
 
 def _resumes_own(ctx: Context) -> bool:
-    """An operator resumes and this node is the paused holder that forgot its tenure: nobody else can ever end that pause."""
+    """Return whether a resume is requested and this node is the paused leader.
+
+    If it has lost track of its lease, it may reacquire it in spite of the pause, because no other node can end that pause.
+    """
     wish = ctx.pause_intent
     return ctx.is_holder_by_record and wish is not None and wish.kind is IntentKind.RESUME
 
 
 def resume_refusal(ctx: Context) -> str:
-    """Why ending the pause would undo an operator's restore; empty: it would not."""
+    """Return why ending the pause would undo an operator's restore, or an empty string if it would not."""
     record = ctx.record
     service = ctx.view.service
     if record is None or not record.paused:
@@ -129,7 +141,7 @@ def resume_refusal(ctx: Context) -> str:
 
 
 def switchover_target(ctx: Context) -> str | None:
-    """The member to hand over to, for a pending request of this epoch or after a stop for a shutdown; None if there is none."""
+    """Return the member to hand over to, for a switchover requested in this epoch or after a stop for a shutdown, or None."""
     intent = ctx.intent(IntentKind.SWITCHOVER)
     if ctx.record is None or ctx.record.paused or (intent is None and not ctx.is_shutting_down):
         return None
@@ -140,17 +152,23 @@ def switchover_target(ctx: Context) -> str | None:
     if not wanted and ctx.is_shutting_down and has_begun:
         wanted = ctx.prospects.order
     ready = [name for name in wanted if not has_replay_backlog(ctx.view.members.get(name))]
-    return next(iter(ready or (wanted if has_begun else ())), None)
+    if ready:
+        return ready[0]
+    return wanted[0] if wanted and has_begun else None
 
 
 def gives_up(ctx: Context) -> str:
-    """Why this holder, whose service is proven down, should let another member lead; empty: it should not."""
+    """Return why this leader should release the lease, or an empty string if it should keep it.
+
+    The lease is released only after the service is proven fenced, because the next leader promotes without waiting. It is released only if
+    another member is eligible.
+    """
     if ctx.tenure is None or ctx.record is None or ctx.record.paused or ctx.state is not ServiceState.DOWN or not ctx.fenced_since_crash:
         return ""
     if ctx.tenure.record.paused or any(attempt.record.paused for attempt in ctx.tenure.attempts):
-        return ""  # the pause is newer than what was read: given up in it, the lease would be nobody's, and nobody could resume
+        return ""  # The pause is newer than the last read. A lease released in a pause would have no leader left to resume it.
     if ctx.tenure.is_by_promises and not ctx.is_late:
-        return ""  # nothing commits: a give-up that hangs would only keep the service down here, too
+        return ""  # a release would hang like the renewals, and keep the service down
     if switchover_target(ctx) is not None:
         return SHUTDOWN if ctx.is_shutting_down else SWITCHOVER
     if not ctx.prospects.order:
@@ -166,17 +184,21 @@ def gives_up(ctx: Context) -> str:
 
 
 def fails_over_on_crash(ctx: Context) -> bool:
+    """Return whether a crash leads to a failover, as opposed to a restart in place."""
     return ctx.group.on_crash is OnCrash.FAILOVER and has_led(ctx) and not would_leave_the_site(ctx)
 
 
 def would_leave_the_site(ctx: Context) -> bool:
-    """All candidates are in other sites. The leader then tries to restart its service before it releases the lease."""
+    """Return whether all candidates are in other sites. The leader then tries to restart its service before it releases the lease."""
     candidates = () if ctx.group.sites is None or ctx.record is None else ctx.prospects.order
     return bool(candidates) and all(ctx.group.are_apart(name, ctx.view.node) for name in candidates)
 
 
 def defers(ctx: Context) -> str:
-    """Why another member, which can lead, had better: this one is unwell, or of lower priority for long enough; empty: it stays."""
+    """Return why an eligible member should lead instead, or an empty string.
+
+    Either the local service is unhealthy, or a member with a higher priority has been eligible for long enough.
+    """
     if ctx.view.service.unwell and ctx.record is not None and ctx.prospects.order:
         return f"the service is unhealthy: {ctx.view.service.unwell}"
     since = ctx.memory.outranked_since
@@ -187,19 +209,20 @@ def defers(ctx: Context) -> str:
 
 
 def yields(ctx: Context) -> bool:
-    """A quorum calls this holder's service unusable, another member can lead, and it is not too soon after the last time."""
+    """Return whether a quorum has voted this leader out, another member is eligible, and no cooldown applies."""
     return ctx.is_live and _reads_its_epoch(ctx) and ctx.is_called and ctx.hold is None and bool(ctx.prospects.order)
 
 
 def _reads_its_epoch(ctx: Context) -> bool:
-    """Right after a holder has reacquired its lease, it still reads the votes against the previous epoch."""
+    """Return whether the last read shows this leader's epoch. Just after reacquiring its lease, it still sees the old epoch's votes."""
     return ctx.is_holder_by_record and ctx.record is not None and ctx.tenure is not None and ctx.record.epoch == ctx.tenure.epoch
 
 
 def has_led(ctx: Context) -> bool:
-    """Whether the service took writes in this very epoch. One that did not yet was never well here: it is started, not handed on.
+    """Return whether the local service has accepted writes in this leader's epoch.
 
-    (A holder that was fenced and took its own unchanged lease back has everything that was ever acknowledged; another member may not.)
+    If it has not, a stopped service is restarted instead of failed over. A leader that was fenced and reacquired its own unchanged lease
+    has every acknowledged write, and another member may not.
     """
     tenure = ctx.tenure
     if tenure is None or ctx.memory.led_epoch == tenure.epoch:
@@ -208,7 +231,10 @@ def has_led(ctx: Context) -> bool:
 
 
 def wants_pause(ctx: Context) -> bool:
-    """An operator asks for a pause. One that was asked of an earlier leader waits until this one leads: in a pause nobody promotes."""
+    """Return whether this leader should record a requested pause.
+
+    A request that was made to an earlier leader waits until this one has been promoted, because nothing is promoted in a pause.
+    """
     wish = ctx.pause_intent
     if wish is None or wish.kind is not IntentKind.PAUSE or ctx.tenure is None:
         return False
@@ -216,7 +242,7 @@ def wants_pause(ctx: Context) -> bool:
 
 
 def cannot_lead(ctx: Context) -> str:
-    """Why this holder's service does not become writable, so that another member had better try; empty: it may yet."""
+    """Return why this leader's service cannot become writable, so that another member should try, or an empty string if it still may."""
     since = ctx.memory.unwritable_since
     if since is not None and observer_elapsed_s(since, ctx.now) < tries_for_s(ctx) and not _came_back_with_less(ctx):
         return ""
@@ -232,20 +258,20 @@ def cannot_lead(ctx: Context) -> str:
 
 
 def _came_back_with_less(ctx: Context) -> bool:
-    """A restarted server has less data than another member. Waiting cannot help it, and the other member still takes its time."""
+    """Return whether a restarted Redis has less data than another member. Waiting cannot bring it back, so no back-off applies here."""
     return ctx.state is ServiceState.STANDBY and not ctx.engine.survives_a_crash and ctx.loss is not None and not ctx.loss.may_pass
 
 
 def _may_reload_first(ctx: Context) -> bool:
-    """What a server that is down has saved is known only once it runs. That is worth waiting for before the lead leaves the site."""
+    """Return whether to restart a stopped Redis before failing over to another site. What it has saved is known only once it runs."""
     return ctx.state is ServiceState.DOWN and not ctx.engine.survives_a_crash and would_leave_the_site(ctx)
 
 
 def tries_for_s(ctx: Context) -> float:
-    """How long a holder tries at least: twice as long with each epoch in a row that nobody led.
+    """Return the minimum time for which a leader tries to promote. It doubles with each consecutive epoch without a promotion.
 
-    Members that all cannot lead would pass the lease around, many times a minute, until no timeline number is left. (What has no data uses
-    none, and nothing tells which of its epochs were led.)
+    Otherwise members that all fail to promote would pass the lease on many times a minute, until no timeline number is left. A service
+    without data has no back-off: it uses no timelines, and the record does not show which of its epochs had a promotion.
     """
     promotions = () if ctx.tenure is None or not ctx.engine.has_data else ctx.tenure.record.promotions
     led = max((at for at, p in enumerate(promotions) if not p.is_reserved), default=-1)
@@ -254,7 +280,7 @@ def tries_for_s(ctx: Context) -> float:
 
 
 def may_not_start(ctx: Context) -> bool:
-    """The holder waits for a predecessor, or keeps an expired lease for its site. restart_timeout does not run meanwhile."""
+    """Return whether restart_timeout does not run, because the leader has a fencing wait or keeps an expired lease for its site."""
     return ctx.tenure is not None and (bool(ctx.tenure.record.debts) or _keeps_an_expired_lease(ctx))
 
 
@@ -263,14 +289,17 @@ def _keeps_an_expired_lease(ctx: Context) -> bool:
 
 
 def took_no_writes_for_too_long(ctx: Context) -> bool:
-    """Whether the holder's service has taken no writes for restart_timeout; waiting for a predecessor does not count."""
+    """Return whether the leader's service has accepted no writes for restart_timeout, not counting a pending fencing wait."""
     since = ctx.memory.unwritable_since
     waits = ctx.tenure is not None and bool(ctx.tenure.record.debts)
     return since is not None and not waits and observer_elapsed_s(since, ctx.now) >= ctx.group.restart_timeout_s
 
 
 def promotion_keeps_failing(ctx: Context) -> bool:
-    """What failed in an earlier epoch is tried once in this one: it was chosen again because it had rested."""
+    """Return whether promotion has failed MAX_FAILED_PROMOTIONS times in a row.
+
+    After failures in an earlier epoch it is tried once more in this one, because the member has been elected again after a hold-down time.
+    """
     outcome = ctx.view.outcomes.get("PromoteService")
     if outcome is None or outcome.ok or outcome.failures < MAX_FAILED_PROMOTIONS:
         return False

@@ -13,23 +13,23 @@ from agent.decision.view import Inventory, MemberView
 
 MAX_SETTINGS = 100
 CONCEALED = "#"
-"""Begins the digest that stands for a text value."""
+"""The prefix of a digest that replaces a text value."""
 
 
 def concealed(value: str) -> str:
-    """A digest that is long enough to show a difference, and too short to identify a secret in the value."""
+    """Return a digest that is long enough to show a difference, and too short to identify a secret in the value."""
     return CONCEALED + hashlib.blake2s(value.encode(), digest_size=2).hexdigest()
 
 
 def with_settings(inventory: Inventory, settings: Mapping[str, str]) -> Inventory:
-    """Values that may contain a secret must be `concealed` already."""
+    """Return the inventory with these settings and their digest. The caller must `conceal` any value that may contain a secret."""
     listed = tuple(sorted(settings.items()))
     digest = hashlib.blake2s(repr(listed).encode(), digest_size=4).hexdigest()
     return replace(inventory, settings_digest=digest, settings=listed if len(listed) <= MAX_SETTINGS else None)
 
 
 def for_heartbeat(inventory: Inventory | None, members: Iterable[MemberView]) -> Inventory | None:
-    """The inventory without its settings and users, unless one of the other `members` needs them to name a difference."""
+    """Return the inventory without its settings and users, unless one of the other `members` needs them to name a difference."""
     if inventory is None:
         return None
     others = [member.inventory for member in members if member.inventory is not None]

@@ -17,7 +17,7 @@ class Severity(StrEnum):
 
 
 def severity_of(status: str, configured: str) -> Severity | None:
-    """The severity of a check in this status; None if it is healthy. Only an unhealthy check can be critical."""
+    """Return the severity of a check in this status, or None if it is healthy. Only an unhealthy check can be critical."""
     if status == "healthy":
         return None
     if configured == Severity.INFO:

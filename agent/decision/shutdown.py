@@ -25,19 +25,19 @@ MAX_FAILED_STOPS = 3
 
 
 def must_stop(ctx: Context) -> bool:
-    """Whether to stop the local service now."""
+    """Return whether to stop the local service now."""
     if not ctx.is_shutting_down or not _is_running(ctx) or not ctx.may_try(StopService):
         return False
     return not _waits_for_a_candidate(ctx) and not _waits_to_leave_the_sync_set(ctx)
 
 
 def stays_down(ctx: Context) -> bool:
-    """Whether the rules that start, promote or reconfigure the service are off. A primary that still serves keeps its seal."""
+    """Return whether the rules that start, promote or reconfigure the service are off. A primary that still serves keeps its seal."""
     return ctx.is_shutting_down and ctx.state is not ServiceState.PRIMARY
 
 
 def is_complete(ctx: Context) -> bool:
-    """Whether the agent may exit. If the service cannot be stopped, the watchdog fences it when the lease expires."""
+    """Return whether the agent may exit. If the service cannot be stopped, the watchdog fences it when the lease expires."""
     if not ctx.is_shutting_down or any(map(ctx.is_busy, (Resource.SERVICE, Resource.ROUTES, Resource.HOOKS))) or ctx.in_flight(TakeLease):
         return False
     if _is_running(ctx):
@@ -51,7 +51,7 @@ def is_complete(ctx: Context) -> bool:
 
 
 def _is_running(ctx: Context) -> bool:
-    """A service without data has nothing to stop unless this node is its leader."""
+    """Return whether there is a service to stop. A service without data has nothing to stop unless this node is its leader."""
     has_something_to_stop = ctx.engine.has_data or ctx.tenure is not None or ctx.state is ServiceState.PRIMARY
     return ctx.is_member and ctx.state is not ServiceState.DOWN and has_something_to_stop
 
@@ -65,7 +65,10 @@ def _is_within(ctx: Context, since: Instant | None, limit_s: float) -> bool:
 
 
 def _waits_for_a_candidate(ctx: Context) -> bool:
-    """A standby is ready if it is streaming, because only then does a clean stop send it the last writes."""
+    """Return whether the leader should keep serving until a standby is ready to take over.
+
+    A standby is ready if it is streaming, because only then does a clean stop send it the last writes.
+    """
     if not ctx.is_live or ctx.state is not ServiceState.PRIMARY or ctx.record is None or ctx.record.paused or ctx.is_blind:
         return False
     standbys = {

@@ -16,13 +16,13 @@ from agent.decision.view import CoordinationView, MemberView, ServiceState, Stan
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 
 CLOCK_MARGIN_S = 2.0
-"""Exceeds what the clocks of two hosts may differ by in SILENCE_S."""
+"""More than the clocks of two hosts can drift apart in ASSUME_DOWN_AFTER_S."""
 MAX_TAKEOVER_WAIT_S = 20.0
-"""A longer one would leave too little of SILENCE_S for a failover."""
+"""A longer takeover_wait would leave too little of ASSUME_DOWN_AFTER_S for a failover."""
 
 
 def is_move(group: GroupSpec, request: OrderRequest) -> bool:
-    """Whether the order belongs in the standby site's coordinator."""
+    """Return whether the order moves the group, and therefore belongs in the standby site's coordinator."""
     return request.kind is OrderKind.RECOVER and group.active_site is not None and request.node in {*group.nodes} - {*group.voters}
 
 
@@ -31,12 +31,12 @@ def has_answered(coordination: CoordinationView, group: GroupSpec, now: Instant)
 
 
 def is_reachable(view: View, now: Instant) -> bool:
-    """Whether the standby site's coordinator has answered lately."""
+    """Return whether the standby site's coordinator has responded recently."""
     return view.standby_site is not None and has_answered(view.standby_site.coordination, view.group, now)
 
 
 def current_orders(view: View, now: Instant) -> tuple[OpenOrder, ...]:
-    """Without the orders in a standby site that is unreachable, which may have been closed long ago."""
+    """Return the open orders, except those in an unreachable standby site, which may have been closed long ago."""
     return tuple(each for each in view.orders if not is_move(view.group, each.order.request) or is_reachable(view, now))
 
 
@@ -44,14 +44,17 @@ def current_orders(view: View, now: Instant) -> tuple[OpenOrder, ...]:
 
 
 def is_superseded(view: View) -> bool:
-    """Whether the standby site's coordinator has the newer lease."""
+    """Return whether the standby site's coordinator has the newer lease."""
     own = view.lease.record
     other = None if view.standby_site is None else view.standby_site.lease.record
     return other is not None and other.epoch >= view.highest_epoch and (own is None or other.epoch > own.epoch)
 
 
 def must_move(view: View, now: Instant) -> bool:
-    """A primary is not given up for a site that has none: that site may have been recovered by mistake, and have been down since."""
+    """Return whether this node must switch to the other site's coordinator.
+
+    A site with a recent primary does not yield to one without. That site may have been recovered by mistake, and have been down since.
+    """
     if view.standby_site is None or view.recovery is not None:
         return False
     if not is_superseded(view):
@@ -60,7 +63,10 @@ def must_move(view: View, now: Instant) -> bool:
 
 
 def first_move_has_failed(view: View, now: Instant) -> bool:
-    """This node left the first site for a recovery that wrote no lease, and before the bootstrap there is none to follow back."""
+    """Return whether this node left the first site for a recovery that wrote no lease.
+
+    Before the bootstrap there is no lease to follow back, so the node has to return by this rule.
+    """
     site = view.standby_site
     sites = view.group.sites
     if site is None or sites is None or site.name != sites.first or view.highest_epoch or view.lease.exists or site.lease.exists:
@@ -69,7 +75,7 @@ def first_move_has_failed(view: View, now: Instant) -> bool:
 
 
 def _had_a_primary(view: View, now: Instant) -> bool:
-    """A primary that was seen before a move to which this node consented proves nothing."""
+    """Return whether this site has recently had a primary. One that was seen before a move to which this node consented does not count."""
     return view.move_epoch <= view.highest_epoch and is_recent(view, view.active_at, now)
 
 
@@ -78,7 +84,7 @@ def is_recent(view: View, moment: Instant | None, now: Instant) -> bool:
 
 
 def _has_a_primary(site: StandbySite, group: GroupSpec) -> bool:
-    """As of the last reading."""
+    """Return whether the last read of this site's coordinator showed a primary there."""
     answered = site.coordination.answered
     since = site.coordination.since
     primaries = (member for name, member in site.members.items() if member.state is ServiceState.PRIMARY and name not in group.voters)
@@ -86,9 +92,9 @@ def _has_a_primary(site: StandbySite, group: GroupSpec) -> bool:
 
 
 def stands_by(view: View) -> bool:
-    """Whether the last reading of the standby site's coordinator shows that this site is the active one.
+    """Return whether the last read of the standby site's coordinator shows that this site is still the active one.
 
-    It must have been read for long enough that the nodes there were heard, in case it was emptied or restored.
+    It must have been read for long enough to show the heartbeats of the nodes there, in case it was emptied or restored.
     """
     site = view.standby_site
     group = view.group
@@ -102,13 +108,16 @@ def stands_by(view: View) -> bool:
 
 
 def evidence_lasts_s(view: View) -> float:
-    """A promotion that the evidence allows has ended, or has been fenced, before the other site can assume this one down."""
+    """Return for how long evidence that this site is active remains valid.
+
+    Any promotion that the evidence allows has then ended, or been fenced, before the other site can assume this one down.
+    """
     recorded_s = 0.0 if view.lease.record is None else view.lease.record.longest_wait_s
     return SILENCE_S - CLOCK_MARGIN_S - max(view.group.terms.takeover_wait_s, recorded_s)
 
 
 def is_active(view: View, now: Instant) -> bool:
-    """Whether there is recent evidence that the group has not moved. Always true with one coordinator."""
+    """Return whether there is recent evidence that the group has not moved. It is always true with a single coordinator."""
     if view.standby_site is None:
         return True
     if is_superseded(view):
@@ -120,7 +129,7 @@ def is_active(view: View, now: Instant) -> bool:
 
 
 def with_all_heartbeats(view: View, now: Instant) -> View:
-    """A node that is silent in the active site's coordinator is shown with its heartbeat from the other one, if that is newer."""
+    """Return the view in which a node that is unreachable in the active site has its heartbeat from the other site, if that is newer."""
     if view.standby_site is None:
         return view
     return replace(view, members=_merged(view.members, view.standby_site.members, view.group.renew_s, now))
@@ -135,7 +144,7 @@ def _merged(first: Mapping[str, MemberView], second: Mapping[str, MemberView], r
 
 
 def for_order(view: View, request: OrderRequest, now: Instant) -> View:
-    """The view from the coordinator in which the order belongs, with the newer of the two lease records."""
+    """Return the view from the coordinator in which the order belongs, with the newer of the two lease records."""
     site = view.standby_site
     active = view.group.active_site
     if site is None or active is None or request.kind is not OrderKind.RECOVER:
@@ -156,9 +165,10 @@ def for_order(view: View, request: OrderRequest, now: Instant) -> View:
 
 
 def for_decision(view: View, now: Instant) -> View:
-    """During a recovery a leader keeps its own view, in order to renew until it has stopped. The other nodes take that of the order.
+    """Return the view on which the rules decide. It differs from the node's own only during a recovery with two sites.
 
-    A record that comes from another coordinator than the lease entry is not trusted, so that only the rules of the recovery act.
+    A leader keeps its own view, in order to renew until it has stopped. The other nodes use that of the order. A record that comes from
+    another coordinator than the lease entry is marked as untrusted, so that only the rules of the recovery act.
     """
     if view.standby_site is None or view.recovery is None:
         return view

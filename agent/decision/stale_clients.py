@@ -1,8 +1,8 @@
 """Decides when a former primary disconnects the clients that were routed to it by mistake. Pure.
 
 After a failover, clients reconnect while their resolver or proxy still names the old primary. It is a standby by then, and a pool would
-keep those read-only connections for good. They cannot be told from readers' connections, so all that began before the routing had
-converged are closed, once for each epoch.
+keep those read-only connections indefinitely. They cannot be distinguished from readers' connections, so all that began before the routing
+had converged are closed, once for each epoch.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ MAX_FAILURES = 3
 
 
 def is_rerouted(ctx: Context) -> bool:
-    """Another member leads, and reports that all its DNS records and proxies point to it."""
+    """Return whether another member is the leader, and reports that all its DNS records and proxies point to it."""
     record = ctx.record
     leader = ctx.leader
     if record is None or leader is None or not leader.signposts or not ctx.is_led_by_other:
@@ -42,7 +42,7 @@ def must_disconnect(ctx: Context) -> bool:
 
 
 def _was_primary(ctx: Context) -> bool:
-    """Whether it led since its clients were last disconnected. After a reboot only the record knows."""
+    """Return whether this node has been the primary since its clients were last disconnected. After a reboot, only the record shows it."""
     assert ctx.record is not None
     last = ctx.view.outcomes.get(DisconnectClients.stored_as)
     led_epoch = ctx.memory.led_epoch

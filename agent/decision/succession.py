@@ -17,15 +17,15 @@ from agent.decision.wording import state_text
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 FAILED_FORMATIONS = 3
-"""So often the group cannot be formed around a primary that runs before it is stopped."""
+"""After this many failed attempts to bootstrap with a running primary, that primary is stopped."""
 ONLY_THAT_ONE = "Configure only the member with the right data until the group is bootstrapped; members added later copy from it"
 
 
 def runs_already(ctx: Context) -> bool:
-    """The own service is the only one that takes writes, as its operator started it: the group can be formed around it as it runs.
+    """Return whether the group can be bootstrapped without stopping the local service, which an operator started as the only primary.
 
-    Not where a restart loses what was not saved: it is saved first. Nor where that failed again and again, or where nobody knows what
-    became of it, and its first deadline runs: then it is stopped as any other.
+    That is not done for Redis, which must save its data first. Nor is it done after repeated failures, or when an attempt has an unknown
+    outcome and its first deadline is armed. The service is then stopped like any other.
     """
     own = ctx.group.members.get(ctx.view.node)
     last = ctx.view.outcomes.get(FormGroup.stored_as)
@@ -39,9 +39,9 @@ def runs_already(ctx: Context) -> bool:
 
 
 def first_to_form(ctx: Context) -> bool:
-    """Every configured member has given its word, all of them are of one cluster, and this node's data is the best.
+    """Return whether every configured member has confirmed, all belong to one cluster, and this node has the best data.
 
-    Only words of the lives that speak now: what one said before the first lease is no word for its next one, which has forgotten it.
+    Only confirmations from the agents that are running now count. A restarted agent has forgotten what it confirmed before.
     """
     given = _given(ctx)
     if not given or ctx.view.node not in given:
@@ -55,14 +55,14 @@ def first_to_form(ctx: Context) -> bool:
 
 
 def is_outdone(ctx: Context) -> bool:
-    """All words are there, and another member has newer data, or nobody can tell."""
+    """Return whether all members have confirmed, and another one has newer data or the newest cannot be determined."""
     return bool(_given(ctx)) and not first_to_form(ctx)
 
 
 def undecided(ctx: Context) -> str:
-    """Why only a person can tell whose data the group begins with; empty: the words tell, or nobody has any.
+    """Return why an operator must choose the data that the group begins with, or an empty string if that is not necessary.
 
-    Offsets of different replication ids say nothing of each other: a replica that was cut off long ago may have the highest.
+    Offsets under different replication IDs cannot be compared: a replica that was disconnected long ago may have the highest.
     """
     counted = {n: w for n, w in _counted(_given(ctx)).items() if w.replication_id}
     is_undated = any((w.position or Position(0, 0)).timeline == 0 for w in counted.values())
@@ -79,7 +79,7 @@ def _why_never(ctx: Context, name: str) -> str:
 
 
 def silent_on_their_word(ctx: Context) -> tuple[str, ...]:
-    """The members that have not promised yet to take no writes without a lease, each with what its service is."""
+    """Return the other members that have not confirmed the bootstrap yet, each with the state of its service."""
     given = {name for name, word in ctx.view.words.items() if _speaks(ctx, word)}
     missing = (
         ctx.view.members[name] for name in sorted(ctx.group.members) if name not in {*given, ctx.view.node} and name in ctx.view.members
@@ -88,21 +88,25 @@ def silent_on_their_word(ctx: Context) -> tuple[str, ...]:
 
 
 def unheard(ctx: Context) -> tuple[str, ...]:
-    """The members whose agents are not heard: without them no group can be formed."""
+    """Return the members whose agents are unreachable. The group cannot be bootstrapped without them."""
     return tuple(
         sorted(n for n in ctx.group.members if n != ctx.view.node and not is_fresh(ctx.view.members.get(n), ctx.group.renew_s, ctx.now))
     )
 
 
 def _counted(words: Mapping[str, FormationConsent]) -> Mapping[str, FormationConsent]:
-    """Whose data may be the newest: of servers whose positions cannot be compared, those that clients wrote to, if they still have it."""
+    """Return the confirmations of the members that may have the newest data.
+
+    If positions cannot be compared, those are the servers that clients wrote to, provided that they still have that data.
+    """
     return {n: w for n, w in words.items() if w.took_writes and w.replication_id} or words
 
 
 def _given(ctx: Context) -> Mapping[str, FormationConsent]:
-    """The words of all members; none as long as one is missing.
+    """Return the bootstrap confirmations of all members, or none at all while any is missing.
 
-    Who runs already needs none: it is seen as it is. Whoever receives has nothing newer, though its word may be newer than that look.
+    A running primary that is adopted needs no stored one, because its current state is used. A streaming standby has nothing newer than
+    that primary, although its confirmation may be more recent than the last poll of the primary.
     """
     given = {n: w for n, w in ctx.view.words.items() if n in ctx.group.members and _speaks(ctx, w)}
     if runs_already(ctx):
@@ -117,28 +121,29 @@ def _given(ctx: Context) -> Mapping[str, FormationConsent]:
 
 
 def _speaks(ctx: Context, word: FormationConsent) -> bool:
+    """Return whether the confirmation is from the member's current agent run, and its service is still not a primary."""
     member = ctx.view.members.get(word.node)
     return member is not None and member.incarnation == word.incarnation and member.state is not ServiceState.PRIMARY
 
 
 def _formation_key(ctx: Context, name: str, word: FormationConsent) -> tuple[int, int, bool, int, str]:
-    """Of equal data that of who runs already comes first, whatever the priorities."""
+    """Sort by position. With equal data, the member that was the primary comes first, regardless of priorities."""
     position = word.position or Position(0, 0)
     is_idle = not word.took_writes
     return (-position.timeline, -position.lsn, is_idle, -ctx.group.members[name].priority, name)
 
 
 def chosen(ctx: Context) -> bool:
-    """Whether this node may take the vacancy at this moment."""
+    """Return whether this node's time to take the free lease has come."""
     turn = turn_comes_at(ctx)
     return turn is not None and observer_elapsed_s(turn, ctx.now) >= 0
 
 
 def turn_comes_at(ctx: Context) -> Instant | None:
-    """When this node may take the vacancy, if nobody did before: at once for the first of the order, later for lower ranks.
+    """Return when this node may take the free lease: at once for the first candidate, and later for each lower rank.
 
-    After a power cut of all, the last holder comes first: its file has most. It has restart_timeout to take its own lease back, or to give
-    it up.
+    A switchover target has takeover_wait to itself. After a power failure of all Redis hosts, the last leader comes first, because its file
+    has the most data. It has restart_timeout to reacquire or release its lease.
     """
     began = ctx.vacancy_began
     record = ctx.record
@@ -159,7 +164,10 @@ def turn_comes_at(ctx: Context) -> Instant | None:
 
 
 def site_delay_s(ctx: Context, node: str) -> float:
-    """How long a member leaves a free lease to the last leader's site. A released lease shows that the site is not merely cut off."""
+    """Return how long a member in another site leaves a free lease to the last leader's site.
+
+    An expired lease may mean a short partition, whereas a released one shows that the site is reachable.
+    """
     group = ctx.group
     record = ctx.record
     if group.sites is None or record is None or not group.are_apart(node, record.holder):
@@ -171,7 +179,7 @@ def site_delay_s(ctx: Context, node: str) -> float:
 
 
 def _is_ready_heir(ctx: Context) -> bool:
-    """The named heir, and it has everything up to where the old leader ended."""
+    """Return whether this node is the switchover target and has everything up to the old primary's final position."""
     record = ctx.record
     position = ctx.view.service.position
     if record is None or record.heir != ctx.view.node or position is None:
@@ -180,10 +188,10 @@ def _is_ready_heir(ctx: Context) -> bool:
 
 
 def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
-    """Whom the service waits for from its very first commit; None in `async`.
+    """Return the standbys that the promoted service waits for from its very first commit, or None in `async`.
 
-    Who is promised in the record comes first, also when it is away: after a restart in place the promise still stands, whatever the file
-    says by now.
+    A recorded sync set takes precedence, even if its members are down. After a restart in place, the record still guarantees that they have
+    every acknowledged write, whatever the configuration now contains.
     """
     if already := promised(ctx):
         return tuple(sorted(already))

@@ -1,8 +1,8 @@
 """Computes the next time at which an unchanged view could lead to a different decision. Pure.
 
-A moment too early costs a turn; a moment too late costs outage. So every bound that a rule compares with the time is listed here, each
-as its rule counts it: a holder's time is over by the clock that ran faster, everybody else's by the slower one. A test steps through
-time over random views and finds what is missing.
+Waking too early costs one extra decision; waking too late prolongs an outage. So every time limit that a rule checks is listed here, and
+measured as that rule measures it: the leader's by the faster of the two clocks, and all others by the slower. A test steps through time
+over random views to find any that is missing.
 """
 
 from __future__ import annotations
@@ -33,16 +33,16 @@ from agent.decision.vips import PROBE_FRESH_S, PROBE_HELD_S, RIVAL_PAUSE_S
 from agent.toolkit.instant import NANOSECONDS, Instant
 
 LONGEST_NS = NANOSECONDS
-"""A turn at least this often, whatever happens."""
+"""The longest time between two decisions."""
 SLACK_NS = 2
-"""Rules compare seconds as floats: a wake-up exactly at a bound could come a nanosecond before it, and the bound would be missed."""
+"""Added to each limit. Rules compare seconds as floats, so a wake-up exactly at a limit could come a nanosecond early and miss it."""
 
 Bound = tuple[Instant | None, float]
-"""So many seconds after a moment; None: there is no such moment."""
+"""A number of seconds after a start time. It is ignored if the start time is None."""
 
 
 def wake_up(ctx: Context) -> Instant:
-    """The next moment at which to decide again, unless something happens before. Always in the future, by both clocks."""
+    """Return when to decide again, unless something happens earlier. It is always in the future, by both clocks."""
     now_boot_ns = ctx.now.boot_ns
     now_raw_ns = ctx.now.raw_ns
     pause_ns = LONGEST_NS
@@ -113,7 +113,7 @@ def _lease_bounds(ctx: Context) -> list[Bound]:
 
 
 def _witness_bounds(ctx: Context) -> list[Bound]:
-    """How long what was seen and heard counts."""
+    """Return the limits after which reads, heartbeats and probe results become stale, or `patience` elapses."""
     seen = ctx.view.observation
     renew_s = ctx.group.renew_s
     patience_s = ctx.group.patience_s

@@ -20,10 +20,13 @@ class Verb(StrEnum):
     LOCK = "lock"
     """Writes the value and locks the key; fails if another session holds it or if this session is dead."""
     UNLOCK = "unlock"
-    """Writes the value and releases the key; fails unless this session holds it. The value may be left out only where a later operation
-    of the same transaction locks or sets the key: Consul would leave it empty, and nobody may ever see that."""
+    """Writes the value and releases the key; fails unless this session holds it.
+
+    The value may be omitted only if a later operation of the same transaction locks or sets the key. Otherwise Consul would leave the key
+    empty, which no reader may ever see.
+    """
     SET = "set"
-    """Writes the value whatever was there. Never for a lease or a vote."""
+    """Writes the value unconditionally. Never used for a lease or a vote."""
     DELETE_CAS = "delete-cas"
     """Deletes the key if its index is this one."""
 
@@ -40,7 +43,7 @@ class Operation:
 
 
 Transaction = tuple[Operation, ...]
-"""Operations that happen together or not at all. At most 64, with values of 256 KiB together (transaction_limits.py)."""
+"""Operations that commit atomically. There may be at most 64, with 256 KiB of values in total (transaction_limits.py)."""
 
 
 @dataclass(frozen=True, slots=True)

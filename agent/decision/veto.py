@@ -18,7 +18,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class Veto:
-    """`witnesses` see that `node`, the leader of `epoch`, accepts writes."""
+    """A report by the voters in `seen_by` that `node`, the leader of `epoch`, still accepts writes."""
 
     node: str
     epoch: int
@@ -26,7 +26,7 @@ class Veto:
 
 
 def subjects(record: LeaseRecord) -> tuple[tuple[str, int], ...]:
-    """Whom to watch: (node, epoch) of who holds the lease, or held it last, and of each that it still owes a wait."""
+    """Return the (node, epoch) of the lease holder, unless it has released the lease, and of each pending fencing wait."""
     holder = ((record.holder, record.epoch),) if record.state is LeaseState.HELD else ()
     return (*holder, *((debt.node, debt.epoch) for debt in record.debts))
 
@@ -34,7 +34,7 @@ def subjects(record: LeaseRecord) -> tuple[tuple[str, int], ...]:
 def vetoes(
     record: LeaseRecord, watched: tuple[tuple[str, int], ...], members: Mapping[str, MemberView], renew_s: float, now: Instant
 ) -> tuple[Veto, ...]:
-    """What the record's voters that are heard say of those `watched`."""
+    """Return a veto for each of the `watched` primaries that a voter of the record has recently seen accept writes."""
     found = ((node, epoch, tuple(_witnesses(node, epoch, record, members, renew_s, now))) for node, epoch in watched)
     return tuple(Veto(node, epoch, seen_by) for node, epoch, seen_by in found if seen_by)
 
@@ -43,8 +43,9 @@ def _witnesses(
     node: str, epoch: int, record: LeaseRecord, members: Mapping[str, MemberView], renew_s: float, now: Instant
 ) -> Iterator[str]:
     for name, member in sorted(members.items()):
-        age_s = observer_elapsed_s(member.moved, now)  # a heartbeat that stands still grows old, and with it all that it says
-        if name in record.voters and any(
-            (w.node, w.epoch) == (node, epoch) and w.age_s + age_s <= FRESH_PERIODS * renew_s for w in member.witnessed
-        ):
+        age_s = observer_elapsed_s(member.moved, now)  # a sighting ages together with the heartbeat that reports it
+        if name not in record.voters:
+            continue
+        sightings = (w for w in member.witnessed if (w.node, w.epoch) == (node, epoch))
+        if any(w.age_s + age_s <= FRESH_PERIODS * renew_s for w in sightings):
             yield name

@@ -1,7 +1,7 @@
-"""The core's entire input, as one frozen snapshot. Each turn gets the complete state, so there are no events to miss.
+"""The core's entire input, as one frozen snapshot. Each decision gets the complete state, so there are no events to miss.
 
-`GroupRuntimeState.view` makes a View; `decide` reads it; a saved View is a test and a bug report. Ages are Instants of this machine's own
-clocks; nothing here compares two machines' clocks. `None` means unknown, never zero.
+`GroupRuntimeState.view` builds a View and `decide` reads it. A saved View serves as a test and as a bug report. Times are Instants of this
+machine's clocks; nothing here compares the clocks of two machines. `None` means unknown, never zero.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ class ServiceState(StrEnum):
     """The state of the local service, from its own responses and from its processes."""
 
     DOWN = "down"
-    """No process of it is left."""
+    """None of its processes exists."""
     STARTING = "starting"
-    """Processes exist but it answers no question yet."""
+    """Its processes exist, but it does not respond to queries yet."""
     STANDBY = "standby"
-    """Answers, takes no writes."""
+    """It responds, and is read-only."""
     PRIMARY = "primary"
-    """Answers and takes writes."""
+    """It responds, and accepts writes."""
     CRASHED = "crashed"
-    """Its first process is gone, but processes of it are left: they may still commit."""
+    """Its main process has exited, but other processes remain and may still commit."""
     HUNG = "hung"
-    """Processes exist, it answered before, and it answers no more within the deadline."""
+    """Its processes exist and it has responded before, but it no longer responds in time."""
     UNKNOWN = "unknown"
-    """Not looked at yet, or nobody may look (wrong password): never a reason to act."""
+    """It has not been polled yet, or cannot be queried, for example because of a wrong password. This alone is no reason to act."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,13 +58,13 @@ class Replica:
     flushed_lsn: int
     is_sync: bool
     sender: int = 0
-    """The primary's process that serves it. Whoever connects anew gets another one, while the old one may stay for a while."""
+    """The primary's process that serves this standby. A new connection gets a new one, while the old one may remain for a while."""
     reply: str = ""
-    """The stamp of its last reply, by the standby's own clock: another one is a new reply, and that is all it says."""
+    """The timestamp of its last reply, by the standby's clock. It is used only to detect that a reply is new."""
     owes: bool = False
-    """Whether WAL that is flushed here was not yet flushed there, as far as it said."""
+    """Whether the primary has flushed WAL that the standby has not yet reported as flushed."""
     heard: Instant | None = None
-    """Until when commits had no reason to wait for it in vain (durability.with_signs_of_life); None: it was not heard yet."""
+    """When it last replied or had no reply due (see durability.with_signs_of_life). None if it has shown no sign of life yet."""
     streams_since: Instant | None = None
 
 
@@ -101,13 +101,13 @@ class RedisAccess:
 
     may_grow: ClassVar[bool] = True
     digest: str = ""
-    """Of all users; empty: unknown."""
+    """A digest of all users, or empty if unknown."""
     users: tuple[AclUser, ...] | None = None
-    """None: there are too many or, in a heartbeat, no member reports another digest."""
+    """None if there are too many or, in a heartbeat, if no member reports a different digest."""
     key_id: str | None = None
-    """Identifies the key of the login digests. Empty: there is no key. None: no user has a password."""
+    """Identifies the key of the login digests. Empty if there is no key, and None if no user has a password."""
     modules: tuple[str, ...] | None = None
-    """Name and version of each; None: unknown."""
+    """The name and version of each module, or None if unknown."""
     problem: str = ""
     """Why the users could not be read."""
 
@@ -119,15 +119,15 @@ class Inventory:
     may_grow: ClassVar[bool] = True
     logical_slots: tuple[str, ...] = ()
     physical_slots: tuple[str, ...] = ()
-    """Without quorate's own."""
+    """The physical replication slots, except quorate's own."""
     access_rules: tuple[tuple[int, str], ...] = ()
     """Line number and digest of each rule in pg_hba.conf, in order."""
     pending_restart: tuple[str, ...] = ()
     """The settings whose new value takes effect only after a restart."""
     settings_digest: str = ""
-    """Of the settings that should be the same on every member; empty: unknown."""
+    """A digest of the settings that should be the same on every member, or empty if unknown."""
     settings: tuple[tuple[str, str], ...] | None = None
-    """Those settings, by name. None: there are too many or, in a heartbeat, no member reports another digest."""
+    """Those settings, by name. None if there are too many or, in a heartbeat, if no member reports a different digest."""
     redis: RedisAccess | None = None
 
 
@@ -139,12 +139,12 @@ class Storage:
     data_bytes: int
     free_bytes: int
     reserve_bytes: int = 0
-    """What a copy needs in addition to `data_bytes`."""
+    """The space that a copy needs in addition to `data_bytes`."""
 
 
 @dataclass(frozen=True, slots=True)
 class RebuildProgress:
-    """How far a rewind or a base backup has come. `total_bytes` is 0 while it is unknown."""
+    """The progress of a rewind or a base backup. `total_bytes` is 0 while it is unknown."""
 
     may_grow: ClassVar[bool] = True
     phase: str
@@ -154,12 +154,12 @@ class RebuildProgress:
 
 @dataclass(frozen=True, slots=True)
 class ServiceView:
-    """Facts of the local service. For a service that is down, what can be read offline."""
+    """The state of the local service. For a service that is down, it has what can be read from its files."""
 
     state: ServiceState
     seen: Instant | None = None
     since: Instant | None = None
-    """When `state` was first seen as it is."""
+    """When the current `state` was first seen."""
     sentence: str = ""
     initialised: bool = True
     """Whether there is any data at all."""
@@ -167,61 +167,61 @@ class ServiceView:
     history: tuple[Branch, ...] = ()
     system_identifier: str | None = None
     upstream: str | None = None
-    """The member this one is set to receive from; None: nobody."""
+    """The member that this one is configured to replicate from, if any."""
     receiving: bool = False
-    """Whether a receiver is streaming right now."""
+    """Whether it is streaming from its upstream right now."""
     is_stranded: bool = False
-    """The leader no longer has what it would have to receive next."""
+    """Whether the leader no longer has the WAL that this standby would have to receive next."""
     stopped_for_epoch: int | None = None
-    """The receiver was stopped for this epoch: `position` is final for a choice in it."""
+    """The epoch for which replication was stopped, so that `position` is final for an election in that epoch."""
     sealed: bool = False
     sync_names: tuple[str, ...] = ()
     sync_effective_lsn: int | None = None
-    """An LSN read after `sync_names` took effect; a standby that flushed it has all that was acknowledged without it."""
+    """An LSN that was read after `sync_names` took effect. A standby that has flushed it has everything acknowledged before then."""
     replicas: tuple[Replica, ...] = ()
     own_timelines: tuple[tuple[int, int], ...] = ()
-    """(epoch, timeline) of promotions this node itself made, from its own disk."""
+    """The (epoch, timeline) of each promotion of this node, as stored on its disk."""
     unwell: str = ""
-    """Why another member had better serve: what its health checks say; empty: nothing."""
+    """Why its health checks make another member preferable, or empty if they pass."""
     refuses_writes: str = ""
-    """Why it takes no writes although it is a primary that answers; empty: it takes them. For people alone."""
+    """Why this running primary rejects writes, or empty if it accepts them. Reported only; no rule reads it."""
     replication_id: str = ""
-    """The stream within which alone `position` can be compared while its timeline is 0; empty: there is no such stream, or no data."""
+    """The Redis replication ID, or empty if it has none or no data. Positions on timeline 0 are comparable only under the same ID."""
     is_reloaded: bool = False
-    """It started from its own file of all writes: it has all but the last moment, and at least what `position` says."""
+    """Whether it started from its own append-only file. It then has all but the last writes, and `position` is a lower bound."""
     is_append_only: bool = False
-    """It has a file of all writes, so a crash loses at most the last moment."""
+    """Whether it has an append-only file, so that a crash loses at most the last writes."""
     is_position_final: bool = False
-    """It is reloaded, but was a primary that stopped cleanly, so it has no more than `position` says."""
+    """Whether `position` is exact although the data was reloaded, because it was a primary that stopped cleanly."""
     took_writes: bool = False
-    """It was found taking writes before the group had its first lease: it has what clients wrote last."""
+    """Whether it was found accepting writes before the group had its first lease, so that it has what clients wrote last."""
     replays_late: bool = False
-    """On purpose: it receives from a new leader only when it has replayed all that it has."""
+    """Whether it is a delayed standby. It then streams from a new leader only after replaying all the WAL that it has."""
     must_restart: str = ""
-    """Why a standby has to be started anew before it can do its part; empty: it need not."""
+    """Why this standby must be restarted, or empty if it need not be."""
     caution: str = ""
-    """What somebody should look at, and is no reason for another member to lead; empty: nothing."""
+    """A problem that an operator should check but that is no reason for a failover, or empty."""
     strangers: tuple[str, ...] = ()
-    """Who else receives from it: no member, whatever it calls itself."""
+    """The replication clients that are not members of the group, whatever names they use."""
     streams_as: str = ""
-    """The name under which it receives, and commits wait for it; empty: that of its node."""
+    """The name under which it replicates, and by which commits wait for it. If empty, it is the node's name."""
     error: str = ""
     """The server's own reason for not serving: why it exited, or that it is loading. Reported only; no rule reads it."""
     refusal_cause: str = ""
     """The RefusalCause of `refuses_writes`. A string, because a newer agent may know more causes."""
     replay_lag_bytes: int | None = None
-    """WAL that a standby has received but not yet replayed; None: unknown, or not a Postgres standby."""
+    """The WAL that a standby has received but not yet replayed. None if unknown, or if it is not a Postgres standby."""
     inventory: Inventory | None = None
     is_busy: bool = False
-    """It is HUNG, but it is working: it says so, or it is using the CPU."""
+    """Whether a hung service is still working: it reports that it is busy, or it is using the CPU."""
     pending_restore: str = ""
-    """Describes an unfinished point-in-time restore in its data directory and what to do about it; empty: there is none."""
+    """Describes an unfinished point-in-time restore in its data directory and what to do about it. Empty if there is none."""
     archived_timeline: int = 0
-    """The latest timeline in the WAL archive, which may be that of a test restore; 0: unknown."""
+    """The latest timeline in the WAL archive, which may be that of a test restore, or 0 if unknown."""
     archive_gap: str = ""
-    """Describes a gap in the WAL archive that only a new base backup closes; empty: none is known. Reported only; no rule reads it."""
+    """Describes a known gap in the WAL archive that only a new base backup closes, or is empty. Reported only; no rule reads it."""
     last_write_wall_s: float | None = None
-    """The Unix time up to which a standby is known to have the primary's writes; None: unknown. Shown in plans; no rule reads it."""
+    """The Unix time up to which a standby is known to have the primary's writes, or None. Shown in plans; no rule reads it."""
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None
 
@@ -235,25 +235,25 @@ class FenceView:
     armed_epoch: int | None = None
     armed_deadline: Instant | None = None
     refused: str = ""
-    """Why the watchdog refused the last hand-over; empty: it did not."""
+    """Why the watchdog refused the last deadline, or empty if it accepted it."""
     suspended: bool = False
-    """The watchdog's clock stands still for a pause: the agent may be stopped and nothing is fenced."""
+    """Whether the watchdog's deadline is suspended for a pause, so that the agent can be stopped without the service being fenced."""
     kernel_epoch: int | None = None
-    """The epoch that the service's port is leased to the kernel for, as read back from it."""
+    """The epoch for which the kernel fence opens the service's port, as read back from the kernel."""
     kernel_problem: str = ""
-    """Why the kernel layer does not stand; empty: it does, or is not wanted."""
+    """Why the kernel fence is not available. Empty if it is available or not configured."""
 
 
 class VipState(StrEnum):
     """The state of a VIP on this host."""
 
     PRESENT = "present"
-    """It points here, and nobody else answers for it."""
+    """It is assigned to this host, and no other host answers for it."""
     ABSENT = "absent"
     UNKNOWN = "unknown"
-    """It could not be looked at."""
+    """Its state could not be read."""
     CONFLICT = "conflict"
-    """Somebody else answers for it: it is not raised; where it stands already, two answer."""
+    """Another host answers for it, so it is not assigned here. If it is assigned already, both hosts answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,17 +262,17 @@ class VipView:
 
     name: str
     present: bool | None = None
-    """Whether it points here; None: that could not be told."""
+    """Whether it is assigned to this host, or None if that could not be determined."""
     rival: str = ""
-    """Who else answered when it was last asked for, by hardware address; empty: nobody."""
+    """The hardware address of another host that answered the last probe, or empty if none did."""
     asked: Instant | None = None
-    """When the link was last asked who else answers for it."""
+    """When the network was last probed for another host that answers for it."""
     sentence: str = ""
-    """What went wrong last; empty: nothing."""
+    """The last error, if any."""
 
     @property
     def state(self) -> VipState:
-        """The four in one word."""
+        """Return the state that summarises `present` and any conflict."""
         if self.rival:
             return VipState.CONFLICT
         return {True: VipState.PRESENT, False: VipState.ABSENT, None: VipState.UNKNOWN}[self.present]
@@ -282,11 +282,11 @@ class CircuitState(StrEnum):
     """The state of the circuit breaker for a DNS provider or proxy that fails repeatedly."""
 
     CLOSED = "closed"
-    """It is asked as often as there is reason to."""
+    """Requests are sent whenever they are needed."""
     HALF_OPEN = "half_open"
-    """One question is out: on its answer depends whether it is asked on."""
+    """One trial request is in flight, and its result decides whether requests resume."""
     OPEN = "open"
-    """It is left alone for a while."""
+    """No requests are sent for a while."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -295,12 +295,12 @@ class EndpointView:
 
     name: str
     epoch: int | None = None
-    """The epoch for which this node turns it to itself; None: it leaves it alone."""
+    """The epoch for which this node points it at itself, or None if this node does not maintain it."""
     here: bool | None = None
-    """Whether all of it points to this node; None: not known."""
+    """Whether it points entirely to this node, or None if that is unknown."""
     circuit: CircuitState = CircuitState.CLOSED
     sentence: str = ""
-    """What is the matter; empty: nothing."""
+    """The current problem, if any."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -313,25 +313,28 @@ class LastHookRun:
 
 @dataclass(frozen=True, slots=True)
 class CoordinationView:
-    """This node's connection to the coordinator. `answered`: the time of the last complete read."""
+    """This node's connection to the coordinator. `last_read_at` is the time of the last complete read."""
 
     answered: Instant | None
     session: str | None = None
     lags: bool = False
-    """The reading is older than this agent's own last write: nothing is concluded from it."""
+    """Whether the last read is older than this agent's own last write, so that nothing may be concluded from it."""
     went_back: bool = False
-    """A record below the highest (epoch, sequence) on disk, or another store: nobody resumes, nobody takes over."""
+    """Whether the record is older than the highest (epoch, sequence) on disk, or the store is a different one.
+
+    The lease is then neither renewed nor taken over.
+    """
     since: Instant | None = None
-    """Since when it is read without a gap; None: nothing was read yet."""
+    """Since when it has been read without a gap, or None if it has not been read yet."""
     heard_epoch: int = 0
-    """The highest epoch that anybody alive said it has seen."""
+    """The highest epoch that any reachable node reports having seen."""
     heard_sequence: int = 0
-    """How far the record had come in it, by the same word."""
+    """The highest sequence number in that epoch, from the same report."""
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseView:
-    """The lease key as last read. `record` is None when the key is absent or unreadable; `exists` tells which."""
+    """The lease key as last read. `record` is None if the key is missing or unreadable; `exists` distinguishes the two."""
 
     exists: bool = False
     record: LeaseRecord | None = None
@@ -345,15 +348,15 @@ class Observation:
 
     node: str
     epoch: int
-    """Of the lease that was read when it was asked: what it says of the service is said of the holder's time in that epoch."""
+    """The epoch of the lease when the probe was sent. The result applies only to the leader of that epoch."""
     writable: bool | None
-    """True: it takes writes. False: it does not, or nothing answers. None: cannot tell."""
+    """True if it accepts writes, False if it does not or does not respond, and None if that cannot be determined."""
     asked: Instant
     since: Instant
     sentence: str
 
 
-# ------------------------------------------------------------------ the others
+# ------------------------------------------------------------------ the other nodes
 
 
 @dataclass(frozen=True, slots=True)
@@ -375,7 +378,7 @@ class ReceiptView:
 
 @dataclass(frozen=True, slots=True)
 class MemberView:
-    """A node of the group as it published itself. `moved`: when its heartbeat was last seen to change (own clock)."""
+    """A node of the group, as its last heartbeat describes it. `heartbeat_at` is when this node last saw that heartbeat change."""
 
     name: str
     moved: Instant
@@ -388,43 +391,43 @@ class MemberView:
     receiving: bool = False
     system_identifier: str | None = None
     problem: str = ""
-    """Why it had better not be chosen, in its own words: only when no other member can lead; empty: nothing."""
+    """Why it reports that it should be elected only if no other member is eligible. Empty if it has no problem."""
     paused_epoch: int | None = None
     """The epoch whose pause this node has seen."""
     routes: tuple[VipView, ...] = ()
-    """What follows the leader, as it is there; when it was asked about is not told."""
+    """The VIPs as seen on that node, without the times of their probes."""
     signposts: tuple[EndpointView, ...] = ()
-    """What sends clients there from elsewhere, as that node sees it."""
+    """The DNS records and proxies as that node sees them."""
     witnessed: tuple[PrimarySighting, ...] = ()
-    """Old primaries that it saw take writes lately."""
+    """The former primaries that it has recently seen accept writes."""
     shared: tuple[str, ...] = ()
-    """The shared terms that it has and those it had before; empty: its agent is too old to say."""
+    """The summaries of its current and previous shared settings. Empty if its agent is too old to report them."""
     promised_epoch: int | None = None
-    """A promise that it gave to the holder of this epoch is in force."""
+    """The epoch to whose leader it has given a failsafe acknowledgement that is still in force."""
     leader_wrote_to: Position | None = None
-    """How far the holder had written when it last asked for a promise; None: the record tells more."""
+    """The leader's position in the last failsafe request that this node received, or None if the record is more recent."""
     highest_epoch: int = 0
-    """The highest that it ever saw of this store."""
+    """The highest epoch that it has ever seen in this store."""
     highest_sequence: int = 0
-    """How far the lease's record had come in that epoch."""
+    """The highest sequence number that it has seen in that epoch."""
     caution: str = ""
-    """What somebody should look at there, and does not keep it from leading; empty: nothing."""
+    """A problem there that an operator should check but that does not affect its eligibility, or empty."""
     refuses_writes: str = ""
-    """Why its service takes no writes although it is a primary that answers; empty: it takes them."""
+    """Why its running primary rejects writes, or empty if it accepts them."""
     strangers: tuple[str, ...] = ()
-    """Who receives from its service and is no member."""
+    """The replication clients of its service that are not members of the group."""
     streams_as: str = ""
-    """The name under which its service receives; empty: that of the node, as with every agent too old to say."""
+    """The name under which its service replicates. If empty, as it always is from older agents, it is the node's name."""
     is_reloaded: bool = False
-    """Its service started from its own file of all writes."""
+    """Whether its service started from its own append-only file."""
     is_append_only: bool = False
-    """Its service keeps such a file."""
+    """Whether its service has an append-only file."""
     replays_late: bool = False
-    """Its service does so on purpose."""
+    """Whether its service is a delayed standby."""
     pending_restore: str = ""
     archive_gap: str = ""
     is_double: bool = False
-    """Two agents have its name: nobody can tell whose service has what it says."""
+    """Whether two agents use its name, so that it is unknown which service this heartbeat describes."""
     last_error: str = ""
     """Why it does not work, from group/last_error.py. Reported only; no rule reads it."""
     refusal_cause: str = ""
@@ -441,12 +444,12 @@ class MemberView:
     storage: Storage | None = None
     rebuild: RebuildProgress | None = None
     version: str = ""
-    """Of its agent. No rule reads it."""
+    """The version of its agent. No rule reads it."""
 
 
 @dataclass(frozen=True, slots=True)
 class StandbySite:
-    """The coordinator of the standby site as last read. `contact`: when the newest own heartbeat in that reading was sent."""
+    """The standby site's coordinator as last read. `contact_at` is when the newest of this node's heartbeats in that read was sent."""
 
     name: str
     coordination: CoordinationView
@@ -457,7 +460,7 @@ class StandbySite:
 
 @dataclass(frozen=True, slots=True)
 class VoteView:
-    """A vote as stored. It speaks only of `epoch`."""
+    """A vote as stored. It applies only to `epoch`."""
 
     voter: str
     index: int
@@ -473,7 +476,7 @@ class FormationConsent:
     node: str
     index: int
     incarnation: str
-    """The agent's life that gave it."""
+    """The agent run that wrote it."""
     position: Position | None
     system_identifier: str | None
     history: tuple[Branch, ...] = ()
@@ -491,21 +494,21 @@ class IntentKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Intent:
-    """An operator's request, with its author and reason. `seen`: when this node first saw it."""
+    """An operator's request, with its author and reason. `seen_at` is when this node first saw it."""
 
     identity: str
     index: int
     kind: IntentKind
     node: str | None
-    """The wanted leader of a switchover; None: the best."""
+    """The target of a switchover, or None for the best candidate."""
     epoch: int
-    """The group's epoch when the intent was written: it speaks of this epoch and the next."""
+    """The group's epoch when the request was written. The request applies to that epoch and the next."""
     who: str
     why: str
     seen: Instant
 
 
-# ------------------------------------------------------------------ commands under way, and how they ended
+# ------------------------------------------------------------------ running commands and their results
 
 
 @dataclass(frozen=True, slots=True)
@@ -529,7 +532,7 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """The snapshot that one turn decides upon."""
+    """The snapshot on which one decision is based."""
 
     node: str
     incarnation: str
@@ -546,31 +549,31 @@ class View:
     intents: tuple[Intent, ...] = ()
     in_flight: tuple[InFlight, ...] = ()
     outcomes: Mapping[str, Outcome] = field(default_factory=dict)
-    """By command class name."""
+    """The last result of each type of command, by its `stored_as` name."""
     highest_epoch: int = 0
-    """The highest epoch this node ever saw or wrote, from its disk."""
+    """The highest epoch that this node has ever seen or written, as stored on its disk."""
     undecided_takeover_index: int | None = None
-    """A takeover was sent over this index of the lease and is not yet known to have failed."""
+    """The lease index for which a takeover was sent that is not yet known to have failed."""
     promise: Promise | None = None
-    """What this node promised to a holder, or may have promised before it lost its state folder. It may be over by now."""
+    """The failsafe acknowledgement that this node gave, or may have given before it lost its state directory. It may have expired."""
     vote_is_uncertain: bool = False
-    """A vote of this node was sent and nobody knows whether it will commit: only a write that commits makes it certain."""
+    """Whether this node has sent a vote that may still commit. Only a later write that commits removes the uncertainty."""
     routes: tuple[VipView, ...] = ()
-    """What follows the leader, as it is on this host."""
+    """The VIPs as seen on this host."""
     signposts: tuple[EndpointView, ...] = ()
-    """What sends clients to the leader from elsewhere."""
+    """The DNS records and proxies that route clients to the leader."""
     told: LastHookRun | None = None
     receipts: Mapping[str, ReceiptView] = field(default_factory=dict)
-    """By the node that wrote it: its service is proven over in an epoch that was taken over its head."""
+    """The fencing confirmations of leaders that were replaced by force, by node."""
     forced: tuple[tuple[int, Instant], ...] = ()
-    """The epochs that the record says were ended by force, each with when this node first saw it said."""
+    """The epochs that the record lists as ended by force, each with when this node first saw it there."""
     shutdown_since: Instant | None = None
-    """When this node began to leave the group because its host or its watchdog is about to stop; None: it stays."""
+    """When this node began to leave the group because its host or its watchdog is about to stop, or None."""
     orders: tuple[OpenOrder, ...] = ()
     joined_epoch: int = 0
-    """The first epoch that this node saw or, if later, the last override that it has passed (divergence.py); 0: unknown."""
+    """The first epoch that this node saw or, if later, the last override that it has passed (divergence.py). 0 if unknown."""
     seen_writing: Mapping[str, Instant] = field(default_factory=dict)
-    """When this node last saw each other member accept writes, or heard from it as a leader."""
+    """When this node last saw each other member accept writes, or was contacted by it as the leader."""
     standby_site: StandbySite | None = None
     """None unless each of two sites has its own coordinator. `orders` includes the orders in both."""
     active_at: Instant | None = None
@@ -578,11 +581,14 @@ class View:
     move_epoch: int = 0
     """The epoch of a move to the other site to which this node has consented, until that move is known to have failed."""
     is_of_standby_site: bool = False
-    """The roles of the two sites are exchanged in this view (sites.for_order)."""
+    """Whether the roles of the two sites are exchanged in this view (see sites.view_for_order)."""
 
     @property
     def recovery(self) -> OpenOrder | None:
-        """The open recovery that this node takes part in. It is obsolete once its epoch has begun. Of one in each site, the later wins."""
+        """Return the open recovery that this node takes part in, if any.
+
+        A recovery is obsolete once its epoch has begun. If there is one in each site, the later wins.
+        """
         if not self.orders:
             return None
         other = None if self.standby_site is None else self.standby_site.lease.record

@@ -1,8 +1,8 @@
 """Decides when VIPs are assigned, removed and probed, and when hooks run. Pure functions of a context.
 
 The service is killed before its VIP is removed, so that the last packets to its clients still leave from that address. Releasing the lease
-waits for the removal, so `vacated` means that no VIP remains. The wait is limited, because a failing removal must not prolong the outage:
-the address expires by itself, and the next leader does not assign one that still answers here.
+waits for the removal, so a released lease means that no VIP remains. The wait is limited, because a failing removal must not prolong the
+outage: the address expires by itself, and the next leader does not assign one for which this host still answers.
 """
 
 from __future__ import annotations
@@ -25,22 +25,22 @@ from agent.decision.view import ServiceState, VipView
 from agent.toolkit.instant import holder_elapsed_s, observer_elapsed_s
 
 PROBE_FRESH_S = 5.0
-"""How long the link's word counts that nobody answers for an address which is about to be raised."""
+"""How long a probe that found no other host remains valid for an address that is about to be assigned."""
 PROBE_HELD_S = 10.0
-"""How often the link is asked while the address stands here."""
+"""The interval between probes of an address that is assigned to this host."""
 RIVAL_PAUSE_S = 0.5
-"""How often it is asked again while somebody else answers and this node waits for it: a frozen leader's address is about to fall."""
+"""The interval between attempts to assign an address for which another host answers. A frozen leader's address will soon expire."""
 MAX_FAILED_HOOKS = 3
 """A hook is abandoned after this many consecutive failures, except on election: that one may be all that routes clients here."""
 
 
 def is_raised(ctx: Context) -> bool:
-    """Whether anything that follows the leader stands here, or nobody can say that it does not."""
+    """Return whether any VIP is assigned to this host, or is not known to be absent."""
     return any(route.present is not False for route in ctx.view.routes)
 
 
 def must_drop(ctx: Context) -> bool:
-    """Something stands here and this node is not the one that it should point to. During a pause all is the operator's."""
+    """Return whether a VIP must be removed because this node is not the primary. In a pause, VIPs are left to the operator."""
     if not is_raised(ctx) or conditions.paused(ctx) or ctx.is_suspended or not ctx.may_try(DropVips):
         return False
     if ctx.is_live:
@@ -49,7 +49,7 @@ def must_drop(ctx: Context) -> bool:
 
 
 def _waits_for_a_fence(ctx: Context) -> bool:
-    """Something is being killed, or is about to be: its last words go out first."""
+    """Return whether the service is being fenced, or is about to be. The VIP stays until then, so that its last packets reach clients."""
     if not ctx.may_be_writable or not (ctx.is_late or conditions.is_stray(ctx) or conditions.is_crashed(ctx)):
         return False
     last = ctx.view.outcomes.get(FenceService.stored_as)
@@ -59,25 +59,25 @@ def _waits_for_a_fence(ctx: Context) -> bool:
 
 
 def holds_up_give_up(ctx: Context) -> bool:
-    """The service is proven down and something still points here: wait for its drop, for fence_budget at most after that proof."""
+    """Return whether a release of the lease must wait for a VIP to be removed. It waits at most fence_budget after the fence."""
     proof = ctx.view.outcomes.get(FenceService.stored_as)
     waited = proof is not None and observer_elapsed_s(proof.ended, ctx.now) >= ctx.group.terms.fence_budget_s
     return is_raised(ctx) and not waited
 
 
 def may_give_up(ctx: Context) -> bool:
-    """The service is proven down, somebody else had better lead, and nothing points here any more."""
+    """Return whether to release the lease now: the service is fenced, another member should lead, and the VIPs need no more waiting."""
     wanted = bool(safeguards.gives_up(ctx)) and not conditions.must_relock(ctx) and ctx.may_try(VacateLease)
     return wanted and not holds_up_give_up(ctx)
 
 
 def leads(ctx: Context) -> bool:
-    """This node leads, its time is not over, and its service takes writes: what follows the leader points here."""
+    """Return whether clients should be routed here: this node is the leader, its deadline has not passed, and it accepts writes."""
     return is_elected(ctx) and ctx.has_time and ctx.state is ServiceState.PRIMARY
 
 
 def is_elected(ctx: Context) -> bool:
-    """Under the newest lease, which is not being given up, outside a pause."""
+    """Return whether this node holds the newest lease, which is valid, not paused and not being released."""
     tenure = ctx.tenure
     if tenure is None or tenure.vacating or conditions.paused(ctx) or ctx.is_suspended:
         return False
@@ -96,16 +96,17 @@ def _may_be_tried(ctx: Context, route: VipView) -> bool:
 
 
 def must_probe(ctx: Context) -> bool:
-    """Ask before anything is raised, while the service is still on its way; and now and then while it stands."""
+    """Return whether to check that no other host answers for a VIP: before the promotion, and periodically while it is assigned."""
     if not is_elected(ctx) or not ctx.may_try(ProbeVips):
         return False
     return any(is_probe_due(ctx, route) for route in ctx.view.routes)
 
 
 def is_probe_due(ctx: Context, route: VipView) -> bool:
-    """Whether the link's last word on one address is too old. A leader's absent address is asked for as it is raised."""
+    """Return whether the last probe of this VIP is too old. An unassigned VIP of a primary is probed as part of its assignment instead."""
     on_its_way = ctx.state is ServiceState.STANDBY or (ctx.in_flight(PromoteService) and ctx.state is not ServiceState.PRIMARY)
-    if not (ctx.state is ServiceState.PRIMARY if route.present else on_its_way):
+    needs_probes = ctx.state is ServiceState.PRIMARY if route.present else on_its_way
+    if not needs_probes:
         return False
     limit_s = PROBE_HELD_S if route.present else PROBE_FRESH_S
     return route.asked is None or observer_elapsed_s(route.asked, ctx.now) >= limit_s
@@ -115,18 +116,21 @@ def is_probe_due(ctx: Context, route: VipView) -> bool:
 
 
 def occasion(ctx: Context) -> tuple[HookRole, int] | None:
-    """What this node has become, in which epoch, that its hooks were not told yet; None: nothing.
+    """Return the role and epoch that have not been reported to the hooks yet, or None.
 
-    Error: it leads, and its service failed. Elected: its service takes writes and everything else points here. Defeated: the lease is gone
-    and nothing points here any more.
-    Only who was told that it was elected, or failed, is told that it was defeated. A pause tells nobody anything.
+    - `error`: this node is the leader, and its service has failed.
+    - `elected`: its service accepts writes, and all VIPs are assigned.
+    - `defeated`: it no longer holds the lease, and no VIP remains. This is reported only after `elected` or `error`.
+
+    Nothing is reported in a pause.
     """
     told = ctx.view.told
     tenure = ctx.tenure
     if not ctx.group.hooks or conditions.paused(ctx):
         return None
     if tenure is not None and has_failed(ctx):
-        return None if told is not None and (told.epoch, told.role) == (tenure.epoch, HookRole.ERROR) else (HookRole.ERROR, tenure.epoch)
+        is_reported = told is not None and (told.epoch, told.role) == (tenure.epoch, HookRole.ERROR)
+        return None if is_reported else (HookRole.ERROR, tenure.epoch)
     if leads(ctx) and tenure is not None and all(route.present for route in ctx.view.routes):
         fresh = told is None or (told.epoch, told.role) != (tenure.epoch, HookRole.ELECTED)
         return (HookRole.ELECTED, tenure.epoch) if fresh else None
@@ -137,7 +141,10 @@ def occasion(ctx: Context) -> tuple[HookRole, int] | None:
 
 
 def has_failed(ctx: Context) -> bool:
-    """This holder's service ended without being told to, does not come up, or is unwell; never where nobody wants to hear of it."""
+    """Return whether the leader's service has stopped unexpectedly, failed to be promoted, or is unhealthy.
+
+    It is always False if no hook is configured for errors.
+    """
     if HookRole.ERROR not in ctx.group.hooks or ctx.is_busy(Resource.SERVICE):
         return False
     if ctx.state is ServiceState.PRIMARY:

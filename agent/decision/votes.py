@@ -9,14 +9,14 @@ from agent.toolkit.instant import observer_elapsed_s
 
 
 def own_vote(ctx: Context) -> VoteView | None:
-    """The own vote as stored, whatever epoch it speaks of."""
+    """Return this node's stored vote, whichever epoch it is for."""
     return ctx.view.votes.get(ctx.view.node)
 
 
 def _sees_down(ctx: Context) -> Observation | None:
-    """A fresh look of this node's own at the holder's service that found it unusable; None: it is usable, or nobody can tell.
+    """Return this node's recent probe of the leader's service if it found the service unusable, or else None.
 
-    What was seen in another epoch counts for nothing in this one: a holder that was elected anew is not blamed for what was before.
+    A probe from another epoch does not count, so that a leader that was elected again is not voted out for an earlier failure.
     """
     seen = ctx.view.observation
     if seen is None or seen.writable is not False or ctx.record is None or (seen.node, seen.epoch) != (ctx.record.holder, ctx.record.epoch):
@@ -25,9 +25,10 @@ def _sees_down(ctx: Context) -> Observation | None:
 
 
 def _calls_down(ctx: Context) -> bool:
-    """It is seen down, and either its lease has stood still for ttl/2 or the sight has lasted for `patience`.
+    """Return whether the probe fails, and either the lease has not changed for half its ttl or the failure has lasted for `patience`.
 
-    Patience counts from when the holder was allowed to take writes: not while it waits for a predecessor.
+    Without these delays, a voter with a brief network fault would vote against a healthy primary. `patience` counts only from when the
+    leader was allowed to promote, not while it had a pending fencing wait.
     """
     seen = _sees_down(ctx)
     debts_seen = ctx.memory.debts_seen
@@ -49,16 +50,17 @@ def _may_vote(ctx: Context) -> bool:
 
 
 def may_call_down(ctx: Context) -> bool:
-    """Whether to send `down` now: written only when the vote changes, and never against an own promise in force.
+    """Return whether to send a `down` vote now. A vote is written only when it changes.
 
-    Nor in a past that somebody alive has left: whoever would take over by this vote may not know of that any more.
+    A node never votes against a leader to which its failsafe acknowledgement is in force. Nor does it vote on a record that is older than
+    one that a reachable node has seen, because a candidate that counts the vote may not know of the later record.
     """
     return _may_vote(ctx) and not ctx.is_restored and _calls_down(ctx) and not _says_down(ctx) and not ctx.is_promised_to_holder
 
 
 def wants_withdrawal(ctx: Context) -> bool:
-    """Whether to take `down` back: the service is usable again, or its lease moves again and patience has not run out.
+    """Return whether to withdraw a `down` vote: the service is usable again, or the lease is renewed and `patience` has not elapsed.
 
-    Also when the key does not say it, but a vote that was sent may yet commit: the write that commits makes that one fail.
+    This also applies to a vote that is not stored but may still commit. A committed withdrawal makes that vote fail.
     """
     return _may_vote(ctx) and (_says_down(ctx) or ctx.view.vote_is_uncertain) and not _calls_down(ctx)

@@ -22,16 +22,16 @@ _STATES_OF_ENGINE = {
 
 
 def service_name(engine: str) -> str:
-    """`PostgreSQL`, `Redis` or `the service`."""
+    """Return `PostgreSQL`, `Redis` or `the service`."""
     return _NAMES.get(engine, "the service")
 
 
 def primary_name(engine: str) -> str:
-    """The term for the member that serves clients."""
+    """Return the term for the member that serves clients."""
     return "primary" if engine in _NAMES else "active instance"
 
 
 def state_text(engine: str, state: ServiceState, node: str = "") -> str:
-    """`PostgreSQL is down`, or `PostgreSQL on pg1 is down` if a node is given."""
+    """Return a text such as `PostgreSQL is down`, or `PostgreSQL on pg1 is down` if a node is given."""
     where = f" on {node}" if node else ""
     return f"{service_name(engine)}{where} {_STATES_OF_ENGINE.get((engine, state), _STATES[state])}"

@@ -16,19 +16,22 @@ from agent.toolkit.words import clean
 
 @dataclass(frozen=True, slots=True)
 class MatchedAlerts:
-    """The matches. `wanted`: the triggering alert's name, by remediation and node. `lost`: why some alerts trigger nothing."""
+    """The result of matching alerts.
+
+    `triggers` has the name of the triggering alert for each (remediation, node). `problems` explains why some alerts trigger nothing.
+    """
 
     wanted: Mapping[tuple[str, str], str]
     lost: tuple[str, ...] = ()
 
     @property
     def nodes(self) -> frozenset[str]:
-        """All that are in question."""
+        """Return all nodes for which a remediation is triggered."""
         return frozenset(node for _, node in self.wanted)
 
 
 def calls_of(specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]) -> MatchedAlerts:
-    """What the labels of open alerts call for. `places`: by node, the names and addresses that mean it."""
+    """Match the labels of firing alerts to remediations. `node_aliases` has the names and addresses of each node."""
     wanted: dict[tuple[str, str], str] = {}
     lost: dict[str, None] = {}
     remediations = tuple(specs)
@@ -59,19 +62,19 @@ def _why_lost(alert: str, spec: RemediationSpec, labels: Mapping[str, str], node
 
 
 def shown(labels: Mapping[str, str]) -> str:
-    """What the alert calls itself."""
+    """Return the alert's name, cleaned for display."""
     return clean(labels.get("alertname", "an alert"))
 
 
 def _host(value: str) -> str:
-    """Without the port that Prometheus adds."""
+    """Return the normalised host, without the port that Prometheus adds."""
     if value.startswith("["):
         return _plain(value[1:].partition("]")[0])
     return _plain(value.partition(":")[0] if value.count(":") == 1 else value)
 
 
 def _plain(name: str) -> str:
-    """One spelling for one thing."""
+    """Return the canonical spelling of an IP address or a host name."""
     try:
         return ip_address(name).compressed
     except ValueError:

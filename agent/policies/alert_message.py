@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from agent.toolkit.words import clean, size_text
 
 MAX_BYTES = 1 << 20
-"""Of one message: some 1,600 alerts."""
+"""The size limit of one payload, which is enough for about 1,600 alerts."""
 MOST_ALERTS = 10_000
-"""In one message. Alertmanager cannot fit that many into MAX_BYTES."""
+"""The most alerts in one payload. Alertmanager cannot fit that many into MAX_BYTES."""
 TOO_LONG = (
     f"the payload exceeds {size_text(MAX_BYTES)}; set group_by: ['...'] in Alertmanager's route, or max_alerts in its webhook_configs"
 )
@@ -27,7 +27,7 @@ class BadMessage(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Alert:
-    """One alert of a message. `is_firing`: its own status, not that of the group."""
+    """One alert of a payload. `is_firing` is its own status, not that of its alert group."""
 
     labels: Mapping[str, str]
     is_firing: bool
@@ -39,14 +39,14 @@ class Alert:
 
 @dataclass(frozen=True, slots=True)
 class AlertMessage:
-    """One webhook payload. `is_cut`: it was truncated, so there are more alerts than it lists."""
+    """One webhook payload. With `is_truncated`, there are more alerts than it lists."""
 
     alerts: tuple[Alert, ...]
     is_cut: bool = False
 
 
 def parse_message(body: bytes) -> AlertMessage:
-    """The message. Raises BadMessage with one sentence."""
+    """Parse a webhook payload. Raise BadMessage if it is invalid."""
     if len(body) > MAX_BYTES:
         raise BadMessage(TOO_LONG)
     try:

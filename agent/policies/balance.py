@@ -12,7 +12,7 @@ MIN_CHANGE = 10
 
 @dataclass(frozen=True, slots=True)
 class SideState:
-    """A side's health, and for how long it has had it. None means unknown."""
+    """A side's health, and how long that has been unchanged. None means unknown."""
 
     is_healthy: bool | None
     for_s: float = 0.0
@@ -22,7 +22,7 @@ class SideState:
 def balanced(
     sides: Mapping[str, SideState], before: Mapping[str, int], recovering: frozenset[str], hold_s: float
 ) -> tuple[Mapping[str, int], frozenset[str]]:
-    """The new weights, and the sides that were unhealthy and do not have their full share again yet.
+    """Return the new weights, and the sides that were unhealthy and do not have their full share again yet.
 
     Such a side gets a third of its capacity for each `hold_s` that it has been healthy, so one that flaps stays at 0.
     """
@@ -42,7 +42,8 @@ def balanced(
         return before, still
     weights = _percentages(shares)
     is_small = all(abs(weights[name] - before[name]) < MIN_CHANGE and weights[name] and before[name] for name in sides)
-    return before if not recovering and (is_small or not is_measured) else weights, still
+    keeps_weights = not recovering and (is_small or not is_measured)
+    return (before if keeps_weights else weights), still
 
 
 def _steps(side: SideState, hold_s: float, *, is_recovering: bool) -> int:
@@ -52,7 +53,7 @@ def _steps(side: SideState, hold_s: float, *, is_recovering: bool) -> int:
 
 
 def _percentages(shares: Mapping[str, int]) -> Mapping[str, int]:
-    """A side with any share gets at least 1."""
+    """Convert the two sides' shares to percentages. A side with any share gets at least 1."""
     (first, one), (second, other) = shares.items()
     percent = min(100 - bool(other), max(int(bool(one)), round(100 * one / (one + other))))
     return {first: percent, second: 100 - percent}

@@ -14,14 +14,14 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 MIN_BAD = 5
-"""Fewer errors, or slow requests, never cause a rollback."""
+"""Fewer errors or slow requests than this never cause a rollback."""
 SIGNIFICANCE = 0.0001
 Z = 1.645
-"""For a one-sided confidence of 95 %."""
+"""The standard score for a one-sided confidence of 95 %."""
 MAX_NEEDED = 1_000_000
 SHORTFALL_SIGNIFICANCE = 0.00001
 MAX_SHORTFALL = 0.05
-"""The part of the responses that its weight predicts which the new side may lack, because requests are still in progress."""
+"""The fraction by which the new side's responses may fall short of what its weight predicts, because requests are still in progress."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class Counts:
         return Counts(*map(operator.add, self._numbers(), other._numbers()))
 
     def since(self, before: Counts) -> Counts:
-        """The increase. It is zero across a reset of the counters."""
+        """Return the increase since `previous`. It is zero across a reset of the counters."""
         increase = tuple(map(operator.sub, self._numbers(), before._numbers()))
         return Counts() if min(increase) < 0 else Counts(*increase)
 
@@ -80,7 +80,7 @@ class _Share:
         return min(1.0, self.bad / self.total) if self.total else 0.0
 
     def interval(self) -> tuple[float, float]:
-        """Wilson's score interval."""
+        """Return Wilson's score interval for the rate."""
         rate = self.rate
         spread = Z * Z / self.total
         centre = rate + spread / 2
@@ -101,7 +101,10 @@ def _tests(counts: Comparison, margins: Margins) -> dict[str, tuple[_Share, _Sha
 
 
 def _client_error_test(counts: Comparison, margins: Margins) -> dict[str, tuple[_Share, _Share, float]]:
-    """It is no part of the proof. Client errors are common, so proving an equal rate would take many more requests."""
+    """Return the test of client errors, if they are measured.
+
+    It is not part of `is_proven`. Client errors are common, so proving an equal rate would take many more requests.
+    """
     if margins.client_errors is None:
         return {}
     new = _Share(counts.new.client_errors, counts.new.requests)
@@ -110,12 +113,12 @@ def _client_error_test(counts: Comparison, margins: Margins) -> dict[str, tuple[
 
 
 def suggests_more_client_errors(counts: Comparison, margins: Margins) -> bool:
-    """Whether the new side exceeds the margin with 95 % confidence, which is not yet enough for a rollback."""
+    """Return whether the new side's client errors exceed the margin with 95 % confidence, which is not yet enough for a rollback."""
     return any(_is_within(old, new, -margin) for new, old, margin in _client_error_test(counts, margins).values())
 
 
 def is_below_share(new: int, old: int, share: float) -> bool:
-    """Whether the new side has fewer requests than its share predicts from the old side's."""
+    """Return whether the new side has fewer requests than its share predicts from the old side's."""
     return 0 < share < 1 and new < (1 - MAX_SHORTFALL) * old * share / (1 - share)
 
 
@@ -124,7 +127,7 @@ def is_significantly_below_share(new: int, old: int, share: float) -> bool:
 
 
 def regression(counts: Comparison, margins: Margins) -> str:
-    """What the new side has significantly more of, such as "errors". Empty if nothing."""
+    """Return what the new side has significantly more of, such as "errors", or an empty string."""
     for name, (new, old, margin) in (_tests(counts, margins) | _client_error_test(counts, margins)).items():
         if new.bad >= MIN_BAD and old.total and new.rate - old.rate > margin:
             bad = round(new.rate * new.total)
@@ -134,7 +137,7 @@ def regression(counts: Comparison, margins: Margins) -> str:
 
 
 def binomial_tail(least: int, trials: int, probability: float) -> float:
-    """P(X >= least) for a binomial X, where `least` is above its mean. From there the terms only shrink."""
+    """Return P(X >= `minimum`) for a binomial X. `minimum` must be above the mean, from where the terms only shrink."""
     ways = math.lgamma(trials + 1) - math.lgamma(least + 1) - math.lgamma(trials - least + 1)
     total = term = math.exp(ways + least * math.log(probability) + (trials - least) * math.log1p(-probability))
     for count in range(least, trials):
@@ -146,19 +149,19 @@ def binomial_tail(least: int, trials: int, probability: float) -> float:
 
 
 def _is_within(new: _Share, old: _Share, margin: float) -> bool:
-    """Whether Newcombe's upper bound of the difference of the two rates is below the margin."""
+    """Return whether Newcombe's upper bound of the difference of the two rates is below the margin."""
     if not new.total or not old.total:
         return False
     return new.rate - old.rate + math.hypot(new.interval()[1] - new.rate, old.rate - old.interval()[0]) < margin
 
 
 def is_proven(counts: Comparison, margins: Margins) -> bool:
-    """Whether the new side is within the margins, with 95 % confidence."""
+    """Return whether the new side is within the margins, with 95 % confidence."""
     return all(_is_within(*test) for test in _tests(counts, margins).values())
 
 
 def requests_for_proof(counts: Comparison, margins: Margins) -> int | None:
-    """About how many requests the new side needs in total, if the rates stay as they are. None if no number is enough."""
+    """Estimate how many requests the new side needs in total if the rates stay as they are. Return None if no number is enough."""
     tests = _tests(counts, margins).values()
 
     def is_enough(total: int) -> bool:

@@ -21,12 +21,12 @@ class GateState(StrEnum):
     OPEN = "open"
     CLOSED = "closed"
     UNKNOWN = "unknown"
-    """Too little is known to say that something is not well, and too little to open."""
+    """Too little is known either to report a failure or to open the gate."""
 
 
 @dataclass(frozen=True, slots=True)
 class ComponentHealth:
-    """The health of an item, and the minimum time for which it has been so. `is_well` is None if unknown."""
+    """The health of an item, and the minimum time for which it has been unchanged. `is_healthy` is None if unknown."""
 
     is_well: bool | None
     for_s: float = 0.0
@@ -64,11 +64,11 @@ class GateDecision:
 
     state: GateState
     since: Instant
-    """When it became what it is, as far as this node knows."""
+    """When the gate entered this state, as far as this node knows."""
     well_since: Instant | None = None
-    """From when on all that it needs was well, without a break; None: it is not."""
+    """Since when its requirement has been met without interruption, or None if it is not met."""
     opens_in_s: float | None = None
-    """All is well, and only the time is missing."""
+    """The remaining hold time, if the requirement is met and the gate is only waiting for that."""
     components: Mapping[str, ComponentHealth] = field(default_factory=dict)
     blocking: tuple[str, ...] = ()
     """The components that keep it from opening."""
@@ -76,11 +76,14 @@ class GateDecision:
 
 SILENT = ComponentHealth(None)
 HealthByNode = Mapping[str, Mapping[str, ComponentHealth]]
-"""By component, what each node says of it."""
+"""The health of each component as reported by each node, by component and then by node."""
 
 
 def combine(at_least: int, of: Sequence[ComponentHealth]) -> ComponentHealth:
-    """Whether at least so many are well. It is certain that they are not only when even those that cannot tell would be too few."""
+    """Return whether at least `at_least` of the items are healthy, and for how long.
+
+    The result is unhealthy only if too few would be healthy even with all unknown items. Otherwise a shortfall is unknown.
+    """
     well = sorted((each.for_s for each in of if each.is_well), reverse=True)
     if len(well) >= at_least:
         return ComponentHealth(is_well=True, for_s=well[at_least - 1])
@@ -91,18 +94,21 @@ def combine(at_least: int, of: Sequence[ComponentHealth]) -> ComponentHealth:
 
 
 def majority(nodes: int) -> int:
-    """More than half of them."""
+    """Return the smallest number that is more than half of `nodes`."""
     return nodes // 2 + 1
 
 
 def standing_of(component: Component, said: HealthByNode) -> ComponentHealth:
-    """A component is well while more than half of the nodes that run its check say so. Who is silent says nothing."""
+    """Return a component's health. It is healthy while a majority of the nodes that run its check report so.
+
+    A node without a report counts as unknown.
+    """
     words = said.get(component.name, {})
     return combine(majority(len(component.nodes)), [words.get(node, SILENT) for node in component.nodes])
 
 
 def decide_gate(gate: GateSpec, said: HealthByNode, before: GateDecision | None, now: Instant) -> GateDecision:
-    """What the gate is now."""
+    """Return the gate's current state."""
     components = {each.name: standing_of(each, said) for each in components_of(gate.needs)}
     whole = _judge(gate.needs, components)
     if not whole.is_well:
@@ -120,12 +126,15 @@ def decide_gate(gate: GateSpec, said: HealthByNode, before: GateDecision | None,
 
 
 def components_of(needs: Needs) -> tuple[Component, ...]:
-    """All that it names, each once."""
-    return tuple(dict.fromkeys(each for one in needs.of for each in ((one,) if isinstance(one, Component) else components_of(one))))
+    """Return every component that the requirement names, without duplicates."""
+    components: list[Component] = []
+    for item in needs.of:
+        components += (item,) if isinstance(item, Component) else components_of(item)
+    return tuple(dict.fromkeys(components))
 
 
 def _since(before: GateDecision | None, state: GateState, now: Instant, for_s: float) -> Instant:
-    """Who decides for the first time takes the others' word for how long it has been so."""
+    """Return when the gate entered `state`. The first decision takes that from the reported durations."""
     if before is None:
         return now.after(-for_s)
     return before.since if before.state is state else now
@@ -138,13 +147,13 @@ def _judge(one: Component | Needs, components: Mapping[str, ComponentHealth]) ->
 
 
 def _blocking(one: Component | Needs, components: Mapping[str, ComponentHealth]) -> tuple[str, ...]:
-    """What is not well, but for alternatives that are not needed."""
+    """Return the components that are not healthy, except alternatives that are not needed."""
     if _judge(one, components).is_well:
         return ()
     return (one.name,) if isinstance(one, Component) else tuple(name for each in one.of for name in _blocking(each, components))
 
 
 def reported_health(needs: Needs, said: HealthByNode) -> ComponentHealth:
-    """Like a gate's requirements, but only the nodes that have a result count, so that the loss of a node does not hide the others'."""
+    """Evaluate a requirement using only the nodes that have a result, so that the loss of a node does not hide the others' results."""
     known = {each.name: [one for one in said.get(each.name, {}).values() if one.is_well is not None] for each in components_of(needs)}
     return _judge(needs, {name: combine(majority(len(results)), results) if results else SILENT for name, results in known.items()})

@@ -1,6 +1,6 @@
-"""Alertmanager's matchers, as its routes have them: `name=value`, `!=`, `=~`, `!~`, with or without quotes. Pure.
+"""Alertmanager's label matchers, as in its routes: `name=value`, `!=`, `=~` and `!~`, with or without quotes. Pure.
 
-A label that an alert does not have is empty, and a pattern must match the whole value. All matchers of a list must hold.
+A label that an alert does not have counts as empty, and a pattern must match the whole value. All matchers of a list must match.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 LONGEST = 1000
-"""Characters of one matcher."""
+"""The most characters in one matcher."""
 _WRITTEN = re.compile(r"""\s*("(?:[^"\\]|\\.)*"|[^\s{}!=~,\\"'`]+)\s*(=~|!~|!=|=)\s*(.*?)\s*""", re.DOTALL)
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPES = {"n": "\n"}
@@ -29,7 +29,7 @@ class Matcher:
     value: str
 
     def matches(self, labels: Mapping[str, str]) -> bool:
-        """Whether an alert with these labels is meant."""
+        """Return whether an alert with these labels matches."""
         found = labels.get(self.label, "")
         if self.operator in {"=", "!="}:
             return (found == self.value) is (self.operator == "=")
@@ -37,12 +37,12 @@ class Matcher:
 
 
 def match_all(matchers: Iterable[Matcher], labels: Mapping[str, str]) -> bool:
-    """Whether every one holds."""
+    """Return whether every matcher matches."""
     return all(matcher.matches(labels) for matcher in matchers)
 
 
 def parse_matcher(text: str) -> Matcher:
-    """The matcher in the text. Raises BadMatcher."""
+    """Parse one matcher. Raise BadMatcher if it is invalid."""
     found = _WRITTEN.fullmatch(text) if len(text) <= LONGEST else None
     if found is None:
         raise BadMatcher("expected a matcher as in Alertmanager's routes, such as alertname=DiskFull or severity=~critical|page")
@@ -58,7 +58,7 @@ def parse_matcher(text: str) -> Matcher:
 
 
 def _plain(written: str) -> str:
-    """Without its quotes and escapes, if it has any."""
+    """Return the text without its quotes and escapes, if it has any."""
     if len(written) < 2 or written[0] != '"' or written[-1] != '"':
         if '"' in written:
             raise BadMatcher("expected quotes around the whole value, or none")

@@ -15,7 +15,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.words import quoted
 
 THERE = 0
-"""In `confirm`: the node itself must find the check unhealthy."""
+"""As a value in `confirm`: the target node itself must find the check unhealthy."""
 MOST_DOUBLINGS = 6
 
 
@@ -23,9 +23,9 @@ class Mode(StrEnum):
     """The degree of automation of a remediation."""
 
     DRY_RUN = "dry_run"
-    """It only tells what it would do."""
+    """It only reports what it would do."""
     ASK = "ask"
-    """A person agrees first."""
+    """It waits for an operator's approval."""
     ACT = "act"
 
 
@@ -45,15 +45,15 @@ class RemediationSpec:
     matchers: tuple[Matcher, ...]
     steps: int
     confirm: Mapping[str, int] = field(default_factory=dict)
-    """Checks that must be unhealthy now, and for how many nodes; THERE: for the node itself."""
+    """The checks that must be unhealthy now, each with the number of nodes that must find it so, or TARGET_NODE."""
     only_while: tuple[str, ...] = ()
-    """Checks that must be healthy: who serves meanwhile."""
+    """The checks that must be healthy, because those services have to serve clients during the step."""
     mode: Mode = Mode.DRY_RUN
     settle_s: float = 60.0
     cooldown_s: float = 900.0
     budget: Budget = Budget(3, 86400.0)
     node: str = ""
-    """Where; or "{LABEL}": the node that the alert's label names."""
+    """The target node, or "{LABEL}" for the node that this label of the alert names."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class PastRun:
-    """An earlier run that did something. `began`: when this node first saw it: a restart can only make a hold longer."""
+    """An earlier run that took a step. `began_at` is when this node first saw it, so a restart can only lengthen a cooldown."""
 
     name: str
     node: str
@@ -84,7 +84,7 @@ class Run:
     arrived: Instant
     next_step: int = 0
     step_ended: Instant | None = None
-    """None: none was taken yet."""
+    """When the last step ended, or None if no step has been taken yet."""
     is_approved: bool = False
 
 
@@ -93,23 +93,23 @@ class Evidence:
     """The current observations. None means unknown."""
 
     is_active: bool | None
-    """An Alertmanager says that the alert is firing."""
+    """Whether an Alertmanager reports the alert as firing."""
     is_suppressed: bool = False
-    """One of them says that it is silenced or inhibited."""
+    """Whether an Alertmanager reports the alert as silenced or inhibited."""
     unhealthy: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    """By check, the nodes that find it unhealthy now."""
+    """For each check, the nodes that find it unhealthy now."""
     well: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    """By check, the nodes that find it healthy or degraded. Who is silent is in neither."""
+    """For each check, the nodes that find it healthy or degraded. A node without a result is neither here nor in `unhealthy`."""
     healthy: frozenset[str] = frozenset()
-    """Checks that are healthy for whoever runs them."""
+    """The checks that are healthy on the nodes that run them."""
     nodes_in_question: int = 1
-    """Nodes that open alerts name, all remediations together."""
+    """The number of nodes that firing alerts name, across all remediations."""
     under_way: int = 0
-    """Other runs that are taking a step."""
+    """The number of other runs that are taking a step."""
     paused: str = ""
-    """Who paused all remediations."""
+    """The operator who has paused all remediations, if any."""
     busy: str = ""
-    """Why a group of the node must not be disturbed now: paused, changing its leader."""
+    """Why a group of the target node must not be disturbed now, for example because it is paused or failing over."""
     past: tuple[PastRun, ...] = ()
     why_unknown: str = ""
     """Why `is_active` is unknown."""
@@ -120,19 +120,19 @@ class Verdict(StrEnum):
 
     BEGIN = "begin"
     TELL = "tell"
-    """As begin, but nothing is done: a dry run."""
+    """The step would begin, but this is a dry run, so it is only reported."""
     ASK = "ask"
     WAIT = "wait"
     HELPED = "helped"
     OVER = "over"
-    """The alert went away, or somebody does not want to hear of it."""
+    """The alert has resolved, was silenced, or was never confirmed."""
     GIVE_UP = "give_up"
-    """A person has to look."""
+    """An operator must intervene."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemediationInput:
-    """The input to the rows."""
+    """The input to the decision table."""
 
     spec: RemediationSpec
     limits: Limits
@@ -142,7 +142,7 @@ class RemediationInput:
 
     @property
     def unconfirmed(self) -> tuple[str, ...]:
-        """Checks that are not as unhealthy as they have to be."""
+        """Return the confirming checks that too few nodes find unhealthy."""
         return tuple(check for check, wanted in self.spec.confirm.items() if not self._is_confirmed(check, wanted))
 
     def _is_confirmed(self, check: str, wanted: int) -> bool:
@@ -151,7 +151,7 @@ class RemediationInput:
 
     @property
     def mended(self) -> tuple[str, ...]:
-        """Checks that are seen to be well again. That nobody says otherwise is not enough."""
+        """Return the confirming checks that are seen to pass again. A mere absence of unhealthy results is not enough."""
         return tuple(check for check, wanted in self.spec.confirm.items() if self._is_mended(check, wanted))
 
     def _is_mended(self, check: str, wanted: int) -> bool:
@@ -160,11 +160,11 @@ class RemediationInput:
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """Who would have to serve meanwhile, and does not."""
+        """Return the `only_while` checks that are not healthy."""
         return tuple(check for check in self.spec.only_while if check not in self.seen.healthy)
 
     def lately(self, budget: Budget, *, only_this: bool) -> tuple[PastRun, ...]:
-        """Past runs within the budget's time."""
+        """Return the past runs within the budget's period: all of them, or with `only_this` those of this remediation on this node."""
         return tuple(
             past
             for past in self.seen.past
@@ -174,7 +174,7 @@ class RemediationInput:
 
     @property
     def rest_s(self) -> float:
-        """What is left of the cooldown since this node's last run: twice as long after each in a row that did not help."""
+        """Return the remaining cooldown since the last run on this node. It doubles with each consecutive run that did not help."""
         own = sorted(self.lately(self.spec.budget, only_this=True), key=lambda past: past.began.boot_ns)
         if not own:
             return 0.0
@@ -185,7 +185,7 @@ class RemediationInput:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One row of the decision table: if `holds`, then `verdict` applies and `sentence` explains it."""
+    """One row of the decision table: if `matches` is true, then `verdict` applies and `sentence` explains it."""
 
     verdict: Verdict
     holds: Callable[[RemediationInput], bool]
@@ -260,12 +260,12 @@ ROWS: tuple[Row, ...] = (
 
 
 def judge(case: RemediationInput) -> tuple[Verdict, str]:
-    """What becomes of the run, and why."""
+    """Return the verdict on the run, and its reason."""
     row = next((row for row in ROWS if row.holds(case)), None)
     return (Verdict.BEGIN, _grounds(case)) if row is None else (row.verdict, row.sentence(case))
 
 
 def _grounds(case: RemediationInput) -> str:
-    """Why the step is right, beside the alert."""
+    """Return the evidence, other than the alert, that justifies the step."""
     found = {check: ", ".join(sorted(case.seen.unhealthy.get(check, ()))) for check in case.spec.confirm}
     return "; ".join(f"{check} is unhealthy as seen by {nodes}" for check, nodes in found.items()) or "no confirming check is configured"

@@ -25,17 +25,20 @@ LOCAL = frozenset({StepKind.RESTART, StepKind.COMMAND})
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """The node that advances the run; None if no node is reachable."""
+    """The node that advances the run, or None if no node is reachable."""
 
     node: str | None
     is_passed_over: bool = False
-    """This node only writes that the step was not taken."""
+    """Whether the target is unreachable, so that this node only records that the step was skipped."""
     is_unable: bool = False
-    """No reachable node can take the step. This one evaluates the run, and skips the step when it is due."""
+    """Whether no reachable node can take the step. This one then evaluates the run, and skips the step when it is due."""
 
 
 def turn_of(way: StepKind | None, target: str, reachable: AbstractSet[str], in_groups: AbstractSet[str]) -> Turn:
-    """`way` is the kind of the next step, or None after the last one. `in_groups` are the nodes that can request its switchover."""
+    """Choose the node for the next step.
+
+    `step_kind` is None after the last step. `group_nodes` are the nodes that can request the step's switchover.
+    """
     first = min(reachable, default=None)
     if way is None:
         return Turn(first)

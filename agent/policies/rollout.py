@@ -24,13 +24,13 @@ from agent.policies.traffic import ALL
 
 MIN_REQUESTS = 20
 RECENT_S = 60.0
-"""A long step is also evaluated on this much of its end, so that a late failure is not diluted."""
+"""A long step is also evaluated on its most recent period of this length, so that a late failure is not diluted."""
 UNCONFIRMED_S = 30.0
 MIN_SILENCE_S = 5.0
 
 
 class Outcome(Enum):
-    """What becomes of the step."""
+    """The outcome of evaluating a step."""
 
     WAIT = auto()
     PASS = auto()
@@ -53,11 +53,11 @@ class StepRules:
 
 @dataclass(frozen=True, slots=True)
 class StepView:
-    """What is known of the step now. A side's health is None if it is unknown."""
+    """The current state of the step. A side's health is None if it is unknown."""
 
     elapsed_s: float
     held_s: float
-    """Since all proxies first confirmed the weights."""
+    """The time since all proxies first confirmed the weights."""
     is_new_healthy: bool | None = True
     is_old_healthy: bool | None = True
     counts: Comparison | None = None
@@ -68,13 +68,13 @@ class StepView:
     """For each node whose proxy is not known to have the weights, the reason."""
     unconfirmed_s: float = 0.0
     fallen_back: tuple[str, ...] = ()
-    """The nodes that have given up on the rollout."""
+    """The nodes that have abandoned the rollout and gone back to the old side."""
     new_down: str = ""
     """Why a proxy has no server for the new side."""
     silent_s: float = 0.0
-    """Since a proxy last counted a response of the new side."""
+    """The time since a proxy last counted a response of the new side."""
     open_requests: int | None = None
-    """Of the old side. None unless every proxy reports them."""
+    """The old side's requests in progress, or None unless every proxy reports them."""
     unobserved: tuple[str, ...] = ()
     """The failures that `counts` does not include."""
 
@@ -101,7 +101,7 @@ def judge_step(rules: StepRules, view: StepView) -> Judgement:
 
 
 def judge_drain(rules: StepRules, view: StepView, drain_s: float) -> Judgement:
-    """The wait for the old side's open requests. It needs no further requests, but never passes while the new side fails."""
+    """Evaluate the wait for the old side's open requests. It needs no further requests, but never passes while the new side fails."""
     if view.fallen_back or _failure(rules, view):
         return judge_step(rules, view)
     if view.unconfirmed or view.is_new_healthy is None:
@@ -125,7 +125,7 @@ def _failure(rules: StepRules, view: StepView) -> str:
 
 
 def _shortfall(rules: StepRules, view: StepView) -> Comparison | None:
-    """The counts that show the new side to complete fewer responses than it gets requests, if any.
+    """Return the counts that show that the new side completes fewer responses than it gets requests, if any.
 
     Long requests that began before the step end on the old side, so a shortfall only at the start of a step means nothing.
     """
@@ -160,7 +160,7 @@ def _obstacle(rules: StepRules, view: StepView) -> str:
 
 
 def _doubt(rules: StepRules, view: StepView, counts: Comparison, margins: Margins) -> str:
-    """Why a step with enough requests cannot pass, although the new side is not known to be worse."""
+    """Return why a step with enough requests cannot pass although the new side is not known to be worse, or an empty string."""
     new = counts.new
     if 2 * new.errors > new.requests or new.errors + new.client_errors >= new.requests:
         return f"most requests to {rules.new} fail"
@@ -183,7 +183,8 @@ def _why_few_requests(rules: StepRules, counts: Comparison) -> str:
 
 
 def _missing_requests(rules: StepRules, counts: Comparison, margins: Margins) -> str:
-    side, requests = (rules.new, counts.new.requests) if rules.percent else (rules.old, counts.old.requests)
+    side = rules.new if rules.percent else rules.old
+    requests = counts.new.requests if rules.percent else counts.old.requests
     needed: int | None = MIN_REQUESTS
     if rules.needs_proof and not is_proven(counts, margins):
         needed = requests_for_proof(counts, margins)

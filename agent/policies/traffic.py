@@ -1,7 +1,7 @@
 """Decides the weights that a node wants for a traffic split, and which of them its proxy can be given. Pure.
 
-The wanted weights are state, in the coordinator and on each node's disk. A rollout only changes that state. Its weights are provisional:
-each node withdraws them by itself when it no longer hears from the rollout, so falling back needs no coordinator.
+The wanted weights are stored in the coordinator and on each node's disk. A rollout only changes that state. Its weights are provisional:
+each node withdraws them by itself when the rollout's heartbeat stops, so falling back needs no coordinator.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class LastRollout:
     job: str
     why: str
     outcome: str
-    """That of the job; empty while it is open, and if it has ended without an undo."""
+    """The outcome of the job. It is empty while the job is open, and if it has ended without an undo."""
 
     @property
     def is_rejected(self) -> bool:
@@ -50,28 +50,28 @@ class LastRollout:
 
 @dataclass(frozen=True, slots=True)
 class TrafficRecord:
-    """What the last rollout or operator has asked for. With `balance`, `weights` are an override, or empty."""
+    """The weights that the last rollout or operator requested. With `balance`, `weights` are an override, or empty."""
 
     may_grow: ClassVar[bool] = True
     serial: int
-    """Increases with every change except a beat."""
+    """Increases with every change except a rollout's heartbeat (`beat`)."""
     active: str
     weights: Weights
     job: str = ""
     """The rollout that wrote the record, if any."""
     is_provisional: bool = False
-    """The weights apply only while that rollout runs."""
+    """Whether the weights apply only while that rollout runs."""
     beat: int = 0
     who: str = ""
-    """The operator who has set the weights by hand, if any."""
+    """The operator who has set the weights manually, if any."""
     why: str = ""
     rollouts: Mapping[str, LastRollout] = field(default_factory=dict)
-    """By side."""
+    """The last rollout to each side."""
 
 
 @dataclass(frozen=True, slots=True)
 class SplitState:
-    """What a node remembers of a split, also on its disk. `weights` are those that it wants; empty if it does not know yet."""
+    """A node's state of a split, which it also stores on disk. `weights` are those that it wants, or empty if it does not know yet."""
 
     may_grow: ClassVar[bool] = True
     record: TrafficRecord | None = None
@@ -99,12 +99,12 @@ class Shared:
 
 
 def stored_record(spec: SplitSpec, shared: Shared) -> TrafficRecord:
-    """Until the first rollout there is no record, and `start` is active."""
+    """Return the coordinator's record. Until the first rollout there is none, and a default with `start` as the active side is used."""
     return shared.record or TrafficRecord(0, spec.start, spec.all_to(spec.start) if spec.balance_hold_s is None else {})
 
 
 def record_problem(spec: SplitSpec, state: SplitState, shared: Shared) -> str:
-    """Why the coordinator's record cannot be used; empty if it can."""
+    """Return why the coordinator's record cannot be used, or an empty string if it can."""
     record = stored_record(spec, shared)
     is_balanced = spec.balance_hold_s is not None
     if is_balanced and not record.weights and (state.record is None or not state.record.weights):
@@ -123,12 +123,18 @@ def _are_percentages(spec: SplitSpec, weights: Weights) -> bool:
 
 
 def _is_valid(spec: SplitSpec, record: TrafficRecord) -> bool:
-    """Stored weights reach a proxy's configuration, so nothing is accepted but the configured sides with their percentages."""
+    """Return whether the record has exactly the configured sides, with valid percentages.
+
+    Nothing else is accepted, because stored weights are written to a proxy's configuration.
+    """
     return record.active in spec.sides and _are_percentages(spec, record.weights)
 
 
 def next_state(spec: SplitSpec, state: SplitState, shared: Shared | None, sides: Mapping[str, SideState], silent_s: float) -> SplitState:
-    """`shared` is None until the coordinator has answered. `silent_s`: since the record last changed, or since the agent started."""
+    """Return the node's new state of the split.
+
+    `shared` is None until the coordinator has responded. `silent_s` is the time since the record last changed or the agent started.
+    """
     if shared is not None and not record_problem(spec, state, shared):
         state = replace(state, record=replace(stored_record(spec, shared), beat=0))
     record = state.record
@@ -148,7 +154,7 @@ def next_state(spec: SplitSpec, state: SplitState, shared: Shared | None, sides:
 
 
 def routable(wanted: Weights, actual: Weights, missing: Collection[str]) -> Weights:
-    """The weights to give a proxy that does not know the `missing` sides. Empty if it should be left as it is.
+    """Return the weights for a proxy that does not know the `missing` sides, or an empty mapping if it should be left as it is.
 
     A side that should have no traffic only keeps what it has, and only if the other side is missing.
     """
@@ -159,7 +165,7 @@ def routable(wanted: Weights, actual: Weights, missing: Collection[str]) -> Weig
 
 
 def completed(spec: SplitSpec, given: Weights) -> Weights:
-    """An operator's weights, with the rest for a side that is not named. Raises ValueError with a message."""
+    """Return an operator's weights, with the remainder given to a side that is not named. Raise ValueError if they are invalid."""
     if unknown := sorted(set(given) - set(spec.sides)):
         raise ValueError(f"unknown side {unknown[0]}; the sides are {' and '.join(spec.sides)}")
     weights = {side: given.get(side, ALL - sum(given.values())) for side in spec.sides} if given else {}

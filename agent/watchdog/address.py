@@ -1,9 +1,9 @@
 """Checks whether a VIP is assigned to this host and removes it, with one netlink message each and no network or subprocess.
 
-An address is assigned if the kernel routes it locally. A datagram's source address would not tell: for a secondary address in the host's
-own network, as most VIPs are, the source is the primary address.
+An address is assigned if the kernel routes it locally. A datagram's source address would not show that: for a secondary address in the
+host's own network, as most VIPs are, the source is the primary address.
 
-The address is removed from EVERY interface, because it may have been added to another one than the agent would choose. The kernel's error
+The address is removed from every interface, because it may have been added to another one than the agent would choose. The kernel's error
 for an interface that lacks it is harmless. The socket stays open, so a full file table cannot prevent the removal. Removal needs
 CAP_NET_ADMIN; without it the address expires with the lifetime that the agent gave it.
 """
@@ -36,7 +36,7 @@ _PREFIXES = {socket.AF_INET: 32, socket.AF_INET6: 128}
 
 
 class Address(NamedTuple):
-    """An address of a family with its prefix, as the kernel takes it."""
+    """An IP address with its family and prefix length, in the kernel's format."""
 
     family: int
     packed: bytes
@@ -44,7 +44,7 @@ class Address(NamedTuple):
 
 
 def parse_address(text: str) -> Address | None:
-    """`192.0.2.100/24` or `2001:db8::64/64`; None: it is none."""
+    """Parse an address such as `192.0.2.100/24` or `2001:db8::64/64`, or return None if it is invalid."""
     host, slash, length = text.partition("/")
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
@@ -57,9 +57,9 @@ def parse_address(text: str) -> Address | None:
 
 
 def delete_message(address: Address, index: int, number: int) -> bytes:
-    """Ask the kernel to take it off one interface, and to answer."""
+    """Build the netlink request that removes the address from one interface and asks for an acknowledgement."""
     size = _ATTRIBUTE.size + len(address.packed)
-    # of IPv4 the local address alone: with IFA_ADDRESS the kernel would want the very prefix that whoever added it chose
+    # For IPv4, send only the local address. With IFA_ADDRESS, the kernel would require the exact prefix with which it was added.
     kinds = (IFA_LOCAL,) if address.family == socket.AF_INET else (IFA_LOCAL, IFA_ADDRESS)
     body = _ADDRESS.pack(address.family, address.prefix, 0, 0, index)
     body += b"".join(_ATTRIBUTE.pack(size, kind) + address.packed for kind in kinds)
@@ -67,14 +67,17 @@ def delete_message(address: Address, index: int, number: int) -> bytes:
 
 
 def route_message(address: Address) -> bytes:
-    """Ask the kernel for its way to the address."""
+    """Build the netlink request for the kernel's route to the address."""
     size = _ATTRIBUTE.size + len(address.packed)
     body = _ROUTE.pack(address.family, 8 * len(address.packed), 0, 0, 0, 0, 0, 0, 0) + _ATTRIBUTE.pack(size, RTA_DST) + address.packed
     return _HEADER.pack(_HEADER.size + len(body), RTM_GETROUTE, NLM_F_REQUEST, 0, 0) + body
 
 
 def stands_here(text: str) -> bool:
-    """Whether an address such as 192.0.2.100/24 is this host's own, on whatever interface; never waits. Raises OSError: nobody can tell."""
+    """Return whether an address such as 192.0.2.100/24 is assigned to any interface of this host.
+
+    It never blocks. It raises OSError if the answer cannot be determined.
+    """
     address = parse_address(text)
     if address is None:
         return False
@@ -82,14 +85,14 @@ def stands_here(text: str) -> bool:
     line.send(route_message(address))
     data = line.recv(LARGEST_ANSWER)
     _, kind, _, _, _ = _HEADER.unpack_from(data)
-    if kind != RTM_NEWROUTE:  # no way leads there
+    if kind != RTM_NEWROUTE:  # there is no route to it
         return False
     *_, route, _ = _ROUTE.unpack_from(data, _HEADER.size)
     return bool(route == RTN_LOCAL)
 
 
 def remove_address(text: str) -> str:
-    """Take it off every interface; never waits. What the kernel refused, as a sentence; empty: it stands nowhere here any more."""
+    """Remove the address from every interface, without blocking. Return an error message, or an empty string if it is gone."""
     address = parse_address(text)
     if address is None:
         return f"{text} is not a valid address"
@@ -108,12 +111,12 @@ def remove_address(text: str) -> str:
 
 
 def _prefixes(address: Address) -> tuple[int, ...]:
-    """Of IPv6 the kernel wants the very one that whoever added it chose, and keepalived chooses 128."""
+    """Return the prefix lengths to try. For IPv6 the kernel requires the exact one with which it was added, and keepalived uses 128."""
     return (address.prefix,) if address.family == socket.AF_INET else tuple({address.prefix, 64, 128})
 
 
 def _answer(data: bytes) -> int:
-    """The kernel's error number; 0: done. Each request has one answer, at once."""
+    """Return the error number in the kernel's reply, or 0 on success. Each request gets one immediate reply."""
     _, kind, _, _, _ = _HEADER.unpack_from(data)
     return -struct.unpack_from("=i", data, _HEADER.size)[0] if kind == NLMSG_ERROR else errno.EPROTO
 

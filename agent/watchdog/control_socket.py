@@ -1,6 +1,6 @@
 """The watchdog's control socket: access control and message handling. It never blocks.
 
-It admits at most MOST_CLIENTS, and only root and the watchdog's own user, by their peer credentials. A client that does not accept a reply
+It admits at most MAX_CLIENTS, and only root and the watchdog's own user, by their peer credentials. A client that does not accept a reply
 immediately is dropped, and only a few messages per client are read in each iteration.
 """
 
@@ -21,7 +21,7 @@ ACCEPT_PAUSE_S = 0.005
 
 
 class ControlSocket:
-    """The listening socket and its clients. `handle(client, request)` gives the answer, or None when it will come by `answer`."""
+    """The listening socket and its clients. `handle(client, request)` returns the reply, or None if `send_reply` will send it later."""
 
     def __init__(self, listener: socket.socket, handle: Callable[[socket.socket, Request], Reply | None]) -> None:
         self._listener = listener
@@ -31,12 +31,12 @@ class ControlSocket:
         self._poll.register(listener, select.POLLIN)
 
     def also_wake_for(self, handle: int) -> None:
-        """Another readable thing that ends a wait; its bytes are thrown away."""
+        """Add a file descriptor that ends a wait when it becomes readable. Its data is discarded."""
         os.set_blocking(handle, False)
         self._poll.register(handle, select.POLLIN)
 
     def wait_and_serve(self, timeout_ms: int) -> None:
-        """Wait for messages, at most so long, and answer them."""
+        """Wait up to `timeout_ms` for messages, and reply to them."""
         for handle, _ in self._poll.poll(timeout_ms):
             if handle == self._listener.fileno():
                 self._let_in()
@@ -46,12 +46,12 @@ class ControlSocket:
                 _drain(handle)
 
     def answer(self, client: socket.socket, answer: Reply) -> None:
-        """Send; drop the client if it does not read. Nothing if it is gone already."""
+        """Send a reply, and drop the client if it is not reading. Do nothing if it has already disconnected."""
         if self._clients.get(client.fileno()) is client and not _send(client, answer):
             self._drop(client)
 
     def close(self) -> None:
-        """End all connections."""
+        """Close all connections and the listening socket."""
         for client in tuple(self._clients.values()):
             self._drop(client)
         self._listener.close()
@@ -62,7 +62,7 @@ class ControlSocket:
         except BlockingIOError:
             return
         except OSError:
-            time.sleep(ACCEPT_PAUSE_S)  # out of descriptors or memory: poll would say "readable" again at once
+            time.sleep(ACCEPT_PAUSE_S)  # out of descriptors or memory; poll would return again at once
             return
         connection.setblocking(False)  # noqa: FBT003 - socket takes it by position only
         refused = self._why_not(connection)

@@ -1,13 +1,13 @@
 """The rules for the watchdog's deadlines: when one may move, when it expires, and what follows. Pure: no clock, process or file.
 
 A leader's service may accept writes until its deadline. When that passes, the watchdog kills the service regardless of the agent's state. A
-deadline must never be moved by a leader whose lease has ended, so it moves only forwards, only within its epoch, and only before it
+leader whose lease has ended must never be able to move a deadline, so it moves only forwards, only within its epoch, and only before it
 expires. An expired deadline latches until the service is proven fenced. A new epoch (or the same one again) is armed only for a service
-that is proven not writable, so a service that never stopped is not carried from one lease into the next. Only the very first lease may find
-it running.
+that is proven not writable, so a service that never stopped is not carried from one lease into the next. Only a group's first lease may
+adopt a service that is already writable.
 
-A writable service without a valid deadline is fenced every time it is found (level-triggered). Only a pause prevents that, and only in the
-epoch that was paused.
+A service without a valid deadline is *held*: it is fenced every time it is found writable (level-triggered). Only a pause prevents that,
+and only in the epoch that was paused.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 NANOSECONDS = 1_000_000_000
 FARTHEST_NS = 600 * NANOSECONDS
-"""No lease is this long: a deadline farther ahead is somebody's mistake, and would switch the fence off."""
+"""No lease is this long. A deadline that is further ahead is a mistake, and would in effect disable fencing."""
 
 
 class Moment(NamedTuple):
@@ -31,15 +31,15 @@ class Kind(StrEnum):
     """The meaning of a target's `data_dir`, which determines what is killed and when the service counts as active."""
 
     POSTGRES = "postgres"
-    """A cluster's directory: its processes are killed; its own files say whether it takes writes."""
+    """A Postgres data directory. Its processes are killed, and its files show whether it accepts writes."""
     FOLDER = "folder"
-    """The working directory of all processes of a service that is active while it runs."""
+    """The working directory of all processes of a service that is active whenever it runs."""
     NOTED = "noted"
-    """The same of one that runs on each member and is active on the leader alone: the agent notes which process it tells to lead."""
+    """The working directory of a service that runs on every member. The agent records in a role file which process is the primary."""
     CGROUP = "cgroup"
-    """The same of a cgroup (version 2), by its path."""
+    """The path of a cgroup (version 2) whose service is active whenever it runs."""
     ADDRESSES = "addresses"
-    """Nothing (it is empty): the service runs everywhere, and only the leader has the addresses."""
+    """`data_dir` is empty. The service runs on every member, and only the leader has the VIPs."""
 
 
 class Target(NamedTuple):
@@ -71,9 +71,9 @@ class GroupState(NamedTuple):
     """No older epoch is ever armed again."""
     deadline: Deadline | None = None
     latched: bool = False
-    """The deadline passed, or a fence was asked for, and the service is not yet proven fenced."""
+    """Whether the deadline has passed or a fence was requested, and the service is not yet proven fenced."""
     suspended: bool = False
-    """Paused in `deadline`'s epoch: the deadline does not pass and nothing is held, until it is armed again."""
+    """Whether `deadline`'s epoch is paused. Until it is armed again, the deadline does not expire and the service is not held."""
 
 
 class Refusal(Enum):
@@ -96,52 +96,55 @@ class Refusal(Enum):
 
 
 def has_passed(at: Moment, now: Moment) -> bool:
-    """Whether a holder's deadline has expired. Either clock is enough."""
+    """Return whether a leader's deadline has expired. Either clock is enough."""
     return now.boot_ns >= at.boot_ns or now.raw_ns >= at.raw_ns
 
 
 def left_ns(at: Moment, now: Moment) -> int:
-    """Nanoseconds until the deadline by the clock that is nearer to it; never negative."""
+    """Return the time until the deadline by the clock that is nearer to it, or 0 if it has passed."""
     return max(0, min(at.boot_ns - now.boot_ns, at.raw_ns - now.raw_ns))
 
 
 def is_valid(state: GroupState, now: Moment) -> bool:
-    """Whether the service may be writable now under a deadline that has not passed."""
+    """Return whether the service may be writable now under a deadline that has not passed."""
     return state.deadline is not None and not state.latched and not state.suspended and not has_passed(state.deadline.at, now)
 
 
 def is_due(state: GroupState, now: Moment) -> bool:
-    """Whether an armed deadline has passed and nobody has acted on it yet."""
+    """Return whether an armed deadline has passed and has not been latched yet."""
     return state.deadline is not None and not state.latched and not state.suspended and has_passed(state.deadline.at, now)
 
 
 def must_hold(state: GroupState, now: Moment) -> bool:
-    """Whether a writable service must be fenced: there is no valid deadline, and no pause."""
+    """Return whether the service must be fenced if it is writable, because there is neither a valid deadline nor a pause."""
     return not state.suspended and not is_valid(state, now)
 
 
 def expire(state: GroupState, now: Moment) -> GroupState:
-    """Latch a deadline that has passed; any other state as it is."""
+    """Latch a deadline that has passed, and return any other state unchanged."""
     return state._replace(latched=True) if is_due(state, now) else state
 
 
 def demand_fence(state: GroupState) -> GroupState:
-    """Fence whatever is armed: asked for by the agent, or because an unarmed service was found writable. Ends a pause."""
+    """Latch the state, because the agent requested a fence or an unarmed service was found writable. This ends a pause."""
     return state._replace(deadline=None, latched=True, suspended=False)
 
 
 def prove_fenced(state: GroupState) -> GroupState:
-    """The whole tree was seen dead: the latch opens, nothing is armed."""
+    """Clear the latch and the deadline, once all of the service's processes were seen to be gone."""
     return state._replace(deadline=None, latched=False, suspended=False)
 
 
 def needs_proof(state: GroupState, epoch: int) -> bool:
-    """Whether a hand-over for this epoch asks for a service proven not writable: all but a move inside the armed or paused epoch."""
+    """Return whether a deadline for this epoch needs a service that is proven not writable, as all do except in the armed epoch."""
     return state.deadline is None or state.deadline.epoch != epoch
 
 
 def hand_over(state: GroupState, new: Deadline, now: Moment, *, proven_not_writable: bool) -> GroupState | Refusal:
-    """Take a deadline from the agent: a move inside its epoch, the end of a pause, or a new arming, whichever it is by the rules."""
+    """Accept a deadline from the agent, which extends the current one, ends a pause or arms an epoch, or return why it is refused.
+
+    A deadline that has expired is never extended, because another node may already be taking over.
+    """
     if state.latched:
         return Refusal.LATCHED
     if is_due(state, now):
@@ -156,7 +159,7 @@ def hand_over(state: GroupState, new: Deadline, now: Moment, *, proven_not_writa
 
 
 def arm(state: GroupState, new: Deadline, *, proven_not_writable: bool) -> GroupState | Refusal:
-    """Begin an epoch, or begin it anew: only upwards, and only for a service that is proven not writable."""
+    """Arm an epoch, or arm it again. It must not be older than any armed before, and the service must be proven not writable."""
     if new.epoch < state.highest_epoch:
         return Refusal.OLDER_EPOCH
     if not proven_not_writable:
@@ -165,7 +168,10 @@ def arm(state: GroupState, new: Deadline, *, proven_not_writable: bool) -> Group
 
 
 def adopt(state: GroupState, first: Deadline, now: Moment) -> GroupState | Refusal:
-    """Begin with a service that takes writes already: only one that nobody ever guarded, so that no older lease is carried on."""
+    """Arm the first deadline of a service that is already writable.
+
+    This is allowed only for a service that was never guarded, so that no primary is carried over from an older lease.
+    """
     if state != GroupState(state.target):
         return Refusal.NOT_PROVEN
     if has_passed(first.at, now):
@@ -176,7 +182,10 @@ def adopt(state: GroupState, first: Deadline, now: Moment) -> GroupState | Refus
 
 
 def move(state: GroupState, new: Deadline) -> GroupState | Refusal:
-    """Move the deadline inside its epoch (the same one again is no error: its acknowledgement may have been lost). Ends a pause."""
+    """Move the deadline forwards within its epoch. This ends a pause.
+
+    The same deadline is accepted again, because the reply to the first request may have been lost.
+    """
     old = state.deadline
     if old is None or old.epoch != new.epoch:
         return Refusal.NOT_ARMED
@@ -186,7 +195,7 @@ def move(state: GroupState, new: Deadline) -> GroupState | Refusal:
 
 
 def suspend(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
-    """For a pause that is committed in the lease: stop the clock of this epoch's deadline, and hold nothing, until it is armed again."""
+    """Suspend this epoch's deadline for a pause that is committed in the lease. Nothing is fenced until it is armed again."""
     if state.latched:
         return Refusal.LATCHED
     if is_due(state, now):
@@ -197,12 +206,12 @@ def suspend(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
 
 
 def recall_pause(state: GroupState, kept: Deadline) -> GroupState:
-    """A pause of an earlier life of this watchdog, in the same boot: it goes on. Only for a group of which nothing else is known."""
+    """Continue a pause that an earlier watchdog process stored during this boot. Use it only for a group that has no other state."""
     return state._replace(highest_epoch=kept.epoch, deadline=kept, suspended=True)
 
 
 def disarm(state: GroupState, now: Moment, *, proven_not_writable: bool) -> GroupState | Refusal:
-    """Give a deadline (or a pause) up early: only for a service that is proven not writable. It is held from then on."""
+    """Drop a deadline or a pause early, only for a service that is proven not writable. The service is held from then on."""
     if state.latched:
         return Refusal.LATCHED
     if is_due(state, now):
@@ -213,5 +222,5 @@ def disarm(state: GroupState, now: Moment, *, proven_not_writable: bool) -> Grou
 
 
 def is_idle(state: GroupState) -> bool:
-    """Whether nothing is armed, paused or being fenced: the target may be given to somebody else."""
+    """Return whether nothing is armed, paused or being fenced, so that the target may be assigned to another group."""
     return state.deadline is None and not state.latched and not state.suspended

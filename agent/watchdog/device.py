@@ -1,7 +1,8 @@
-"""The watchdog device (`/dev/watchdog`), which resets the host unless it is fed. It fences the host if the watchdog process freezes.
+"""The watchdog device (`/dev/watchdog`), which resets the host unless it gets keepalives. It fences the host if this process freezes.
 
-Its timer starts when it is opened. It is fed only after a complete iteration and only while the guard has no objection, so that it expires
-no later than the lease plus fence_budget, before another node can lead. Its properties:
+Its timer starts when it is opened. It is fed (sent a keepalive) only after a complete iteration and only while the guard has no objection,
+so that it expires no later than the lease plus fence_budget, before another node can lead. Its properties:
+
 - Closing it does not stop it unless a `V` was written last. If the kernel was built with nowayout, nothing stops it.
 - It deliberately keeps running when this process dies. The next watchdog has the remaining time to open it again.
 - Only one process can have it open. The driver chooses the timeout, in whole seconds, and may not use the requested one.
@@ -27,9 +28,9 @@ WDIOC_GETTIMEOUT = 0x80045707
 FOOD = b"\0"
 MAGIC_CLOSE = b"V"
 MEALS = 4
-"""So often in each of its times."""
+"""How many keepalives are sent within each timeout of the device."""
 HUNGRY_LOOK_NS = 50_000_000
-"""Between two looks whether it may be fed again."""
+"""How soon to check again after a keepalive was withheld or has failed."""
 
 
 class DeviceError(Exception):
@@ -52,7 +53,7 @@ class Device:
             raise
 
     def _agree(self, wanted_s: int) -> int:
-        """Set the time; the one that it has then. A driver that cannot be told keeps its own."""
+        """Request a timeout, and return the one that the device then has. A driver that cannot be configured keeps its own."""
         mode = os.fstat(self._handle).st_mode
         if not stat.S_ISCHR(mode) and not stat.S_ISFIFO(mode):
             raise DeviceError(f"{self.path} is not a device")
@@ -66,7 +67,7 @@ class Device:
         return max(1, int(struct.unpack("i", timeout)[0]))
 
     def feed(self) -> str:
-        """One more of its times; what went wrong, empty: nothing."""
+        """Send a keepalive, which restarts the timer. Return an error message, or an empty string."""
         try:
             os.write(self._handle, FOOD)
         except OSError as error:
@@ -74,7 +75,7 @@ class Device:
         return ""
 
     def disarm(self) -> str:
-        """Stop it and close it. What went wrong, empty: nothing; a driver with nowayout does not tell."""
+        """Stop the timer and close the device. Return an error message, or an empty string. A driver with nowayout fails silently."""
         try:
             os.write(self._handle, MAGIC_CLOSE)
         except OSError as error:
@@ -85,7 +86,7 @@ class Device:
 
 
 class Feeder:
-    """Sends keepalives to the watchdog device, if one is in use. `say` receives the log lines."""
+    """Sends keepalives to the watchdog device, if one is in use. `log` receives the log lines."""
 
     def __init__(self, say: Callable[[str], None]) -> None:
         self._say = say
@@ -98,26 +99,26 @@ class Feeder:
 
     @property
     def timeout_ns(self) -> int:
-        """How long it waits for food; 0: there is none."""
+        """Return the device's timeout, or 0 if no device is in use."""
         return 0 if self._device is None else self._device.timeout_s * NANOSECONDS
 
     def uses(self, wanted: UseDevice) -> bool:
-        """Whether it is in use already."""
+        """Return whether the requested device is already in use, with the same settings."""
         return self._device is not None and wanted == self._wanted
 
     def would_disarm(self, wanted: UseDevice) -> bool:
-        """Whether taking this one instead ends the one in use."""
+        """Return whether this request would disarm the device that is in use."""
         return self._device is not None and wanted != self._wanted
 
     @property
     def report(self) -> str:
-        """`yes` and when it resets, or why not; empty: none is asked for."""
+        """Return the status: `yes` with the timeout, or the problem, or an empty string if no device was requested."""
         if self._device is None or self._problem:
             return self._problem
         return f"yes, {self._device.path} resets the host after {self._device.timeout_s} s without a keepalive{self._note}"
 
     def use(self, wanted: UseDevice) -> str:
-        """Take this one instead of the one in use; no path: none. Why that cannot be, empty: it is so."""
+        """Switch to the requested device, or to none if its path is empty. Return an error message, or an empty string."""
         if self.uses(wanted):
             return ""
         self.give_up()
@@ -133,9 +134,9 @@ class Feeder:
         return "" if self._device is not None else self._problem
 
     def turn(self, now: Moment, why_not: str, note: str) -> None:
-        """After a turn in which everything was done: feed it, unless there is a reason against it. A missed meal is said once.
+        """Send a keepalive if one is due, unless there is a `withhold_reason`. Call this only after a complete iteration.
 
-        `note` is said with the report: what its time is too long for.
+        Missed keepalives are logged once. `note` is appended to the status, and names a lease that the timeout is too long for.
         """
         self._note = note
         if self._device is None or now.raw_ns < self._next_ns:
@@ -146,18 +147,18 @@ class Feeder:
         if not problem:
             self._fed_ns = now.raw_ns
         elif now.raw_ns - self._fed_ns < 2 * every_ns:
-            return  # a renewal that is a little late, or a fence that takes its milliseconds
+            return  # not worth logging: a slightly late renewal, or a fence that takes a few milliseconds
         before = self._problem
         self._problem = problem
         if bool(problem) != bool(before):
             self._say(problem or f"keepalives to {self._device.path} have resumed")
 
     def wait_ns(self, now: Moment) -> int:
-        """How long it can wait for its next meal."""
+        """Return the time until the next keepalive is due."""
         return NANOSECONDS if self._device is None else max(0, self._next_ns - now.raw_ns)
 
     def give_up(self) -> None:
-        """Disarm it: only when nothing has to be fenced."""
+        """Disarm and close the device. Call this only when nothing has to be fenced."""
         device = self._device
         self._device = None
         self._wanted = None

@@ -1,11 +1,12 @@
 """Determines whether a Postgres accepts writes, without connecting to it.
 
 The evidence is the state in global/pg_control, the status line of postmaster.pid, and /proc. The pitfalls:
-- pg_control describes the previous run until the startup process updates it, so after a crash it says "in production" while a sealed server
-  is still starting. That state counts only if the server's lock file says `ready`, or if the server is past its first seconds and has no
-  startup process.
+
+- pg_control describes the previous run until the startup process updates it, so after a crash it shows "in production" while a sealed
+  server is still starting. That state counts only if the server's lock file shows `ready`, or if the server is past its first seconds and
+  has no startup process.
 - A killed server leaves postmaster.pid behind. Its status counts only if its pid is a live process of this data directory.
-- Only archive recovery (a standby) or the absence of all processes PROVES that no write is possible. Anything else is unknown.
+- Only archive recovery (a standby) or the absence of all processes proves that no write is possible. Anything else is unknown.
 
 A disk can hang, so these files are read only from the page cache. A read that would block yields "unknown".
 """
@@ -21,13 +22,13 @@ from agent.watchdog.linux import read_without_waiting
 from agent.watchdog.process import age_s, is_member, members_of, title_of
 
 YOUNG_S = 10.0
-"""How long a server without a startup process may be on its way (it makes its shared memory) before its state is believed."""
+"""How long a new server may run without a startup process, while it sets up shared memory, before pg_control is trusted."""
 STATUS_LINE = 7
 READY = "ready"
 
 
 class DbState(IntEnum):
-    """Postgres' own DBState, as pg_control holds it (an int at byte 16 in every version since 8.0)."""
+    """Postgres's DBState, as stored in pg_control (an int at byte 16 in every version since 8.0)."""
 
     STARTUP = 0
     SHUTDOWNED = 1
@@ -39,7 +40,10 @@ class DbState(IntEnum):
 
 
 def is_writable(data_dir: str, uid: int) -> bool | None:
-    """True: it takes writes. False: proven that it does not. None: cannot tell, so nobody may arm it and nobody may fence it for that."""
+    """Return True if the server accepts writes, False if it is proven not to, and None if that cannot be determined.
+
+    None justifies neither arming a deadline nor fencing the server.
+    """
     state = control_state(data_dir)
     if state is DbState.IN_ARCHIVE_RECOVERY:
         return False
@@ -50,18 +54,18 @@ def is_writable(data_dir: str, uid: int) -> bool | None:
 
 
 def says_production(data_dir: str) -> bool:
-    """The cheapest look: pg_control says "in production". Without that a service is never found writable; `is_writable` judges the rest."""
+    """Return whether pg_control shows "in production". This is a cheap precondition: without it, `is_writable` is never True."""
     return _read_state(data_dir) is DbState.IN_PRODUCTION
 
 
 def lock_holder_lives(data_dir: str, uid: int) -> bool:
-    """Whether the process named in the lock file is a living member: found without a scan of /proc."""
+    """Return whether the pid in the lock file is a live process of this server. This needs no scan of /proc."""
     pid = abs(_lock_file(data_dir)[0])
     return pid > 0 and is_member(pid, data_dir, uid)
 
 
 def control_state(data_dir: str) -> DbState | None:
-    """The state in pg_control, read twice alike; None: missing, torn, not in memory or no pg_control."""
+    """Return the state in pg_control if two reads agree, or None if the file is missing, torn, invalid or not in the page cache."""
     state = _read_state(data_dir)
     return state if state is not None and _read_state(data_dir) is state else None
 
@@ -78,11 +82,11 @@ def _read_state(data_dir: str) -> DbState | None:
 
 
 def _judge_production(data_dir: str, members: tuple[int, ...]) -> bool | None:
-    """Whether a server is up behind a pg_control that says "in production"."""
+    """Return True if a server is really up behind a pg_control that shows "in production", or None if that is uncertain."""
     titles = {pid: title_of(pid) for pid in members}
     servers = [pid for pid, title in titles.items() if "postgres" in title or "postmaster" in title]
     if not servers:
-        return None  # somebody's shell in the data directory
+        return None  # only other processes, such as a shell in the data directory
     pid, status = _lock_file(data_dir)
     if -pid in members:
         return True  # single-user mode: it has no startup process and no status
@@ -94,12 +98,12 @@ def _judge_production(data_dir: str, members: tuple[int, ...]) -> bool | None:
 
 
 def _is_startup(title: str) -> bool:
-    """`postgres: startup recovering …`, or with cluster_name `postgres: NAME: startup`."""
+    """Return whether a process title is `postgres: startup recovering …` or, with cluster_name, `postgres: NAME: startup`."""
     return title.startswith("postgres: ") and (title.startswith("postgres: startup") or ": startup" in title)
 
 
 def _age_s(pid: int) -> float:
-    """0 for one that just ended."""
+    """Return the age of a process, or 0 if it has just exited."""
     try:
         return age_s(pid)
     except (OSError, ValueError, IndexError):
@@ -107,7 +111,7 @@ def _age_s(pid: int) -> float:
 
 
 def _lock_file(data_dir: str) -> tuple[int, str]:
-    """Pid (negative: single-user) and status of postmaster.pid; (0, "") when there is none or it cannot be read."""
+    """Return the pid (negative in single-user mode) and the status from postmaster.pid, or (0, "") if it cannot be read."""
     lines = (read_cached(f"{data_dir}/postmaster.pid", 4096) or b"").decode("utf-8", "replace").split("\n")
     try:
         pid = int(lines[0])
@@ -117,7 +121,7 @@ def _lock_file(data_dir: str) -> tuple[int, str]:
 
 
 def read_cached(path: str, size: int) -> bytes | None:
-    """The first bytes of a file if they are in memory; else None, and the kernel is asked to fetch them for the next look."""
+    """Return the first bytes of a file if they are in the page cache. Otherwise return None, and prefetch them for the next poll."""
     try:
         handle = _open(path)
     except OSError:
@@ -133,7 +137,10 @@ def read_cached(path: str, size: int) -> bytes | None:
 
 
 def _without_nowait(handle: int, buffer: bytearray, error: OSError) -> int:
-    """Bytes read, or -1. A file system that does not know RWF_NOWAIT is read plainly: it lies in memory (tmpfs) or is rare."""
+    """Handle a failed non-blocking read, and return the number of bytes read or -1.
+
+    A file system that does not support RWF_NOWAIT gets an ordinary read. It is either in memory (tmpfs) or rare.
+    """
     try:
         if error.errno in {errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL}:
             return os.preadv(handle, [buffer], 0)
@@ -145,7 +152,7 @@ def _without_nowait(handle: int, buffer: bytearray, error: OSError) -> int:
 
 
 def _open(path: str) -> int:
-    """Opened without touching its access time, which could wait for a journal."""
+    """Open a file without updating its access time, which could wait for the file system's journal."""
     flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK
     try:
         return os.open(path, flags | os.O_NOATIME)

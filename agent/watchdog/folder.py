@@ -1,9 +1,9 @@
 """The watchdog's use of the node's state directory: its lock (one watchdog per directory), its socket and its persistent state.
 
-Deadlines are NOT persisted, so nothing is armed after a start. Three things are: the groups, so that a restarted watchdog holds their
-services before an agent connects; the watchdog device, whose timer keeps running; and the pauses, so that it does not fence a service that
-is deliberately unguarded. Each file is written atomically. Groups and the device are durable before the reply is sent. A pause is valid
-only in its own boot, so it needs no fsync, and it ends by deleting a file, which works on a full disk.
+Deadlines are deliberately not persisted, so nothing is armed after a start. Three things are: the groups, so that a restarted watchdog
+holds their services before an agent connects; the watchdog device, whose timer keeps running; and the pauses, so that it does not fence a
+service that is deliberately unguarded. Each file is written atomically. Groups and the device are durable before the reply is sent. A pause
+is valid only in its own boot, so it needs no fsync, and it ends by deleting a file, which works on a full disk.
 """
 # pathlib would cost 1 MB of locked memory:
 # ruff: noqa: PTH116, PTH123
@@ -42,7 +42,7 @@ class FolderError(Exception):
 
 
 class Folder:
-    """An open, locked state directory. Raises FolderError if it cannot be opened or locked."""
+    """An open, locked state directory. Raises StateDirectoryError if it cannot be opened or locked."""
 
     def __init__(self, path: str) -> None:
         self.path = os.path.realpath(path)
@@ -72,14 +72,14 @@ class Folder:
         return lock
 
     def is_ours(self) -> bool:
-        """Whether the lock file is still the one we hold: a folder that was removed or replaced can no longer be reached by any agent."""
+        """Return whether the lock file is still the one that this process holds. No agent can reach a removed or replaced directory."""
         try:
             return os.path.samestat(os.stat(f"{self.path}/{LOCK}"), os.fstat(self._lock))
         except OSError:
             return False
 
     def identity_of(self, name: str) -> tuple[int, int] | None:
-        """Device and inode of a file in the folder."""
+        """Return the device and inode of a file in the directory, or None if it cannot be found."""
         try:
             found = os.stat(name, dir_fd=self._handle)
         except OSError:
@@ -87,7 +87,10 @@ class Folder:
         return found.st_dev, found.st_ino
 
     def listen(self) -> socket.socket:
-        """The socket, open to our own user and root only. Bound through /proc, because a socket's path has room for 107 bytes only."""
+        """Create the listening socket, accessible only to this user and root.
+
+        It is bound through /proc, because a socket's path is limited to 107 bytes.
+        """
         listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
         before = os.umask(0o177)
         try:
@@ -102,10 +105,10 @@ class Folder:
             os.umask(before)
         return listener
 
-    # ------------------------------------------------------------------ what outlives this process
+    # ------------------------------------------------------------------ persistent state
 
     def read_groups(self) -> tuple[dict[str, Target], list[str]]:
-        """The groups that were registered before, and a sentence on each entry that cannot be believed. A missing file is none."""
+        """Return the groups that were registered before, and a message for each invalid entry. A missing file means no groups."""
         entries, problems = self._entries(GROUPS, "groups", "no service is guarded until an agent registers it")
         groups: dict[str, Target] = {}
         for place, entry in enumerate(entries, 1):
@@ -120,11 +123,11 @@ class Folder:
         return groups, problems
 
     def keep_groups(self, groups: dict[str, Target]) -> None:
-        """Write the file anew and see it on disk. Raises OSError; then the old file stands."""
+        """Replace the groups file durably. If this raises OSError, the old file remains."""
         self._write(GROUPS, {"groups": [_entry_of(name, target) for name, target in groups.items()]}, durably=True)
 
     def read_pauses(self) -> tuple[dict[str, Deadline], list[str]]:
-        """The pauses of this boot, by group, and a sentence on what cannot be believed. In another boot nothing is paused."""
+        """Return the pauses of this boot by group, and a message for each invalid entry. Pauses from another boot are ignored."""
         raw, _ = self._load(PAUSES)
         if isinstance(raw, dict) and raw.get("boot_id") != boot_id():
             return {}, []
@@ -143,7 +146,10 @@ class Folder:
         return pauses, problems
 
     def keep_pauses(self, pauses: dict[str, Deadline]) -> None:
-        """Write the file anew; without a pause, remove it, which a full disk allows. Raises OSError; then the old file stands."""
+        """Replace the pauses file, or remove it if there are none, which works on a full disk.
+
+        If this raises OSError, the old file remains.
+        """
         if not pauses:
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(PAUSES, dir_fd=self._handle)
@@ -152,7 +158,7 @@ class Folder:
         self._write(PAUSES, {"boot_id": boot_id(), "pauses": [json.loads(encode(message)) for message in messages]}, durably=False)
 
     def read_device(self) -> tuple[UseDevice | None, list[str]]:
-        """The device that was in use, and a sentence if that cannot be believed."""
+        """Return the device that was in use, if any, and a message if its file is invalid."""
         raw, problems = self._load(DEVICE)
         if not isinstance(raw, dict):
             return None, problems
@@ -165,7 +171,7 @@ class Folder:
         return None, [f"{self.path}/{DEVICE} does not specify a valid device"]
 
     def keep_device(self, request: UseDevice) -> None:
-        """Write the file anew and see it on disk. Raises OSError; then the old file stands."""
+        """Replace the device file durably. If this raises OSError, the old file remains."""
         self._write(DEVICE, json.loads(encode(request)), durably=True)
 
     def _entries(self, name: str, key: str, consequence: str) -> tuple[list[object], list[str]]:
@@ -178,7 +184,7 @@ class Folder:
         return entries[:MOST_GROUPS], problems
 
     def _load(self, name: str) -> tuple[object, list[str]]:
-        """What the file holds; None and a sentence: it cannot be read or is no JSON. A missing file is neither."""
+        """Return the file's JSON content and any error messages. The content is None after an error, or if the file is missing."""
         try:
             handle = os.open(name, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=self._handle)
             with open(handle, "rb") as file:
@@ -203,18 +209,18 @@ class Folder:
             os.fsync(self._handle)
 
     def close(self) -> None:
-        """Give the lock back."""
+        """Release the lock and close the directory."""
         os.close(self._lock)
         os.close(self._handle)
 
 
 def _entry_of(name: str, target: Target) -> dict[str, object]:
-    """As an older watchdog can read it, too, unless it says what that one does not know."""
+    """Return a group's entry for the file. The default `kind` is omitted, so that an older watchdog can still read a Postgres entry."""
     return {key: value for key, value in {"group": name, **target._asdict()}.items() if (key, value) != ("kind", Kind.POSTGRES)}
 
 
 def _group_of(entry: object) -> tuple[str, Target]:
-    """Read as the message that it once was: what a registration would refuse is refused here."""
+    """Decode an entry as a registration request, so that it gets the same validation."""
     if not isinstance(entry, dict):
         raise Malformed("not a JSON object")
     request = decode_request(json.dumps({"is": "register", **entry}).encode())

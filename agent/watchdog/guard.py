@@ -36,15 +36,15 @@ from agent.watchdog.watch import Fence, Watch, longest_ns, why_not_feed
 
 MILLISECOND_NS = 1_000_000
 BLOW_NS = 2 * MILLISECOND_NS
-"""Between two blows of one fence: a killed process needs about a millisecond to be gone."""
+"""The interval between the kill attempts of one fence. A killed process takes about a millisecond to exit."""
 PATIENT_BLOW_NS = 50 * MILLISECOND_NS
-"""The same once fence_budget is used up: the kernel cannot end something; striking faster would not help."""
+"""The interval once fence_budget is used up. The kernel cannot kill some process then, and faster attempts would not help."""
 LOOK_NS = 75 * MILLISECOND_NS
-"""Between two looks at held services: a wake-up costs a quarter of a millisecond, and all of them less than 0.5 % of a core."""
+"""The interval between polls of held services. A wake-up costs a quarter of a millisecond, so polling uses under 0.5 % of a core."""
 SLOW_LOOK_NS = 250 * MILLISECOND_NS
-"""The same while nothing runs (its start takes longer than that), or while it cannot be told what does (which costs a scan of /proc)."""
+"""The interval while nothing runs (a start takes longer than this), or while finding out what runs needs a scan of /proc."""
 SCAN_NS = NANOSECONDS
-"""Between two full scans of a held service whose lock file names nobody alive."""
+"""The interval between full scans of /proc for a held service whose lock file names no live process."""
 
 
 class Memory(Protocol):
@@ -58,7 +58,7 @@ class Memory(Protocol):
 
 
 class Guard:
-    """Guards all groups. `say` receives the log lines."""
+    """Guards all groups. `log` receives the log lines."""
 
     def __init__(self, say: Callable[[str], None], memory: Memory) -> None:
         self._say = say
@@ -67,10 +67,10 @@ class Guard:
         self._kept_pauses: dict[str, Deadline] = {}
         self._next_keep_ns = 0
 
-    # ------------------------------------------------------------------ what the agent asks
+    # ------------------------------------------------------------------ requests from the agent
 
     def remember(self, groups: dict[str, Target], pauses: dict[str, Deadline]) -> None:
-        """Hold these from now on: they were registered in an earlier life. Those that were paused in it stay so."""
+        """Hold the groups that an earlier watchdog process had registered. Those that were paused stay paused."""
         self._watches = {group: Watch(target) for group, target in groups.items()}
         self._kept_pauses = dict(pauses)
         for group, watch in self._watches.items():
@@ -78,11 +78,13 @@ class Guard:
                 watch.state = rules.recall_pause(watch.state, pauses[group])
 
     def register(self, request: Register) -> Reply:
-        """Guard a service. Another target, or a target that another group has, only when the old one is idle.
+        """Start guarding a service.
 
-        One that takes writes already comes with its first deadline: only where neither the group nor the place was ever guarded.
+        A group may change its target, or take another group's, only while the old registration is idle. The exception is a service that has
+        moved, such as a recreated container: its deadline moves with it, provided that the old target is proven not writable.
 
-        What is armed goes along with a service that moved (a container made anew): its old place is proven empty.
+        A service that is already writable is registered with its first deadline. That is accepted only if neither the group nor the target
+        was ever guarded.
         """
         target = Target(request.data_dir, request.uid, request.fence_budget_s, request.addresses, request.kind)
         watch = self._watches.get(request.group)
@@ -90,7 +92,7 @@ class Guard:
         if watch is not None and first is not None:
             return _refused(Refusal.NOT_PROVEN)
         if watch is not None:
-            watch.is_on_trial = False  # its agent counts on this registration: no release may undo it
+            watch.is_on_trial = False  # the agent relies on this registration, so a release must not undo it
             if watch.state.target == target:
                 return Done()
         if not may_kill(target):
@@ -108,7 +110,10 @@ class Guard:
         return self._guard_from_now(request.group, target, others, fresh=watch is None or (moved and rules.is_idle(watch.state)))
 
     def _adopt(self, group: str, target: Target, first: Deadline) -> Reply:
-        """Its registration is kept first: a restarted watchdog holds it. That may take until the deadline is over."""
+        """Guard an already writable service under its first deadline.
+
+        The registration is saved first, so that a restarted watchdog holds the service. The deadline may expire during that write.
+        """
         if len(self._watches) >= MOST_GROUPS:
             return _refused(Refusal.TOO_MANY)
         try:
@@ -126,7 +131,7 @@ class Guard:
         return Done()
 
     def _leave(self, group: str) -> Reply:
-        """Guard it no more."""
+        """Stop guarding the group."""
         try:
             self._memory.keep_groups({name: watch.state.target for name, watch in self._watches.items() if name != group})
         except OSError:
@@ -149,13 +154,13 @@ class Guard:
         return Done()
 
     def hand_over(self, request: HandOver) -> Reply:
-        """Arm or move a deadline, whichever fits by the rules."""
+        """Arm or extend a deadline, according to the rules in deadline.py."""
         watch = self._watches.get(request.group)
         if watch is None:
             return _refused(Refusal.UNKNOWN_GROUP)
         new = Deadline(request.epoch, Moment(request.boot_ns, request.raw_ns), request.nonce)
         is_new = rules.needs_proof(watch.state, new.epoch)
-        if is_new and not may_kill(watch.state.target):  # registered in an earlier life, which may have had more rights
+        if is_new and not may_kill(watch.state.target):  # an earlier watchdog with more privileges may have registered it
             return _refused(Refusal.CANNOT_KILL)
         proven = is_new and _proven_not_writable(watch.state.target)
 
@@ -173,14 +178,17 @@ class Guard:
         return Acknowledged(new.epoch, new.at.boot_ns, new.at.raw_ns, new.nonce)
 
     def suspend(self, request: Suspend) -> Reply:
-        """Begin a pause. It is kept first: one that this watchdog would not survive is none."""
+        """Begin a pause. It is saved first, because a pause must survive a restart of the watchdog."""
         watch = self._watches.get(request.group)
         if watch is None:
             return _refused(Refusal.UNKNOWN_GROUP)
         return self._take(request.group, watch, lambda: rules.suspend(watch.state, request.epoch, moment()))
 
     def release(self, request: Release) -> Reply:
-        """Disarm a service that is proven not writable; it is held from now on. One that ran before and got no lease is left as it ran."""
+        """Disarm a service that is proven not writable; it is held from now on.
+
+        An adopted primary whose first lease was refused is unregistered instead, and keeps running as before.
+        """
         watch = self._watches.get(request.group)
         if watch is None:
             return _refused(Refusal.UNKNOWN_GROUP)
@@ -198,7 +206,10 @@ class Guard:
         return Done()
 
     def _settle_pause(self, group: str, watch: Watch, judge: Callable[[], GroupState | Refusal]) -> GroupState | Refusal:
-        """A pause that begins or ends by it is kept BEFORE it does; then judged anew: the deadline may have passed meanwhile."""
+        """Return the result of `transition`, after saving any pause that it begins or ends.
+
+        The transition is evaluated again after the write, because the deadline may have passed meanwhile.
+        """
         result = judge()
         if isinstance(result, Refusal) or result.suspended == watch.state.suspended:
             return result
@@ -217,7 +228,7 @@ class Guard:
         return True
 
     def fence_now(self, group: str) -> Refused | None:
-        """Begin a fence; `fenced` says how it goes."""
+        """Begin a fence. `fence_result` reports its outcome."""
         watch = self._watches.get(group)
         if watch is None:
             return _refused(Refusal.UNKNOWN_GROUP)
@@ -227,7 +238,7 @@ class Guard:
         return None
 
     def fenced(self, group: str, now: Moment) -> Fenced | None:
-        """How the group's fence ended, once it is proven or has used up its fence_budget; None: not yet."""
+        """Return the result of the group's fence once it is proven or has used up its fence_budget, or None until then."""
         watch = self._watches.get(group)
         if watch is None or watch.fence is None:
             return Fenced(0, 0) if watch is None else watch.last
@@ -235,18 +246,18 @@ class Guard:
         return Fenced(watch.fence.left, len(watch.fence.killed)) if used_up else None
 
     def report_on(self, group: str) -> Reply:
-        """What is armed in this group."""
+        """Return the state of this group."""
         watch = self._watches.get(group)
         return _refused(Refusal.UNKNOWN_GROUP) if watch is None else _report(group, watch)
 
     def report(self) -> Report:
-        """What is armed in all groups."""
+        """Return the state of all groups."""
         return Report(tuple(_report(group, watch) for group, watch in self._watches.items()))
 
-    # ------------------------------------------------------------------ what is done without being asked
+    # ------------------------------------------------------------------ enforcement
 
     def turn(self) -> None:
-        """Fence what is due, in all groups, before anything else; then look after what is held."""
+        """Run one iteration: first fence every group whose deadline has expired, and then poll the held services."""
         now = moment()
         for watch in self._watches.values():
             watch.state = rules.expire(watch.state, now)
@@ -254,17 +265,17 @@ class Guard:
                 self._strike(watch, "the lease expired")
         for group, watch in self._watches.items():
             self._finish(group, watch)
-            if watch.fence is not None and watch.fence.is_patient:  # what will not die must not be reached by its address
+            if watch.fence is not None and watch.fence.is_patient:  # clients must not reach processes that cannot be killed
                 self._take_addresses(group, watch)
         for watch in self._watches.values():
             if rules.must_hold(watch.state, now) and not watch.state.latched:
                 self._look(watch, now)
-        if now.raw_ns >= self._next_keep_ns:  # a fence ends a pause, and waits for no disk
+        if now.raw_ns >= self._next_keep_ns:  # a fence ends a pause without waiting for the disk, so that is saved here
             wanted = {name: watch.state.deadline for name, watch in self._watches.items() if watch.state.suspended and watch.state.deadline}
             self._next_keep_ns = 0 if self._keep_pauses(wanted) else now.raw_ns + NANOSECONDS
 
     def _strike(self, watch: Watch, cause: str) -> None:
-        """One blow, if it is time for one."""
+        """Make one attempt to kill the service's processes, if one is due."""
         now = moment()
         fence = watch.fence or Fence(now, cause)
         if now.raw_ns < fence.next_blow_ns:
@@ -274,7 +285,7 @@ class Guard:
             seen = _blow(target)
             proof = 1
         except (OSError, MemoryError):
-            # /proc could not be read (no memory, no descriptor): nothing is proven, strike again
+            # /proc could not be read, for lack of memory or descriptors. Nothing is proven, so try again.
             seen = ()
             proof = 0
         patient = now.raw_ns - fence.began.raw_ns > target.fence_budget_s * NANOSECONDS
@@ -287,7 +298,7 @@ class Guard:
         )
 
     def _finish(self, group: str, watch: Watch) -> None:
-        """Open the latch once the tree was seen dead, and only then speak."""
+        """Clear the latch once two scans in a row have found no process. The fence is logged only after that."""
         fence = watch.fence
         if fence is None or fence.clean_looks < 2:
             return
@@ -299,14 +310,14 @@ class Guard:
         watch.last = Fenced(0, len(fence.killed))
         watch.last_fence_ms = took_ms
         watch.fences += 1
-        if watch.fences <= 10 or watch.fences & (watch.fences - 1) == 0:  # a service that is started again and again must not fill the log
+        if watch.fences <= 10 or watch.fences & (watch.fences - 1) == 0:  # a service that keeps being restarted must not fill the log
             self._say(
                 f"fenced {group} because {fence.cause} (epoch {epoch}, {len(fence.killed)} processes killed in {took_ms:.1f} ms, "
                 f"fence number {watch.fences})"
             )
 
     def _take_addresses(self, group: str, watch: Watch) -> None:
-        """After the kill: what the dying processes say to their clients leaves with that address."""
+        """Remove the VIPs. This follows the kill, so that the dying processes' last packets to clients still leave from those addresses."""
         for address in watch.state.target.addresses:
             refused = remove_address(address)
             if refused and refused != watch.refused:
@@ -314,10 +325,10 @@ class Guard:
             watch.refused = refused
 
     def _look(self, watch: Watch, now: Moment) -> None:
-        """Fence a held service if it is writable. A standby never is."""
+        """Fence a held service if it is writable. A standby is never fenced here."""
         if now.raw_ns < watch.next_look_ns:
             return
-        watch.next_look_ns = (now.raw_ns // LOOK_NS + 1) * LOOK_NS  # the same moments for all groups: one wake-up for all
+        watch.next_look_ns = (now.raw_ns // LOOK_NS + 1) * LOOK_NS  # aligned, so that one wake-up serves all groups
         target = watch.state.target
         if target.kind != Kind.POSTGRES:
             self._look_at_place(watch, now)
@@ -337,7 +348,10 @@ class Guard:
             watch.next_look_ns = now.raw_ns + SLOW_LOOK_NS
 
     def _look_at_place(self, watch: Watch, now: Moment) -> None:
-        """The same of a service that is no Postgres. A folder's processes are found by a scan of /proc only: seldom."""
+        """Fence a held service other than Postgres if it is active.
+
+        A directory target needs a scan of /proc, so it is polled less often.
+        """
         if watch.state.target.kind in {Kind.FOLDER, Kind.NOTED}:
             watch.next_look_ns = now.raw_ns + SLOW_LOOK_NS
         if is_active(watch.state.target):
@@ -345,11 +359,14 @@ class Guard:
             self._strike(watch, "it was active without a valid lease")
 
     def wait_ns(self, now: Moment) -> int:
-        """How long nothing will have to be done, at most a second. The wait stops in suspend, so never over a quarter of fence_budget."""
+        """Return the time until the next work is due, at most a second.
+
+        With an armed deadline it is at most a quarter of fence_budget, because the wait does not advance during a system suspend.
+        """
         return max(0, min((_wait_ns(watch, now) for watch in self._watches.values()), default=NANOSECONDS))
 
     def is_needed(self) -> str:
-        """Why the watchdog must not end now, as a sentence; empty: it may. A deadline over a writable service, or a fence under way."""
+        """Return why the watchdog must not exit now, or an empty string: a fence is in progress, or an armed service may be writable."""
         for group, watch in self._watches.items():
             if watch.state.latched:
                 return f"{group} is being fenced"
@@ -358,26 +375,26 @@ class Guard:
         return ""
 
     def longest_lease_left_ns(self, now: Moment) -> int:
-        """The time until the last armed deadline; 0 if none is armed."""
+        """Return the time until the last armed deadline, or 0 if none is armed."""
         deadlines = (watch.state.deadline for watch in self._watches.values())
         return max([0, *(rules.left_ns(deadline.at, now) for deadline in deadlines if deadline is not None)])
 
     def why_not_feed(self, now: Moment, timeout_ns: int) -> str:
-        """Why a device that waits so long should reset this machine rather than be fed, as a sentence; empty: it should be fed."""
+        """Return why a device with this timeout should get no keepalive and reset the host, or an empty string if it should get one."""
         reasons = (why_not_feed(group, watch, now, timeout_ns) for group, watch in self._watches.items())
         return next(filter(None, reasons), "")
 
     def outlived_by(self, timeout_ns: int) -> str:
-        """An armed group whose leases are too short for a device that waits so long: it comes after their end. Empty: there is none."""
+        """Return an armed group whose lease would end before a device with this timeout resets the host, or an empty string."""
         armed = (group for group, watch in self._watches.items() if watch.end is not None and longest_ns(watch) < timeout_ns)
         return next(armed, "")
 
     def is_fencing(self) -> bool:
-        """Whether a fence is under way."""
+        """Return whether a fence is in progress."""
         return any(watch.state.latched for watch in self._watches.values())
 
     def is_idle(self) -> bool:
-        """Whether nothing is armed, paused or being fenced."""
+        """Return whether nothing is armed, paused or being fenced."""
         return all(rules.is_idle(watch.state) for watch in self._watches.values())
 
 
@@ -415,7 +432,12 @@ def _refused(refusal: Refusal) -> Refused:
 
 def _report(group: str, watch: Watch) -> GroupReport:
     state = watch.state
-    phase = "fencing" if state.latched else "paused" if state.suspended else "held" if state.deadline is None else "armed"
+    if state.latched:
+        phase = "fencing"
+    elif state.suspended:
+        phase = "paused"
+    else:
+        phase = "held" if state.deadline is None else "armed"
     epoch, at, nonce = state.deadline or Deadline(0, Moment(0, 0), "")
     target = state.target
     return GroupReport(

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from agent.watchdog.deadline import Moment
 
-MLOCK_FLAGS = 1 | 2 | 4  # what is mapped, what will be mapped, each page as soon as it was touched: untouched code stays on disk
+MLOCK_FLAGS = 1 | 2 | 4  # current and future mappings, each page once it is touched, so that unused code stays on disk
 PRIORITY = 50
 LARGEST_LOG = 256 * 1024
 LONGEST_LINE = 500
@@ -32,12 +32,12 @@ class Privileges(NamedTuple):
 
 
 def moment() -> Moment:
-    """Now, by both clocks."""
+    """Return the current time by both clocks."""
     return Moment(time.clock_gettime_ns(time.CLOCK_BOOTTIME), time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW))
 
 
 def boot_id() -> str:
-    """The kernel's name for this boot."""
+    """Return the kernel's ID of this boot."""
     handle = os.open("/proc/sys/kernel/random/boot_id", os.O_RDONLY | os.O_CLOEXEC)
     try:
         return os.read(handle, 64).decode("ascii").strip()
@@ -46,7 +46,7 @@ def boot_id() -> str:
 
 
 def time_namespace() -> int:
-    """The inode of the time namespace: two processes mean the same moment only when it is equal. 0: the kernel has none."""
+    """Return the inode of the time namespace, or 0 if the kernel has none. Only processes in the same one can compare times."""
     try:
         return os.stat("/proc/self/ns/time").st_ino  # noqa: PTH116 - pathlib would cost 1 MB of locked memory
     except OSError:
@@ -54,7 +54,7 @@ def time_namespace() -> int:
 
 
 def take_privileges() -> Privileges:
-    """Lock the memory, ask for real-time priority, keep the out-of-memory killer away."""
+    """Try to lock the memory, get real-time priority and become exempt from the out-of-memory killer."""
     return Privileges(_lock_memory(), _be_real_time(), _avoid_oom_killer())
 
 
@@ -87,16 +87,16 @@ def _avoid_oom_killer() -> str:
 
 
 def fill_standard_streams() -> None:
-    """Put /dev/null where 0, 1 or 2 is closed: else the next file opened would sit there, and lines for people would be written into it."""
+    """Open /dev/null on any closed descriptor among 0, 1 and 2. Otherwise the next file opened would get that number, and log lines."""
     for handle in range(3):
         try:
             os.fstat(handle)
         except OSError:
-            os.open("/dev/null", os.O_RDWR)  # takes the lowest free number, which is this one
+            os.open("/dev/null", os.O_RDWR)  # gets the lowest free descriptor, which is this one
 
 
 def complain(text: str) -> None:
-    """Why it does not start, for the person who called it."""
+    """Write a start-up error to standard error, ignoring any failure."""
     try:
         os.write(2, text.encode("utf-8", "backslashreplace"))
     except OSError:
@@ -111,7 +111,7 @@ class StderrLog:
         self._own_log = own_log
 
     def say(self, line: str) -> None:
-        """One line, or nothing at all if that would wait."""
+        """Write one line, or drop it if writing would block."""
         text = f"{time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime())} watchdog[{os.getpid()}]: {line[:LONGEST_LINE]}\n"
         try:
             self._poll.register(2, select.POLLOUT)
@@ -119,7 +119,7 @@ class StderrLog:
                 self._bound()
                 os.write(2, text.encode("utf-8", "backslashreplace"))
         except OSError:
-            return  # the terminal, the reader or the room on the disk is gone; the fences stand all the same
+            return  # the terminal, the reader or the disk space is gone; fencing must go on
 
     def _bound(self) -> None:
         found = os.fstat(2)
@@ -138,11 +138,11 @@ class Supervisor:
         self._next_ns = 0
 
     def ready(self) -> None:
-        """The service is up."""
+        """Notify systemd that the watchdog has started."""
         self._send(b"READY=1")
 
     def alive(self, now: Moment) -> None:
-        """Three times in each interval that systemd watches."""
+        """Send a keepalive if one is due, three times within each of systemd's watchdog intervals."""
         if self._every_ns and now.raw_ns >= self._next_ns:
             self._next_ns = now.raw_ns + self._every_ns
             self._send(b"WATCHDOG=1")
@@ -152,7 +152,7 @@ class Supervisor:
         self._send(b"EXTEND_TIMEOUT_USEC=5000000")
 
     def wait_ms(self, now: Moment) -> int:
-        """How long the loop may sleep without being late for systemd."""
+        """Return how long the main loop may sleep before the next keepalive to systemd is due."""
         return max(0, self._next_ns - now.raw_ns) // 1_000_000 if self._every_ns else 60_000
 
     def _send(self, message: bytes) -> None:

@@ -13,14 +13,14 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def pidfd_open(pid: int) -> int:
-    """As `os.pidfd_open`."""
+    """Call `os.pidfd_open`, or the system call if Python lacks it."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     return _checked(_LIBC.syscall(*map(ctypes.c_long, (_SYS_PIDFD_OPEN, pid, 0))))
 
 
 def pidfd_send_signal(pidfd: int, number: int) -> None:
-    """As `signal.pidfd_send_signal`."""
+    """Call `signal.pidfd_send_signal`, or the system call if Python lacks it."""
     if hasattr(signal, "pidfd_send_signal"):
         signal.pidfd_send_signal(pidfd, number)
     else:
@@ -28,7 +28,10 @@ def pidfd_send_signal(pidfd: int, number: int) -> None:
 
 
 def read_without_waiting(descriptor: int, buffer: bytearray) -> int:
-    """Read the beginning of a file from the page cache; the number of bytes. Fails with EAGAIN if it would have to wait for the disk."""
+    """Read the beginning of a file from the page cache, and return the number of bytes.
+
+    Fail with EAGAIN instead of waiting for the disk.
+    """
     if hasattr(os, "RWF_NOWAIT"):
         return os.preadv(descriptor, [buffer], 0, os.RWF_NOWAIT)
     memory = (ctypes.c_char * len(buffer)).from_buffer(buffer)

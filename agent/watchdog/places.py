@@ -1,9 +1,9 @@
 """Fencing targets other than Postgres: a working directory, a cgroup, or only VIPs. Kills them and detects whether they are active.
 
 The service's own files are not needed. A directory or cgroup target is active while it has a live process, and a VIP target while one of
-its addresses is assigned, so inactivity is easy to prove. For a service that runs on every member (NOTED), the agent's role file says which
-process is the primary; only the agent can detect a replica that was made writable manually. Nothing here forks, uses the network or queries
-the service.
+its addresses is assigned, so inactivity is easy to prove. For a service that runs on every member (`TargetKind.NOTED`), the agent's role
+file names the process that is the primary; only the agent can detect a replica that was made writable manually. Nothing here forks, uses
+the network or queries the service.
 """
 # pathlib would cost 1 MB of locked memory:
 # ruff: noqa: PTH118
@@ -20,32 +20,32 @@ from agent.watchdog.evidence import read_cached
 from agent.watchdog.process import Life, is_alive, is_member, members_of, strike
 
 ROLE_FILE = "quorate.role"
-"""`leader` or `standby`, a pid, and when that process began in clock ticks: it speaks of this very process."""
+"""Contains `leader` or `standby`, a pid, and that process's start time in clock ticks, so that it applies to exactly one process."""
 LARGEST_LIST = 1 << 20
 CAP_KILL = 5
 CAP_SYS_PTRACE = 19
 
 
 def strike_place(target: Target) -> tuple[int, ...]:
-    """One look and one SIGKILL for each process seen; the pids. Of addresses alone nothing is killed. Never waits."""
+    """Scan once, send SIGKILL to each process found, and return their pids. It never blocks. A VIP target has nothing to kill."""
     if target.kind == Kind.ADDRESSES:
         return ()
     if target.kind == Kind.CGROUP:
         return _strike_cgroup(target.data_dir)
     found = strike(target.data_dir, target.uid)
-    noted = None if found else _note(target)[1]  # after the blow: the disk that it is read from may hang
+    noted = None if found else _note(target)[1]  # read after the kill, because that disk may hang
     return found if noted is None else strike(target.data_dir, target.uid, noted)
 
 
 def pids_of(target: Target) -> tuple[int, ...]:
-    """Its processes, of a folder's parents first. Raises OSError when nobody can tell."""
+    """Return the target's processes, parents first for a directory target. Raise OSError if they cannot be determined."""
     if target.kind == Kind.ADDRESSES:
         return ()
     return _pids_below(target.data_dir) if target.kind == Kind.CGROUP else members_of(target.data_dir, target.uid, _note(target)[1])
 
 
 def is_active(target: Target) -> bool | None:
-    """Whether it is active here, so that it needs a deadline; None: cannot tell."""
+    """Return whether the service is active on this host, and so needs a deadline, or None if that cannot be determined."""
     if target.kind == Kind.ADDRESSES:
         try:
             return any(stands_here(address) for address in target.addresses)
@@ -62,7 +62,7 @@ def is_active(target: Target) -> bool | None:
 
 
 def _note(target: Target) -> tuple[str, Life | None]:
-    """Which process the agent told to be what; whether it lives is not said. None: there is no such note."""
+    """Return the role and the process in the agent's role file, or ("", None) if there is none. The process may have exited."""
     if target.kind != Kind.NOTED:
         return "", None
     try:
@@ -73,9 +73,10 @@ def _note(target: Target) -> tuple[str, Life | None]:
 
 
 def may_kill(target: Target) -> bool:
-    """Whether this process may end what runs there: as its user, by its capabilities (root may lack them), or by the cgroup's own switch.
+    """Return whether this process can kill the target: as its user, by capabilities (which root may lack), or through cgroup.kill.
 
-    Without CAP_SYS_PTRACE it does not see where another user's processes work: it would find none, and call that a proof.
+    Without CAP_SYS_PTRACE it cannot see the working directories of another user's processes. It would find none, and take that as proof
+    that the service is fenced.
     """
     if target.kind == Kind.ADDRESSES or os.geteuid() == target.uid:
         return True
@@ -91,13 +92,13 @@ def _capabilities() -> int:
 
 
 def _strike_cgroup(path: str) -> tuple[int, ...]:
-    """The kernel kills all of it at once, what is being forked included; an old one that cannot is told one by one."""
+    """Kill the whole cgroup atomically, including processes that are being forked. On an old kernel, kill them one by one."""
     pids = _pids_below(path)
     if pids and not _write_kill(path):
         for pid in pids:
             try:
                 os.kill(pid, signal.SIGKILL)
-            except (ProcessLookupError, PermissionError):  # one that may not be killed keeps nobody else alive; the next look tells of it
+            except (ProcessLookupError, PermissionError):  # go on with the others; the next scan reports any that survive
                 continue
     return pids
 
@@ -116,7 +117,7 @@ def _write_kill(path: str) -> bool:
 
 
 def _pids_below(path: str) -> tuple[int, ...]:
-    """Of the cgroup and all below it. One that is not there has none. Raises OSError when it cannot be read."""
+    """Return the pids in the cgroup and its descendants, or none if it does not exist. Raise OSError if it cannot be read."""
     found: list[int] = []
     try:
         handle = os.open(os.path.join(path, "cgroup.procs"), os.O_RDONLY | os.O_CLOEXEC)

@@ -1,6 +1,6 @@
 """Finds and kills a service's processes without forking, using the network or querying the service.
 
-A service consists of every process of its user whose working directory IS the data directory, plus the one process that the caller
+A service consists of every process of its user whose working directory is exactly the data directory, plus the one process that the caller
 identifies by pid and start time, wherever it runs. Directories are compared by device and inode, so symbolic links, bind mounts and
 containers do not matter. A pid alone is never trusted, because it may have been reused. Parents are killed before their children, so the
 postmaster, the only one that forks, goes first. Only /proc is read, never the service's files, because its disk may hang. Zombies have no
@@ -26,25 +26,28 @@ from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
 
 PAUSE_S = 0.001
-"""Between two blows: a killed process needs about a millisecond to be gone."""
+"""The interval between kill attempts. A killed process takes about a millisecond to exit."""
 CLEAN_LOOKS = 3
-"""A look may miss a child that was born after its list was made, of a parent that ended before it was looked at."""
+"""One empty scan is no proof.
+
+It can miss a child that was forked after /proc was listed, by a parent that exited before it was examined.
+"""
 
 
 Life = tuple[int, int]
-"""A pid and `start_ticks`: together they are one process' alone."""
+"""A pid and its `start_ticks`, which together identify one process."""
 
 
 class Place(NamedTuple):
-    """The data directory as the kernel knows it, and who may own a process of the service."""
+    """What identifies a process of the service: the data directory as the kernel knows it, and the possible owners."""
 
     device_inode: tuple[int | None, int] | None
-    """None: the directory is not there now. Its device may be unknown: a broken disk does not say."""
+    """None if the directory does not exist now. The device is None if a failed disk does not report it."""
     deleted_text: str
-    """What the kernel calls the working directory of a process whose data directory was removed under it."""
+    """The working directory that the kernel shows for a process whose data directory was deleted."""
     owners: frozenset[int]
     noted: Life | None = None
-    """The service's first process wherever it works by now: a server may change its working directory."""
+    """The service's main process, which is included wherever it runs, because a server may change its working directory."""
 
 
 class Killed(NamedTuple):
@@ -55,12 +58,12 @@ class Killed(NamedTuple):
 
 
 def members_of(data_dir: str, uid: int, noted: Life | None = None) -> tuple[int, ...]:
-    """Pids of the service that works in `data_dir`: processes of `uid` (as root, of the directory's owner too), parents first."""
+    """Return the pids of the service in `data_dir`, parents first. They belong to `uid` or, when run as root, to the directory's owner."""
     return _parents_first(_scan(_place(data_dir, uid, noted)))
 
 
 def strike(data_dir: str, uid: int, noted: Life | None = None) -> tuple[int, ...]:
-    """One look and one SIGKILL for each process seen; the pids. Never waits."""
+    """Scan once, send SIGKILL to each process found, and return their pids. It never blocks."""
     place = _place(data_dir, uid, noted)
     found = _parents_first(_scan(place))
     for pid in found:
@@ -69,7 +72,7 @@ def strike(data_dir: str, uid: int, noted: Life | None = None) -> tuple[int, ...
 
 
 def kill_tree(data_dir: str, uid: int, budget_s: float, noted: Life | None = None) -> Killed:
-    """Strike until CLEAN_LOOKS in a row find nothing, or the budget is used up."""
+    """Kill repeatedly until REQUIRED_EMPTY_SCANS consecutive scans find nothing, or the budget is used up."""
     end_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) + int(budget_s * NANOSECONDS)
     killed: set[int] = set()
     clean = 0
@@ -83,12 +86,12 @@ def kill_tree(data_dir: str, uid: int, budget_s: float, noted: Life | None = Non
 
 
 def start_ticks(pid: int) -> int:
-    """When a process began, in clock ticks of this boot: pid and this together name it. Raises OSError."""
+    """Return when a process started, in clock ticks since boot. Together with the pid, this identifies it. Raises OSError."""
     return int(_stat_fields(pid)[19])
 
 
 def is_alive(life: Life) -> bool:
-    """Whether this very process lives; a zombie does not."""
+    """Return whether exactly this process is still running. A zombie is not."""
     try:
         fields = _stat_fields(life[0])
         return int(fields[19]) == life[1] and fields[0] not in {b"Z", b"X"}
@@ -97,12 +100,12 @@ def is_alive(life: Life) -> bool:
 
 
 def age_s(pid: int) -> float:
-    """How long a process has lived. Raises OSError."""
+    """Return how long a process has been running. Raises OSError."""
     return time.clock_gettime(time.CLOCK_BOOTTIME) - start_ticks(pid) / os.sysconf("SC_CLK_TCK")
 
 
 def title_of(pid: int) -> str:
-    """The first word of its command line: for a child of Postgres, the title it gave itself. Empty when it is gone."""
+    """Return the first argument of a process, which for a Postgres child is its title, or an empty string if it has exited."""
     try:
         return _read_proc(f"/proc/{pid}/cmdline").split(b"\0", 1)[0].decode("utf-8", "replace")
     except OSError:
@@ -110,7 +113,7 @@ def title_of(pid: int) -> str:
 
 
 def is_member(pid: int, data_dir: str, uid: int, noted: Life | None = None) -> bool:
-    """Whether this pid is a living process of the service now."""
+    """Return whether this pid is currently a live process of the service."""
     return _belongs(pid, _place(data_dir, uid, noted))
 
 
@@ -124,16 +127,16 @@ def _place(data_dir: str, uid: int, noted: Life | None = None) -> Place:
         if error.errno == errno.EIO and (inode := _inode_in_memory(data_dir)):
             identity = (None, inode)
     else:
-        if real != "/":  # where every daemon works: a link that leads there is somebody's mistake
+        if real != "/":  # every daemon runs in /, so a link to it must be a mistake
             identity = (found.st_dev, found.st_ino)
         if os.geteuid() == 0:
-            owners.add(found.st_uid)  # Postgres starts for nobody else than its directory's owner
+            owners.add(found.st_uid)  # Postgres runs only as the owner of its data directory
     return Place(identity, f"{real} (deleted)", frozenset(owners), noted)
 
 
 @functools.cache
 def _proc() -> int:
-    """/proc, opened once: a machine whose file table is full must not keep the fence from seeing."""
+    """Return a descriptor of /proc. It is opened once, so that a full file table does not prevent fencing."""
     return os.open("/proc", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
 
 
@@ -150,15 +153,15 @@ def _belongs(pid: int, place: Place) -> bool:
             return True
         return _works_in(f"/proc/{pid}/cwd", place)
     except OSError:
-        return False  # it ended, it is a zombie, or it is not ours to look at (and then not ours to kill)
+        return False  # it has exited, is a zombie, or cannot be inspected (and then cannot be killed either)
 
 
 def _works_in(cwd: str, place: Place) -> bool:
-    """Asks no file system but the service's own. Raises OSError."""
+    """Return whether `cwd` is the data directory, without accessing any file system but the service's own. Raises OSError."""
     where = os.readlink(cwd)
     if where == place.deleted_text:
         return True
-    if place.device_inode is None or where == "/":  # most daemons work there, and no service does
+    if place.device_inode is None or where == "/":  # most daemons run in /, and no guarded service does
         return False
     device, inode = place.device_inode
     if _inode_in_memory(cwd) not in (None, inode):
@@ -168,12 +171,12 @@ def _works_in(cwd: str, place: Place) -> bool:
     except OSError as error:
         if error.errno != errno.EIO:
             raise
-        return device is None  # on a broken disk, as the service is: neither says more, and the process goes on
+        return device is None  # If the service's disk has failed too, no closer comparison is possible, and the process is still running.
     return (seen.st_dev, seen.st_ino) == (device, inode)
 
 
 def _inode_in_memory(path: str) -> int | None:
-    """Its inode's number, without asking its file system; None: nobody can tell (Linux before 5.14, no descriptor left)."""
+    """Return a path's inode number without accessing its file system, or None if unknown (before Linux 5.14, or out of descriptors)."""
     try:
         handle = os.open(path, os.O_PATH | os.O_CLOEXEC)
     except OSError:
@@ -188,7 +191,7 @@ def _inode_in_memory(path: str) -> int | None:
 
 
 def _parents_first(pids: list[int]) -> tuple[int, ...]:
-    """In order of their depth in the tree that they form among themselves."""
+    """Return the pids sorted by their depth in the process tree that they form."""
     if len(pids) < 2:
         return tuple(pids)
     parents = {pid: _parent(pid) for pid in pids}
@@ -210,7 +213,7 @@ def _parent(pid: int) -> int:
 
 
 def _stat_fields(pid: int) -> list[bytes]:
-    """The fields of /proc/PID/stat after the name (which may hold anything): state, parent and so on."""
+    """Return the fields of /proc/PID/stat after the name, which may contain any character: the state, the parent and so on."""
     return _read_proc(f"/proc/{pid}/stat").rpartition(b")")[2].split()
 
 
@@ -223,12 +226,12 @@ def _read_proc(path: str) -> bytes:
 
 
 def _kill(pid: int, place: Place) -> None:
-    """SIGKILL through a pidfd that is checked once more after it was opened, so that a pid used anew is never hit."""
+    """Send SIGKILL through a pidfd. The process is checked again after the pidfd is opened, so that a reused pid is never killed."""
     try:
         handle = pidfd_open(pid)
     except OSError as error:
         if error.errno in {errno.ENOSYS, errno.EPERM, errno.EMFILE, errno.ENFILE, errno.ENOMEM}:
-            _kill_by_number(pid)  # seen to belong here some microseconds ago; not to kill it would be worse
+            _kill_by_number(pid)  # it matched microseconds ago, and sparing it would be the greater risk
         return
     try:
         if _belongs(pid, place):
@@ -244,4 +247,4 @@ def _kill_by_number(pid: int) -> None:
     try:
         os.kill(pid, signal.SIGKILL)
     except OSError:
-        return  # gone, or not ours: the next look says which
+        return  # it has exited or may not be killed; the next scan shows which

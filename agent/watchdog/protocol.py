@@ -1,6 +1,6 @@
 """The protocol between agent and watchdog: one small JSON object per message, over a SOCK_SEQPACKET socket in the state directory.
 
-Each request has one reply. Without a reply the outcome is UNKNOWN. Every field is validated; an invalid message gets an error reply and
+Each request has one reply. Without a reply the outcome is unknown. Every field is validated; an invalid message gets an error reply and
 never stops the watchdog. Times are absolute, in nanoseconds of the two clocks of deadline.py, so a delayed message is harmless.
 """
 
@@ -16,7 +16,7 @@ from agent.watchdog.address import parse_address
 from agent.watchdog.deadline import Kind
 
 VERSION = 1
-"""The same number as agent.PROTOCOL_VERSION (a test says so); both sides refuse another one."""
+"""Must equal agent.PROTOCOL_VERSION, which a test verifies. Both sides refuse any other version."""
 SOCKET = "watchdog.sock"
 LOCK = "watchdog.lock"
 GROUPS = "watchdog.groups.json"
@@ -43,18 +43,18 @@ class Hello(NamedTuple):
 
 
 class Register(NamedTuple):
-    """Guard this service from now on: hold it, and fence it when its deadline passes. Again with the same values: harmless."""
+    """Guard this service: fence it when its deadline passes, or if it is writable without one. Repeating the request is harmless."""
 
     group: str
     data_dir: str
     uid: int
     fence_budget_s: float
     addresses: tuple[str, ...] = ()
-    """`192.0.2.100/24`: taken off this host once the service is fenced. Left out of the message when there are none."""
+    """The VIPs, such as `192.0.2.100/24`, to remove from this host once the service is fenced. Omitted from the message if empty."""
     kind: str = Kind.POSTGRES.value
-    """What data_dir names: a Kind's value. Left out of the message for Postgres."""
+    """What `data_dir` refers to, as the value of a TargetKind. Omitted from the message for Postgres."""
     epoch: int = 0
-    """With the three below the first deadline, for a service that takes writes already and was never guarded; 0: it takes none."""
+    """With the three fields below, the first deadline of a service that is already writable and was never guarded. Otherwise 0."""
     boot_ns: int = 0
     raw_ns: int = 0
     nonce: str = ""
@@ -77,20 +77,20 @@ class Adopt(NamedTuple):
 
 
 class FenceNow(NamedTuple):
-    """Kill the service now; answered when it is proven dead, or after its fence_budget."""
+    """Kill the service now. The reply is sent when it is proven dead, or after its fence_budget."""
 
     group: str
 
 
 class Suspend(NamedTuple):
-    """A pause of this epoch is committed: hold nothing and let no deadline pass until the next HandOver."""
+    """Suspend fencing and the deadline until the next HandOver, because a pause of this epoch has been committed."""
 
     group: str
     epoch: int
 
 
 class Release(NamedTuple):
-    """Disarm: the service is not writable."""
+    """Disarm the deadline, because the service is not writable."""
 
     group: str
 
@@ -104,12 +104,12 @@ class UseDevice(NamedTuple):
 
     path: str
     timeout_s: int
-    """After how long without being fed it is to reset the machine; the device may choose another time."""
+    """The time without a keepalive after which the device should reset the host. The device may choose another timeout."""
 
 
 Request = Hello | Register | HandOver | Adopt | FenceNow | Suspend | Release | Status | UseDevice
 
-# ------------------------------------------------------------------ answers
+# ------------------------------------------------------------------ replies
 
 
 class Greeting(NamedTuple):
@@ -124,7 +124,7 @@ class Greeting(NamedTuple):
     real_time: str
     oom_protected: str
     device: str = ""
-    """Of the device that resets the machine: `yes` and when, or why not. Empty: none is asked for."""
+    """The watchdog device's status: `yes` with its timeout, or the problem. Empty if no device was requested."""
 
 
 class Done(NamedTuple):
@@ -148,7 +148,7 @@ class Fenced(NamedTuple):
 
 
 class GroupReport(NamedTuple):
-    """One group. `phase`: held, armed, paused or fencing; the deadline's fields are 0 and "" when there is none."""
+    """The state of one group. `phase` is held, armed, paused or fencing. Without a deadline, its fields are 0 and empty."""
 
     group: str
     data_dir: str
@@ -165,14 +165,14 @@ class GroupReport(NamedTuple):
 
 
 class Report(NamedTuple):
-    """All groups. `device`: as in Greeting."""
+    """The state of all groups. `device` is as in Greeting."""
 
     groups: tuple[GroupReport, ...]
     device: str = ""
 
 
 class Refused(NamedTuple):
-    """Nothing was changed. `reason`: a Refusal's name in lower case, or `malformed`, `busy`, `forbidden`, `device`."""
+    """The request changed nothing. `reason` is a Refusal's name in lower case, or `malformed`, `busy`, `forbidden` or `device`."""
 
     reason: str
     sentence: str
@@ -206,12 +206,12 @@ _Message = TypeVar("_Message", bound=Request | Reply)
 
 
 def encode(message: Request | Reply) -> bytes:
-    """A message as it goes over the socket."""
+    """Encode a message for the socket."""
     return json.dumps(_plain(message), separators=(",", ":")).encode()
 
 
 def decode_request(data: bytes) -> Request:
-    """A request that may be acted on. Raises Malformed."""
+    """Decode and validate a request. Raise Malformed if it is invalid."""
     if len(data) > LARGEST_REQUEST:
         raise Malformed(f"the message is longer than {LARGEST_REQUEST} bytes")
     request = _decode(_load(data), _REQUESTS)
@@ -223,12 +223,12 @@ def decode_request(data: bytes) -> Request:
 
 
 def decode_answer(data: bytes) -> Reply:
-    """An answer. Raises Malformed."""
+    """Decode a reply. Raise Malformed if it is invalid."""
     return _decode(_load(data), _ANSWERS)
 
 
 def check_registration(request: Register) -> None:
-    """Raise Malformed unless this names a folder that a service could own. `/` is nobody's: every daemon works there."""
+    """Raise Malformed unless the registration is valid. `/` is refused as a data directory, because every daemon runs there."""
     path = request.data_dir
     if request.kind not in set(Kind):
         raise Malformed(f"kind must be one of {', '.join(Kind)}")
@@ -249,7 +249,7 @@ def check_registration(request: Register) -> None:
 
 
 def check_device(request: UseDevice) -> None:
-    """Raise Malformed unless this names a device, or none, and a time that one can count."""
+    """Raise Malformed unless the request has an absolute path and a supported timeout, or no path at all."""
     if request.path and (not request.path.startswith("/") or "\0" in request.path):
         raise Malformed("the path of the device is not absolute")
     if request.path and not 1 <= request.timeout_s <= LONGEST_DEVICE_TIMEOUT_S:
@@ -272,14 +272,14 @@ def _load(data: bytes) -> object:
 
 
 def _decode(raw: object, kinds: Mapping[str, type[_Message]]) -> _Message:
-    """The message named by `is`, each field checked against its annotation."""
+    """Decode the message whose type is named by `is`, checking each field against its annotation."""
     if not isinstance(raw, dict):
         raise Malformed("the message is not a JSON object")
     name = raw.pop("is", None)
     kind = kinds.get(name) if isinstance(name, str) else None
     if kind is None:
         raise Malformed("unknown message type")
-    raw = {**kind._field_defaults, **raw}  # a field that came later may be missing, and is left out when it says nothing
+    raw = {**kind._field_defaults, **raw}  # fields that were added later have defaults, and are omitted when they equal them
     if raw.keys() != set(kind._fields):
         raise Malformed(f"{name} requires the fields {', '.join(kind._fields) or 'none'}")
     return cast("_Message", kind._make(_checked(key, raw[key], kind.__annotations__[key]) for key in kind._fields))

@@ -12,17 +12,17 @@ from agent.watchdog.protocol import Fenced
 
 
 class Fence(NamedTuple):
-    """A fence under way."""
+    """A fence in progress."""
 
     began: Moment
     cause: str
     killed: frozenset[int] = frozenset()
     left: int = 0
     clean_looks: int = 0
-    """Two in a row are the proof: one may miss a child whose parent was just ending."""
+    """The number of consecutive scans that found no process. Two are needed, because one may miss the child of an exiting parent."""
     next_blow_ns: int = 0
     is_patient: bool = False
-    """fence_budget is used up."""
+    """Whether fence_budget is used up, so that kill attempts are made less often."""
 
 
 class Watch:
@@ -37,25 +37,25 @@ class Watch:
         self.next_look_ns = 0
         self.next_scan_ns = 0
         self.refused = ""
-        """Why the kernel last kept an address; said once."""
+        """Why the last removal of an address failed. It is kept so that it is logged only once."""
         self.end: Moment | None = None
-        """Of the time that was handed over last. It stands until the service is proven fenced, whatever became of the deadline."""
+        """The last deadline that was handed over. Unlike `state.deadline`, it is kept during a fence until that is proven."""
         self.is_on_trial = False
-        """It ran before anybody guarded it, and has had its first deadline alone: its lease may yet be refused."""
+        """Whether the service was adopted while running and has had only its first deadline, so that its lease may still be refused."""
         self.span_ns = 0
-        """The longest time that was handed over in this epoch."""
+        """The longest remaining lease time that was handed over in this epoch."""
 
 
 def longest_ns(watch: Watch) -> int:
-    """The longest time in this epoch from a hand-over to the end of lease and fence_budget."""
+    """Return the longest time in this epoch from a hand-over until the end of the lease plus fence_budget."""
     return watch.span_ns + _budget_ns(watch)
 
 
 def why_not_feed(group: str, watch: Watch, now: Moment, timeout_ns: int) -> str:
-    """Why a device that waits so long is not to be fed now, as a sentence; empty: it is.
+    """Return why a device with this timeout must get no keepalive now, or an empty string if it should get one.
 
-    Fed now it resets at now + timeout: that has to be before lease and fence_budget are over. One whose time is too long for any lease of
-    this epoch cannot do that: it is fed until a fence fails.
+    A keepalive postpones the reset until now + timeout, which must be before the lease and fence_budget have ended. A device whose timeout
+    is too long for any lease of this epoch cannot guarantee that, so it gets keepalives until a fence fails.
     """
     if watch.fence is not None and now.raw_ns - watch.fence.began.raw_ns > _budget_ns(watch):
         return f"fencing of {group} has exceeded fence_budget"

@@ -68,31 +68,31 @@ class Watchdog:
         self._guard = Guard(self._voice.say, folder)
         self._feeder = Feeder(self._voice.say)
         self._waiting: list[tuple[socket.socket, str]] = []
-        """Clients that asked for a fence, and for which group."""
+        """The clients that are waiting for the result of a fence, each with its group."""
         self._asked_to_end = False
         self._end_wish_until_ns = 0
         self._next_check_ns = 0
         self._privileges = host.Privileges("no", "no", "no")
         wake, self._wake_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
-        for name in ENDING:  # before anybody can reach it: what an earlier life guarded is not left because of a signal
+        for name in ENDING:  # before any client can connect, so that a signal cannot leave the restored groups unguarded
             signal.signal(getattr(signal, name), self._note_end)
         signal.set_wakeup_fd(self._wake_end, warn_on_full_buffer=False)
         self._door = ControlSocket(folder.listen(), self._handle)
         self._door.also_wake_for(wake)
 
     def run(self) -> int:
-        """Guard until asked to end, when that is safe. The exit code."""
+        """Guard the services until an exit is requested and is safe. Return the exit code."""
         self._prepare()
         while True:
             try:
                 if self._turn():
                     return EXIT_OK
-            except Exception as error:  # noqa: BLE001 - whatever it is (no memory, a fault of ours): nobody else would fence
+            except Exception as error:  # noqa: BLE001 - whatever the error (no memory, a bug), no other process would fence
                 self._voice.say(f"error in the main loop, retrying: {error!r}")
                 time.sleep(PAUSE_AFTER_FAULT_S)
 
     def _turn(self) -> bool:
-        """Fence and hold, then wait and answer. Whether to end."""
+        """Enforce the deadlines, then wait for requests and serve them. Return whether to exit."""
         self._guard.turn()
         now = host.moment()
         self._feed(now)
@@ -107,7 +107,8 @@ class Watchdog:
     def _prepare(self) -> None:
         self._recall()
         self._privileges = host.take_privileges()
-        strike(self._folder.path, (1 << 32) - 2)  # nobody's: brings the code and the memory of a fence in before they are needed
+        # A dry run with a uid that no process has. It loads the code and memory that a fence needs before they are needed.
+        strike(self._folder.path, (1 << 32) - 2)
         gc.collect()
         gc.freeze()
         self._voice.say(
@@ -117,7 +118,7 @@ class Watchdog:
         self._supervisor.ready()
 
     def _recall(self) -> None:
-        """Go on with what an earlier life guarded."""
+        """Continue guarding what an earlier watchdog process guarded."""
         groups, problems = self._folder.read_groups()
         pauses, more = self._folder.read_pauses()
         device, rest = self._folder.read_device()
@@ -128,7 +129,7 @@ class Watchdog:
             self._feeder.use(device)
 
     def _feed(self, now: Moment) -> None:
-        """Only here, after all that is due was done: a turn that fails feeds nothing."""
+        """Send the device its keepalive. This runs only after all due fencing, so that an iteration that fails sends none."""
         timeout_ns = self._feeder.timeout_ns
         if timeout_ns:
             late = self._guard.outlived_by(timeout_ns)
@@ -139,8 +140,10 @@ class Watchdog:
         self._asked_to_end = True
 
     def _wait_ms(self, now: Moment) -> int:
-        """Rounded up, so that the loop does not spin through a deadline's last millisecond."""
-        return min(-(-min(self._guard.wait_ns(now), self._feeder.wait_ns(now)) // 1_000_000), self._supervisor.wait_ms(now))
+        """Return how long the loop may sleep. It is rounded up, so that the loop does not spin through a deadline's last millisecond."""
+        wait_ns = min(self._guard.wait_ns(now), self._feeder.wait_ns(now))
+        rounded_up_ms = -(-wait_ns // 1_000_000)
+        return min(rounded_up_ms, self._supervisor.wait_ms(now))
 
     def _may_end(self, now: Moment) -> bool:
         asked = self._asked_to_end
@@ -196,7 +199,7 @@ class Watchdog:
         if self._guard.is_fencing() and self._feeder.would_disarm(request):
             return Refused("device_needed", Refusal.DEVICE_NEEDED.value)
         if self._feeder.uses(request):
-            return Done()  # no write: it would hold this only thread up, at each connection of an agent
+            return Done()  # skip the write, which would block the only thread each time an agent connects
         try:
             self._folder.keep_device(request)
         except OSError:
@@ -216,13 +219,13 @@ class Watchdog:
         )
 
     def close(self) -> None:
-        """End the connections; the agents see it at once."""
+        """Close all connections, which the agents notice at once, and release the state directory."""
         self._door.close()
         self._folder.close()
 
 
 def main(argv: list[str]) -> int:
-    """Run the watchdog; `argv` is what follows the verb. The exit code: 0 ended as asked, 1 refused to start, 64 wrong usage."""
+    """Run the watchdog with the arguments after the subcommand. Return 0 after a requested exit, 1 if it cannot start, 64 for bad usage."""
     host.fill_standard_streams()
     if argv in (["--help"], ["-h"]):
         sys.stdout.write(USAGE)
@@ -246,7 +249,7 @@ def main(argv: list[str]) -> int:
 
 
 def _state_dir_of(argv: list[str]) -> str | None:
-    """The folder named by `--state-dir DIR` or `--state-dir=DIR`; None: wrong usage."""
+    """Return the directory given by `--state-dir DIR` or `--state-dir=DIR`, or None for any other arguments."""
     if len(argv) == 2 and argv[0] == "--state-dir":
         return argv[1] or None
     if len(argv) == 1 and argv[0].startswith("--state-dir="):

@@ -45,6 +45,7 @@ READABLE_CODES = (0, 2)
 _ARCHIVED = re.compile(r"(?:^|/)(?:([0-9A-F]{24})-[0-9a-f]{40}(?:\.\w+)?|([0-9A-F]{8}\.history))$")
 _PERCENT = re.compile(rb", (\d+(?:\.\d+)?)%\)")
 _NO_STANZA = "the stanza does not exist; check that the repository is mounted, or run: quorate backup setup {group}"
+_UNDECODABLE = r"CryptoError|FormatError|cipher header invalid"
 _WRONG_KEY = "the encryption key is wrong or missing; check cipher-type and cipher-pass in pgbackrest.conf"
 OTHER_CLUSTER = "the stanza belongs to another cluster or Postgres version; after pg_upgrade, run pgbackrest stanza-upgrade"
 _CAUSES = (
@@ -53,7 +54,7 @@ _CAUSES = (
         r"unable to [ -~]{0,200}certificate[ -~]{0,200}|TLS error[ -~]{0,200}",
         "TLS failed; check storage-ca-file in pgbackrest.conf ({found})",
     ),
-    (r"CryptoError|FormatError|cipher header invalid", _WRONG_KEY),
+    (_UNDECODABLE, _WRONG_KEY),
     (r"FileMissingError.*\.info", _NO_STANZA),
     (r"do(es)? not match (the )?(stanza|database|repo)", OTHER_CLUSTER),
 )
@@ -107,6 +108,8 @@ class Stanza:
     instance: PostgresInstance
     name: str
     config: Path | None = None
+    is_key_proven: bool = False
+    """The repository has just been listed, so a file that cannot be decrypted is damaged."""
 
     @property
     def _program(self) -> str:
@@ -140,6 +143,8 @@ class Stanza:
 
     def explain(self, error: str) -> str:
         """Convert pgBackRest's error text to a message for the operator."""
+        if self.is_key_proven and re.search(_UNDECODABLE, error):
+            return "a file in the repository is damaged"
         for pattern, cause in _CAUSES:
             if found := re.search(pattern, error):
                 return cause.format(group=self.instance.group, found=found[0])
@@ -317,11 +322,6 @@ class Stanza:
         logging = ("--log-level-console=off", "--log-level-stderr=error", "--log-level-file=off")
         command = self.command("archive-get", f"--repo={number}", f"--pg1-path={data_dir}", "--no-archive-async", *logging)
         return f"{shlex.join(command).replace('%', '%%')} %f %p || exit $(($? == 1 ? 1 : 255))"
-
-
-def as_damage(explanation: str) -> str:
-    """Report a wrong-key error as a damaged file. This is for a repository that has just been listed, which proves its key."""
-    return "a file in the repository is damaged" if explanation == _WRONG_KEY else explanation
 
 
 def without_recovery_settings(auto_conf: list[str]) -> list[str]:

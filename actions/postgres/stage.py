@@ -27,7 +27,7 @@ from actions.postgres.archive_history import segment_number
 from actions.postgres.commands import launch
 from actions.postgres.lifecycle import Fence, Stop
 from actions.postgres.offline import ControlState, read_offline, read_setting
-from actions.postgres.pgbackrest import Stanza, as_damage, without_recovery_settings
+from actions.postgres.pgbackrest import Stanza, without_recovery_settings
 from actions.postgres.process import current_postmaster, remove_stale_locks
 from actions.postgres.restore_choice import Source
 from actions.postgres.restore_target import Target
@@ -266,7 +266,7 @@ class Stage:
         doing = f"restoring backup {source.backup.label} ({size_text(source.backup.size_bytes)}) from repository {source.repository}"
         self._supervision.progress(doing, 0.0)
         try:
-            await self.stanza.restore(
+            await self._listed_stanza.restore(
                 source.repository,
                 source.backup.label,
                 source.timeline,
@@ -275,7 +275,12 @@ class Stage:
                 lambda fraction: self._supervision.progress(doing, fraction),
             )
         except ActionError as error:
-            raise DamagedBackup(f"cannot restore the files of backup {source.backup.label}: {as_damage(str(error))}") from error
+            raise DamagedBackup(f"cannot restore the files of backup {source.backup.label}: {error}") from error
+
+    @property
+    def _listed_stanza(self) -> Stanza:
+        """The stanza after the source was chosen from its listing, which proves the encryption key."""
+        return replace(self.stanza, is_key_proven=True)
 
     def _refuse_new_tablespaces(self) -> None:
         """Raise ActionError if the member has a tablespace that the backup lacks.
@@ -447,7 +452,7 @@ class Stage:
             return TargetNotReached(f"the usable WAL ends before the target; {found}")
         if missing := re.search(r'could not restore file "([^"]+)"', cause):
             reason = next((line.partition("ERROR: ")[2] for line in reversed(lines) if "ERROR: [" in line), cause)
-            return DamagedArchive(f"cannot read {missing[1]} from the WAL archive: {as_damage(self.stanza.explain(reason))}")
+            return DamagedArchive(f"cannot read {missing[1]} from the WAL archive: {self._listed_stanza.explain(reason)}")
         return ActionError(f"the restored copy failed to start: {cause}")
 
     async def _watched(self, work: Awaitable[T]) -> T:

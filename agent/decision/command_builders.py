@@ -33,7 +33,7 @@ from agent.decision.context import Context
 from agent.decision.divergence import may_have_extra_writes
 from agent.decision.engine_contract import Rejoin
 from agent.decision.intents import finished
-from agent.decision.lease import RESERVED, CountedVote, Position, Promotion
+from agent.decision.lease import RESERVED, CountedVote, LeaseRecord, Position, Promotion
 from agent.decision.succession import first_sync_names
 from agent.decision.view import ServiceState
 from agent.decision.vips import occasion
@@ -87,18 +87,19 @@ def retake(ctx: Context) -> tuple[Command, ...]:
 def take_vacancy(ctx: Context) -> tuple[Command, ...]:
     assert ctx.record is not None
     if ctx.was_given_up:
-        return take(ctx, _why_released(ctx.record.holder, ctx.record.cause, service_name(ctx.group.engine)), ())
+        return take(ctx, _why_released(ctx.record, service_name(ctx.group.engine)), ())
     if ctx.is_forceable:
         return take(ctx, f"{len(ctx.calls)} voters reported {ctx.record.holder} as down, and it did not step down", ctx.calls)
     return take(ctx, f"the lease of {ctx.record.holder} expired, and {_voters(len(ctx.votes))} reported it as down", ctx.votes)
 
 
-def _why_released(holder: str, cause: str, service: str) -> str:
+def _why_released(record: LeaseRecord, service: str) -> str:
     """Return the cause that the last leader recorded when it released the lease, as a message that names that leader."""
-    if cause.startswith(safeguards.KILLED):
-        return f"quorate killed {service} on {holder}{cause.removeprefix(safeguards.KILLED)}"
+    holder = record.holder
+    if record.fence_detail is not None:
+        return f"quorate killed {service} on {holder}{record.fence_detail}"
     known = {safeguards.CRASHED: f"{service} crashed on {holder}", safeguards.SWITCHOVER: f"switchover from {holder}"}
-    return known.get(cause, f"{holder} released the lease because {cause}")
+    return known.get(record.cause, f"{holder} released the lease because {record.cause}")
 
 
 def _voters(count: int) -> str:

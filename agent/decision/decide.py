@@ -59,7 +59,7 @@ class Decision:
     @property
     def acting_rule(self) -> Rule | None:
         """Return the first matching rule that does more than wait for a command in progress."""
-        return next((rule for rule in self.rules if not rule.name.endswith("-busy")), None)
+        return next((rule for rule in self.rules if not rule.is_waiting), None)
 
 
 def decide(memory: Memory, view: View, engine: Engine, now: Instant) -> Decision:

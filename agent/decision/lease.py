@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from agent.decision.lease_record import (
     KEPT_FORCED,
     KEPT_OVERRIDES,
+    KILLED,
     MAX_DEBTS,
     MAX_SECONDS,
     NEWEST_VERSION,
@@ -42,6 +43,7 @@ __all__ = [
     "KEPT_FORCED",
     "MAX_ATTEMPTS",
     "KEPT_OVERRIDES",
+    "KILLED",
     "MAX_DEBTS",
     "NEWEST_VERSION",
     "Override",

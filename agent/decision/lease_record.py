@@ -30,6 +30,8 @@ RESERVED = 0
 """The switch LSN of a promotion that is not known to have happened. No timeline ends at 0."""
 MAX_SECONDS = 1e6
 """The longest duration that a record may contain. A record with a longer one is invalid."""
+KILLED = "quorate killed its service"
+"""Begins `cause` if the leader fenced a running service. It is part of the record's format, so it never changes."""
 
 
 class LeaseState(StrEnum):
@@ -210,6 +212,11 @@ class LeaseRecord:
         That is never true of a key that is merely unlocked, missing or unreadable, because its leader may be healthy.
         """
         return self.state is LeaseState.VACATED and not self.debts
+
+    @property
+    def fence_detail(self) -> str | None:
+        """Return the rest of `cause` after KILLED, or None unless the leader fenced a running service."""
+        return self.cause.removeprefix(KILLED) if self.cause.startswith(KILLED) else None
 
     @property
     def longest_wait_s(self) -> float:

@@ -40,6 +40,8 @@ class Rule:
     sentence: str
     holds: Callable[[Context], bool]
     commands: Callable[[Context], tuple[Command, ...]]
+    is_waiting: bool = False
+    """The rule only waits for a command in progress, so it does not explain a decision."""
 
 
 _MAIN_PROCESS_EXITED = "the main process has exited"
@@ -86,7 +88,13 @@ TABLE: tuple[Rule, ...] = (
         lambda c: c.view.coordination.went_back,
         command_builders.nothing,
     ),
-    _lease("lease-busy", "Wait for the lease write that is in progress.", lambda c: c.is_busy(Resource.LEASE), command_builders.nothing),
+    _lease(
+        "lease-busy",
+        "Wait for the lease write that is in progress.",
+        lambda c: c.is_busy(Resource.LEASE),
+        command_builders.nothing,
+        is_waiting=True,
+    ),
     _lease(
         "recreate-key",
         "The lease key was deleted. Only the leader recreates it, and only while its lease is valid.",
@@ -135,6 +143,7 @@ TABLE: tuple[Rule, ...] = (
         "Wait for the failsafe round that is in progress.",
         lambda c: c.is_busy(Resource.FAILSAFE),
         command_builders.nothing,
+        is_waiting=True,
     ),
     _failsafe(
         "ask-promises",
@@ -190,6 +199,7 @@ TABLE: tuple[Rule, ...] = (
         "Wait for the service command that is in progress. Fencing does not wait, and following a former leader is abandoned.",
         conditions.is_service_busy,
         command_builders.nothing,
+        is_waiting=True,
     ),
     _service(
         "shut-down",
@@ -321,6 +331,7 @@ TABLE: tuple[Rule, ...] = (
         "Wait for the settings change that is in progress.",
         lambda c: c.is_busy(Resource.SETTINGS),
         command_builders.nothing,
+        is_waiting=True,
     ),
     _settings(
         "sync-names",
@@ -340,6 +351,7 @@ TABLE: tuple[Rule, ...] = (
         "Wait for the vote that is in progress, and until reads include this node's last write.",
         lambda c: c.is_busy(Resource.VOTE) or c.view.coordination.lags,
         command_builders.nothing,
+        is_waiting=True,
     ),
     _vote("recovery-holds-votes", "A recovery is in progress. Do not vote.", lambda c: c.recovery is not None, command_builders.nothing),
     _vote(
@@ -366,6 +378,7 @@ TABLE: tuple[Rule, ...] = (
         "Wait for the fencing confirmation that is being written.",
         lambda c: c.is_busy(Resource.RECEIPT),
         command_builders.nothing,
+        is_waiting=True,
     ),
     _receipt(
         "write-receipt",
@@ -374,7 +387,11 @@ TABLE: tuple[Rule, ...] = (
         command_builders.write_receipt,
     ),
     _remote(
-        "remote-busy", "Wait for the remote fencing that is in progress.", lambda c: c.is_busy(Resource.REMOTE), command_builders.nothing
+        "remote-busy",
+        "Wait for the remote fencing that is in progress.",
+        lambda c: c.is_busy(Resource.REMOTE),
+        command_builders.nothing,
+        is_waiting=True,
     ),
     _remote(
         "fence-remotely",
@@ -388,6 +405,7 @@ TABLE: tuple[Rule, ...] = (
         "Wait for the request that is being completed, and until reads include this node's last write.",
         lambda c: c.is_busy(Resource.INTENT) or c.view.coordination.lags,
         command_builders.nothing,
+        is_waiting=True,
     ),
     _intent(
         "finish-intent",
@@ -397,7 +415,11 @@ TABLE: tuple[Rule, ...] = (
     ),
     # -------- orders
     _order(
-        "order-busy", "Wait for the change to an order that is in progress.", lambda c: c.is_busy(Resource.ORDER), command_builders.nothing
+        "order-busy",
+        "Wait for the change to an order that is in progress.",
+        lambda c: c.is_busy(Resource.ORDER),
+        command_builders.nothing,
+        is_waiting=True,
     ),
     _order(
         "finish-order",
@@ -423,6 +445,7 @@ TABLE: tuple[Rule, ...] = (
         "Wait for the VIP change that is in progress. A removal does not wait.",
         lambda c: c.is_busy(Resource.ROUTES),
         command_builders.nothing,
+        is_waiting=True,
     ),
     _routes(
         "routes-raise",
@@ -442,6 +465,7 @@ TABLE: tuple[Rule, ...] = (
         "Wait for the change of DNS records and proxies that is in progress.",
         lambda c: c.is_busy(Resource.SIGNPOSTS),
         command_builders.nothing,
+        is_waiting=True,
     ),
     _signposts(
         "signposts-rest",
@@ -456,7 +480,9 @@ TABLE: tuple[Rule, ...] = (
         lambda c: (PointSignposts(conditions.epoch(c)),),
     ),
     # -------- hooks
-    _hooks("hooks-busy", "Wait for the hooks that are running.", lambda c: c.is_busy(Resource.HOOKS), command_builders.nothing),
+    _hooks(
+        "hooks-busy", "Wait for the hooks that are running.", lambda c: c.is_busy(Resource.HOOKS), command_builders.nothing, is_waiting=True
+    ),
     _hooks(
         "hooks-run",
         "This node was elected and has its VIPs, was demoted and has none, or its service failed. Run the configured hooks.",

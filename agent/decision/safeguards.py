@@ -8,14 +8,12 @@ from agent.decision.candidate import has_replay_backlog
 from agent.decision.command import FenceService, StopService
 from agent.decision.context import Context
 from agent.decision.group import FenceLayer, OnCrash
-from agent.decision.lease import LeaseState
+from agent.decision.lease import KILLED, LeaseState
 from agent.decision.quorum import is_fresh
 from agent.decision.view import IntentKind, ServiceState
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
 
 LONGEST_TRY_S = 600.0
-KILLED = "quorate killed its service"
-"""The prefix of a release's cause when a running service was fenced. Agents of all versions compare it: do not reword it."""
 CRASHED = "the service crashed"
 SWITCHOVER = "switchover"
 SHUTDOWN = "it was shutting down"

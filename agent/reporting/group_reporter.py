@@ -43,10 +43,10 @@ from agent.decision.durability import SyncWait
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import Seen
-from agent.decision.lease import Acknowledged, LeaseRecord
+from agent.decision.lease import KILLED, Acknowledged, LeaseRecord
 from agent.decision.order import Order, OrderKind
 from agent.decision.rules import CRASH_CAUSES
-from agent.decision.safeguards import CRASHED, KILLED
+from agent.decision.safeguards import CRASHED
 from agent.decision.situation import Situation
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipState, VipView
 from agent.reporting.events import EventLog
@@ -471,5 +471,5 @@ def _reason(before: LeaseRecord | None, command: TakeLease | FormGroup, node: st
     if before.epoch in command.record.forced_epochs:
         return HistoryReason.FORCED
     if before.is_vacant:
-        return HistoryReason.FENCED if before.cause.startswith(KILLED) else HistoryReason.CRASHED
+        return HistoryReason.FENCED if before.fence_detail is not None else HistoryReason.CRASHED
     return HistoryReason.RESUMED if before.holder == node else HistoryReason.EXPIRED

@@ -1,6 +1,6 @@
 """Recovers facts that agents up to version 0.2.0 report only in a message. The CLI may talk to such an agent during an upgrade.
 
-No other module interprets quorate's own messages. The texts here are those of the released versions, so they never change.
+The texts here are those of the released versions, so they never change.
 """
 
 from __future__ import annotations

@@ -21,11 +21,11 @@ from agent.decision.command_builders import take_vacancy
 from agent.decision.decide import Decision
 from agent.decision.durability import SyncWait
 from agent.decision.group import Candidacy, Sites
-from agent.decision.lease import LeaseState
+from agent.decision.lease import KILLED, LeaseState
 from agent.decision.memory import Memory
 from agent.decision.order import Divergence, Recollection
 from agent.decision.order_advice import advice
-from agent.decision.safeguards import CRASHED, KILLED
+from agent.decision.safeguards import CRASHED
 from agent.decision.view import (
     FenceView,
     LeaseView,

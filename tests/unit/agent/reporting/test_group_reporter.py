@@ -33,10 +33,9 @@ from agent.decision.command import (
 from agent.decision.durability import SyncWait
 from agent.decision.event_kind import EventKind
 from agent.decision.group import Sites
-from agent.decision.lease import Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
+from agent.decision.lease import KILLED, Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
 from agent.decision.memory import Memory
 from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
-from agent.decision.safeguards import KILLED
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipView, VoteView

@@ -123,6 +123,7 @@ class ChannelDispatcher:
                 await self._tidy(living, stored, now)
             return
         message = message_of(self._clock.nonce(), self._node, wall_s, self._link, telling.notices, self._lost)
+        reported_count = self._lost + len(happenings)
         marks = tuple(each.mark for each in happenings if each.mark)
         written = await self._write(self._kept.told.also(telling.known, message, marks))
         if written is False:
@@ -130,9 +131,13 @@ class ChannelDispatcher:
         if written is None:
             changed = {key for key in {*telling.known, *known} if telling.known.get(key) != (known[key][0] if key in known else None)}
             self._ahead |= {key: telling.known.get(key) for key in changed}
-        self._happened = self._happened[len(happenings) :]
-        self._lost = 0
+        self._forget_events(reported_count)
         self.outbox.put(message)
+
+    def _forget_events(self, count: int) -> None:
+        """Forget the oldest `count` events. The first of them may have left the queue, which can overflow during a write."""
+        self._happened = self._happened[max(0, count - self._lost) :]
+        self._lost = max(0, self._lost - count)
 
     def _date(self, now: Instant) -> dict[object, Instant]:
         """Return when this node first saw each notified problem and each unsent message."""

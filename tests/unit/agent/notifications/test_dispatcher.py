@@ -12,6 +12,7 @@ import structlog
 from agent.configuration.notifications import Channel
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.event_kind import ConditionKind, EventKind
+from agent.notifications import dispatcher
 from agent.notifications.dedup import FOLDER, GATHER_S, VersionedLog, told_in
 from agent.notifications.dispatcher import PASS_ON_S, ChannelDispatcher
 from agent.notifications.notices import Message
@@ -170,3 +171,23 @@ async def test_what_happened_before_there_was_a_channel_is_no_news(both: Both) -
     both.nodes[0].desk.hear(old)
     await both.look(UP, GATHER_S + 1)
     assert both.said == []
+
+
+async def test_events_that_arrive_during_a_write_are_kept_even_if_the_queue_is_full(both, monkeypatch):
+    node = both.nodes[0]
+    audit = EventLog(both.clock, structlog.get_logger())
+    monkeypatch.setattr(dispatcher, "MOST_HAPPENED", 2)
+
+    def leader_changes(*epochs):
+        for epoch in epochs:
+            audit.note(EventKind.LEADER_CHANGED, "main", epoch, f"epoch {epoch}")
+            node.desk.hear(audit.recent()[-1])
+
+    leader_changes(1, 2)
+    both.clock.shift_s += 60
+    writing = asyncio.create_task(node.desk.turn((), ALL, is_cut_off=False))
+    await asyncio.sleep(0)
+    leader_changes(3, 4)
+    await writing
+    await both.look(UP, 600)
+    assert [(len(message.notices), message.more) for message in node.outbox.messages] == [(2, 0), (2, 0)]

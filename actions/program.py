@@ -19,7 +19,7 @@ _KILL_S = 0.5
 
 
 class Supervisor(Protocol):
-    """Takes part in the start of every program within a job's step."""
+    """Is notified before and after the start of every program that a job step runs."""
 
     async def before_start(self) -> None: ...
 
@@ -38,16 +38,19 @@ class Rights(TypedDict, total=False):
 
 
 def rights_of_user(os_user: str, *, with_groups: bool) -> Rights:
-    """`with_groups` adds the user's supplementary groups. Raises KeyError if the user does not exist."""
+    """Return the user and group IDs of `os_user`. Raises KeyError if the user does not exist.
+
+    `with_groups` adds the user's supplementary groups.
+    """
     account = pwd.getpwnam(os_user)
     groups = os.getgrouplist(os_user, account.pw_gid) if with_groups else []
     return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
 
 
 class Tail:
-    """The last `most` bytes of a program's output (both streams). The creator may read it even after a cancellation.
+    """The last `limit_bytes` of a program's output (both streams). The caller may read it even after a cancellation.
 
-    `heard` is called whenever there is more output.
+    `on_output` is called whenever there is more output.
     """
 
     def __init__(self, most: int, heard: Callable[[], None] = lambda: None) -> None:
@@ -60,7 +63,7 @@ class Tail:
         return self.content.decode("utf-8", "replace").replace("\r", "\n")
 
     def take(self, handle: int) -> bool:
-        """Take what the pipe holds now; False when that was nothing."""
+        """Append what the pipe holds now, without blocking. Return False if there was nothing to read."""
         try:
             chunk = os.read(handle, self.most)
         except BlockingIOError:
@@ -84,7 +87,10 @@ async def run_to_end(
     stdin: int = asyncio.subprocess.DEVNULL,
     **rights: Unpack[Rights],
 ) -> int:
-    """The exit code, negative for a signal. Raises OSError when it cannot be run, TimeoutError when it was ended at its deadline."""
+    """Run a program and return its exit code, which is negative if a signal killed it.
+
+    Raises OSError if it cannot be started, and TimeoutError if it was killed at the deadline.
+    """
     if (supervisor := SUPERVISOR.get()) is not None:
         await supervisor.before_start()
     reading, writing = os.pipe()
@@ -116,13 +122,16 @@ async def run_to_end(
     finally:
         await _kill_group(process)
         loop.remove_reader(reading)
-        while said.take(reading):  # what it wrote before it ended; what it left running may hold the pipe open
+        while said.take(reading):  # drain without blocking: a process that it left running may hold the pipe open
             pass
         os.close(reading)
 
 
 async def _kill_group(process: asyncio.subprocess.Process) -> None:
-    """SIGKILL to all of its process group, unless it ended by itself. It is this process' own child, so its number is still its own."""
+    """Send SIGKILL to the process group, unless the process has exited.
+
+    The process is a child that has not been reaped, so its pid cannot have been reused.
+    """
     if process.returncode is not None:
         return
     with contextlib.suppress(ProcessLookupError, PermissionError):

@@ -30,7 +30,7 @@ class RedisSession:
         self._name = name
 
     def tell(self, *command: str | int) -> None:
-        """Send a command without waiting for the reply. A server that hangs executes it when it continues."""
+        """Send a command without waiting for the reply. A hung server executes it when it resumes."""
         self._connection.send(command)
 
     async def do(self, *command: str | int) -> Reply:

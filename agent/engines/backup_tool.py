@@ -14,7 +14,7 @@ TOOLS = {
     "postgres": "agent.engines.postgres.backups:PostgresBackups",
     "redis": "agent.jobs.backups.redis_sharing:SharedRedisBackups",
 }
-"""The class for each engine."""
+"""The backup tool's class for each engine, as `module:class`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,57 +47,63 @@ class BackupTool(ABC):
 
     @abstractmethod
     async def unmet_requirements(self) -> tuple[Requirement, ...]:
-        """Check this host, without contacting a repository."""
+        """Return what this host lacks for backups, without contacting a repository."""
 
     @abstractmethod
     async def prepare(self) -> bool:
-        """Initialise the repositories where necessary, and test them. False if that has to be done on the leader instead."""
+        """Initialise the repositories where necessary, and test them. Return False if that has to be done on the leader instead."""
 
     @abstractmethod
     async def repository_numbers(self) -> tuple[int, ...]:
-        """The configured repositories, without contacting them."""
+        """Return the numbers of the configured repositories, without contacting them."""
 
     @abstractmethod
     async def read(self, number: int) -> RepositoryStatus:
-        """One repository, with all of its backups."""
+        """Return the status of one repository, with all of its backups."""
 
     async def begin_command(self) -> None:  # noqa: B027 - optional
-        """A command calls this first, while nothing else runs in its process."""
+        """Prepare for a CLI command. The command calls this first, while nothing else runs in its process."""
 
-    # The rest is for engines with a continuous archive.
+    # The remaining methods are for engines with a continuous archive.
 
     async def require_ownership(self) -> tuple[str, ...]:
-        """Before a setup: refuse a repository that another living group owns. Returns a notice for each that `prepare` takes over."""
+        """Raise ActionError if another running group owns a repository. Called before a setup.
+
+        Returns a notice for each repository that `prepare` will take over from an inactive group.
+        """
         return ()
 
     async def keep_ownership(self, number: int) -> None:  # noqa: B027 - optional
-        """On the leader, until it is cancelled: show other groups that this repository is in use. It raises nothing."""
+        """Keep renewing the claim that shows other groups that this repository is in use.
+
+        Runs on the leader until it is cancelled, and never raises.
+        """
 
     async def access_problem(self, number: int) -> str:  # noqa: ARG002 - for subclasses
-        """On another member: why it could not use this repository after a failover. Empty if it could."""
+        """Return why this member could not use the repository after a failover, or "" if it could. Not called on the leader."""
         return ""
 
     async def archive_lag_s(self, now_wall_s: float) -> float | None:  # noqa: ARG002 - for subclasses
-        """On the leader: how long the oldest unarchived file has waited."""
+        """Return how long the oldest unarchived file has waited. Called on the leader."""
         return None
 
     async def archive_now(self) -> None:  # noqa: B027 - optional
-        """On a new leader: archive the writes that the previous one had not, without waiting for the usual interval."""
+        """Archive the writes that the previous leader had not, without waiting for the usual interval. Called on a new leader."""
 
     async def keep_archiving(self) -> None:  # noqa: B027 - optional
-        """On the leader, until it is cancelled: keep the other repositories up to date while one of them fails. It raises nothing."""
+        """Keep the other repositories up to date while one of them fails. Runs on the leader until it is cancelled, and never raises."""
 
     async def repair(self, number: int) -> Repair:  # noqa: ARG002 - for subclasses
-        """On the leader: start to send the files that the last `read` of this repository found missing."""
+        """Start to send the files that the last `read` of this repository found missing. Called on the leader."""
         return Repair()
 
     async def supply(self, wanted: tuple[str, ...]) -> int:  # noqa: ARG002 - for subclasses
-        """On another member: archive those of the leader's wanted files that are here, and return how many."""
+        """Archive those of the `wanted` files that this member has, and return how many. The leader lacks these files."""
         return 0
 
 
 def backup_tool_of(configuration: Configuration, group: str, node: str) -> BackupTool:
-    """For a member of a group that has `backups`. This imports the engine's client library."""
+    """Return the backup tool for a member of a group that has `backups`. This imports the engine's client library."""
     module, _, name = TOOLS[configuration.groups[group].engine].partition(":")
     tool: BackupTool = getattr(import_module(module), name)(configuration, group, node)
     return tool

@@ -43,7 +43,7 @@ class SupportsReplicaNames(Protocol):
     def set_replica_names(self, streams: Mapping[str, str], record: LeaseRecord | None) -> None:
         """Record the replication name of each other member. An empty name means an older agent, whose standby uses its node name.
 
-        `record` tells a start which timelines belong to the group and which node is the leader. It is None until it has been read.
+        `record` is the lease record, or None until it has been read. A start needs it to know the group's timelines and its leader.
         """
         ...
 
@@ -53,7 +53,7 @@ class ServesReads(Protocol):
     """A service whose standbys accept clients."""
 
     async def disconnect_clients(self, older_than_s: float) -> int:
-        """Close a standby's network connections from clients that are older than this. Returns how many."""
+        """Close a standby's network connections from clients that are older than `older_than_s`, and return how many."""
         ...
 
 
@@ -73,7 +73,7 @@ class SupportsIsolatedStart(Protocol):
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
         """Start the service read-only and sealed, with all the data in its own files and no other.
 
-        With `finish_recovery`, it must come up even if that takes writes of its own, after which no other member can continue from it.
+        With `finish_recovery`, it must come up even if it has to write to do so. No other member can continue from it after that.
         """
         ...
 
@@ -83,7 +83,7 @@ class SupportsSavingStop(Protocol):
     """Optional: a service whose ordinary stop leaves the data to its replicas, and may come back without it."""
 
     async def save_and_stop(self, guard: Guard) -> Position | None:
-        """Like `stop`, but the next start has all the data. If it cannot be saved, the service keeps running."""
+        """Stop the service so that its next start has all the data. If the data cannot be saved, the service keeps running."""
         ...
 
 
@@ -92,7 +92,7 @@ class SupportsKeepingFiles(Protocol):
     """Optional: a service that can set its files aside before a rejoin replaces them."""
 
     async def keep_files(self) -> Path | None:
-        """Return the directory in which they are kept; None if it has no files."""
+        """Set the files aside and return the directory that holds them, or None if the service has no files."""
         ...
 
 
@@ -190,4 +190,7 @@ class SupportsBackups(Protocol):
     """A service with a continuous archive."""
 
     def use_backups(self, newest_timeline: int | None) -> None:
-        """The backup check looks after the archive, and the next promotion must go above this timeline. None: there is no such check."""
+        """Declare that the backup check maintains the archive, and that the next promotion must go above `newest_timeline`.
+
+        None means that there is no backup check.
+        """

@@ -16,20 +16,20 @@ UpstreamT = TypeVar("UpstreamT")
 
 
 def log_of(folder: Path) -> Path:
-    """What a server prints to nobody's log: beside the folder that it works in; in it, where the one above is somebody else's."""
+    """Return the file for a server's stdout and stderr: next to its working directory, or inside it if the parent is not writable."""
     name = f"{folder.name}.quorate.log"
     beside = folder.parent / name
     return beside if os.access(beside if beside.exists() else folder.parent, os.W_OK) else folder / name
 
 
 def login_of(section: LoginSection) -> Login:
-    """As this user, with the password of each moment. One that cannot be read is told now."""
+    """Return a login that rereads its password on every use. An unreadable password raises an error now rather than later."""
     read_login(section)
     return Login(section.user, lambda: read_login(section)[1])
 
 
 def upstream_of(upstreams: Mapping[str, UpstreamT], leader: str) -> UpstreamT:
-    """The leader's server. Raises ActionError if this node's configuration does not have it."""
+    """Return the leader's server. Raises ActionError if it is not in this node's configuration."""
     if leader not in upstreams:
         raise ActionError(
             f"cannot replicate from {leader}: it is not a member of the group in this node's configuration. Add it there, and reload"

@@ -25,35 +25,35 @@ class EngineParts:
     """The components of an engine other than its rules, which are in engines/rules.py."""
 
     service: Callable[[Configuration, str, str], Service]
-    """Of a group and a node: the instance that the node runs."""
+    """Builds the adapter of the instance that a node runs. It takes the configuration, the group and the node."""
     probe: Callable[[Configuration, str], LeaderProbe]
-    """Of a group: how its leader is looked at over the network."""
+    """Builds the probe that tests a group's leader over the network."""
     judge: Callable[[Configuration, str, str], Awaitable[Findings]] | None = None
-    """Of a group and a node: what the running servers say to the configuration."""
+    """Validates the configuration of a group and a node against the running servers."""
     hand_back: Callable[[Configuration, str, str], Coroutine[None, None, str]] | None = None
-    """Of a group and a node: leave the node's server to its operator; what it is then."""
+    """Returns a node's server to manual control, and describes the state that it is left in."""
 
 
 def _postgres() -> EngineParts:
-    from agent.engines.postgres.adapter import postgres_service  # noqa: PLC0415 - psycopg only where there is such a group
-    from agent.engines.postgres.leave import hand_back  # noqa: PLC0415 - the same
-    from agent.engines.postgres.preflight import judge  # noqa: PLC0415 - the same
-    from agent.engines.postgres.probe import PostgresProbe  # noqa: PLC0415 - the same
+    from agent.engines.postgres.adapter import postgres_service  # noqa: PLC0415 - import psycopg only if there is a Postgres group
+    from agent.engines.postgres.leave import hand_back  # noqa: PLC0415 - loaded on demand
+    from agent.engines.postgres.preflight import judge  # noqa: PLC0415 - loaded on demand
+    from agent.engines.postgres.probe import PostgresProbe  # noqa: PLC0415 - loaded on demand
 
     return EngineParts(postgres_service, PostgresProbe, judge, hand_back)
 
 
 def _redis() -> EngineParts:
-    from agent.engines.redis.adapter import redis_service  # noqa: PLC0415 - the same
-    from agent.engines.redis.probe import RedisProbe  # noqa: PLC0415 - the same
+    from agent.engines.redis.adapter import redis_service  # noqa: PLC0415 - loaded on demand
+    from agent.engines.redis.probe import RedisProbe  # noqa: PLC0415 - loaded on demand
 
     return EngineParts(redis_service, RedisProbe)
 
 
 def _service() -> EngineParts:
-    from agent.engines.service.adapter import plain_service  # noqa: PLC0415 - the same
-    from agent.engines.service.preflight import judge  # noqa: PLC0415 - the same
-    from agent.engines.service.probe import ServiceProbe  # noqa: PLC0415 - the same
+    from agent.engines.service.adapter import plain_service  # noqa: PLC0415 - loaded on demand
+    from agent.engines.service.preflight import judge  # noqa: PLC0415 - loaded on demand
+    from agent.engines.service.probe import ServiceProbe  # noqa: PLC0415 - loaded on demand
 
     return EngineParts(plain_service, ServiceProbe, judge)
 
@@ -62,7 +62,7 @@ ENGINES: Mapping[str, Callable[[], EngineParts]] = {"postgres": _postgres, "redi
 
 
 def parts_of(configuration: Configuration, group: str) -> EngineParts:
-    """The parts of this group's engine."""
+    """Return the components of this group's engine."""
     return ENGINES[configuration.groups[group].engine]()
 
 
@@ -77,7 +77,7 @@ def follow_sentinel(
     routes: tuple[VipDriver, ...],
 ) -> SentinelLoop:
     """Construct the loop of a Sentinel group, without starting it. On a witness it only observes."""
-    from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - see above
+    from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - loaded on demand
 
     is_member = node in configuration.groups[group].members
     loop = SentinelLoop(configuration, group, node, clock, audit, remembered, hooks if is_member else ())

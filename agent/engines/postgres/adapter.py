@@ -52,7 +52,7 @@ STANDING_S = 10.0
 ARCHIVE_S = 3.0
 """How long the promotion of an isolated server waits for the WAL archive."""
 FLUSH_S = 60.0
-"""How long a planned stop is put off for a checkpoint, while the server serves: what is dirty then, it has to write without clients."""
+"""How long a planned stop may wait for a checkpoint while the server still serves. Pages still dirty are written during the outage."""
 
 
 class PostgresAdapter:
@@ -94,7 +94,7 @@ class PostgresAdapter:
     def owner_uid(self) -> int:
         return self._instance.owner_uid
 
-    # ------------------------------------------------------------------ facts
+    # ------------------------------------------------------------------ status
 
     async def read(self, timeout_s: float) -> ServiceView:
         seen = await self._reader.read(timeout_s)
@@ -133,7 +133,7 @@ class PostgresAdapter:
         return self._survey.finding()
 
     async def _renew_password(self) -> str:
-        """The receiver reads it from a file of its own, each time that it connects."""
+        """Update the password file, which the WAL receiver reads each time it connects. Return a warning or ""."""
         try:
             await asyncio.to_thread(renew_passfile, self._instance)
         except (ActionError, OSError) as error:
@@ -141,7 +141,10 @@ class PostgresAdapter:
         return ""
 
     async def _keep_slots(self) -> str:
-        """Those that are missing hold no WAL for whoever comes next for it: worth a word, not a failover."""
+        """Drop the slots of former members, and synchronise those in `keep_slots`. Return a warning or "".
+
+        A missing slot retains no WAL for its consumer. That deserves a warning, but not a failover.
+        """
         follows = self._follows
         seen = self._seen
         if seen is None or (seen.in_recovery and (not self._instance.kept_slots or follows not in self._upstreams)):
@@ -162,7 +165,10 @@ class PostgresAdapter:
         return ""
 
     async def _check_maintenance(self) -> str:
-        """On a connection of its own, so that no slow answer makes the service look silent."""
+        """Read the maintenance facts and the inventory, and return the first warning or "".
+
+        This uses a separate connection, so that a slow query does not make the service look unresponsive.
+        """
         with contextlib.suppress(ProbeFailed, TimeoutError):
             async with asyncio.timeout(STANDING_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
                 standing = await read_maintenance_facts(connection, STANDING_S)
@@ -173,7 +179,7 @@ class PostgresAdapter:
         return ""
 
     async def _check_logins(self) -> str:
-        """Of a standby: nothing of it is needed while it leads."""
+        """On a standby, test the logins that it would need after a failover. Return a warning or ""."""
         if self._seen is None or not self._seen.in_recovery:
             return ""
         for one in standby_logins(self._instance, self._upstreams):
@@ -182,7 +188,7 @@ class PostgresAdapter:
         return ""
 
     async def _ask_archive(self) -> str:
-        """Whether the archive responds, and which timeline is the latest there."""
+        """Check that the WAL archive responds, and record its latest timeline. Return a warning or ""."""
         seen = self._seen
         session = PostgresSession(self._instance)
         try:
@@ -205,7 +211,7 @@ class PostgresAdapter:
             " Turn off archive_mode in test restores, and remove that timeline from the archive or switch over"
         )
 
-    # ------------------------------------------------------------------ changes
+    # ------------------------------------------------------------------ actions
 
     async def start(self, guard: Guard) -> None:
         await Start(self._instance, self._session, group=self._group(), stuck_s=STUCK_S).apply(guard)
@@ -241,6 +247,7 @@ class PostgresAdapter:
         self._has_retried_archive = False
 
     async def _lacks_its_archive(self) -> bool:
+        """Return whether the server runs with another restore_command than the configured one, as after a start without the archive."""
         with contextlib.suppress(psycopg.Error):
             running = (await self._session.rows("SHOW restore_command"))[0][0]
             return bool(running != await configured_restore_command(self._instance, self._session))
@@ -268,13 +275,16 @@ class PostgresAdapter:
         if await asyncio.to_thread(is_isolated, self.data_dir):
             highest = await self._latest_archived(highest)
         action = Promote(self._instance, self._session, self._names_of(sync_names or ()), highest)
-        self._reader.effective = None  # of an earlier promotion: the same names may be told again, and are in force later
+        self._reader.effective = None  # forget an earlier promotion's value: the same names may be set again, and take effect later
         promoted = await action.apply(guard)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
             self._reader.effective = (sync_names or (), promoted.switch_lsn)
 
     async def _latest_archived(self, timeline: int) -> int:
-        """Postgres skips the timeline numbers that are taken in the archive, but an isolated server cannot see them."""
+        """Return the latest timeline in the WAL archive, or `timeline` if the archive cannot be read.
+
+        Postgres skips the timeline numbers that are taken in the archive, but an isolated server cannot see them.
+        """
         with contextlib.suppress(ActionError, psycopg.Error, TimeoutError):
             async with asyncio.timeout(ARCHIVE_S):
                 if command := await configured_restore_command(self._instance, self._session):
@@ -310,12 +320,12 @@ class PostgresAdapter:
 
 
 def postgres_service(configuration: Configuration, group: str, node: str) -> PostgresAdapter:
-    """The instance that `node` runs for `group`, as configured."""
+    """Build the adapter of the instance that `node` runs for `group`."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
     section = configuration.groups[group]
     if section.backups is None or section.backups.clone != "backup":
         return PostgresAdapter(instance, upstreams, section.lease.fence_budget)
     from actions.postgres.clone import Clone  # noqa: PLC0415 - only a group with backups needs it
-    from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - the same
+    from agent.engines.postgres.backups import stanza_of  # noqa: PLC0415 - only a group with backups needs it
 
     return PostgresAdapter(instance, upstreams, section.lease.fence_budget, partial(Clone, stanza_of(configuration, group, node)))

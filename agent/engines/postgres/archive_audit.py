@@ -22,7 +22,7 @@ MAX_DELAY_S = 30.0
 
 
 class ArchiveAudit:
-    """The audit of one instance."""
+    """Audits the WAL archive of one instance for gaps."""
 
     def __init__(self, instance: PostgresInstance) -> None:
         self._instance = instance
@@ -33,7 +33,10 @@ class ArchiveAudit:
         """False while the backup check repairs the archive."""
 
     def gap(self, service: ServiceView) -> str:
-        """The gap that needs a new base backup; empty if none is known. Starts or stops the audit as the role changes, and never waits."""
+        """Describe the gap that needs a new base backup, or return "" if none is known.
+
+        This starts or stops the audit as the role changes, and never waits.
+        """
         if service.state in (ServiceState.HUNG, ServiceState.UNKNOWN):
             return self._gap
         is_due = self.is_enabled and service.state is ServiceState.PRIMARY
@@ -49,7 +52,7 @@ class ArchiveAudit:
     async def _run(self, timeline: int) -> None:
         delay_s = FIRST_DELAY_S
         while True:
-            await asyncio.sleep(delay_s)  # the first writes after a promotion go first
+            await asyncio.sleep(delay_s)  # let the first writes after a promotion go first
             gaps = await self._audit(timeline)
             if gaps is not None:
                 self._gap = _describe(gaps)

@@ -1,4 +1,4 @@
-"""Backups of a Postgres group with pgBackRest, as one member sees them."""
+"""Backups of a Postgres group with pgBackRest, from the point of view of one member."""
 
 from __future__ import annotations
 
@@ -58,14 +58,14 @@ class _Server:
 
 
 def group_logins(configuration: Configuration, group: str, node: str) -> tuple[Login, ...]:
-    """The roles that the agents use, with their present passwords."""
+    """Return the roles that the agents use, with their current passwords."""
     section = postgres_of(configuration.groups[group], node)
     roles = (section.admin, section.monitor, section.replication, section.rewind)
     return tuple(login_of(role) for role in roles if role is not None)
 
 
 def stanza_of(configuration: Configuration, group: str, node: str) -> Stanza:
-    """For a member of a group that has `backups.pgbackrest`."""
+    """Return the pgBackRest stanza for a member of a group that has `backups.pgbackrest`."""
     backups = configuration.groups[group].backups
     assert backups is not None
     assert backups.pgbackrest is not None
@@ -88,7 +88,7 @@ def not_owner_text(group: str, owner: Claim) -> str:
 
 
 async def finish_promotion(instance: PostgresInstance) -> None:
-    """Hasten the first checkpoint after a promotion. Postgres spreads it over minutes, and pgBackRest refuses a primary until then."""
+    """Force the first checkpoint after a promotion. Postgres spreads it over minutes, and pgBackRest refuses a primary until then."""
     session = PostgresSession(instance)
     try:
         with contextlib.suppress(ActionError, psycopg.Error):  # pgBackRest reports whatever is wrong with the server
@@ -100,7 +100,7 @@ async def finish_promotion(instance: PostgresInstance) -> None:
 
 
 class PostgresBackups(BackupTool):
-    """pgBackRest."""
+    """The backup tool of a Postgres group."""
 
     name = "pgBackRest"
 
@@ -212,7 +212,10 @@ class PostgresBackups(BackupTool):
         return tuple(notices)
 
     async def keep_ownership(self, number: int) -> None:
-        """A server that does not archive claims nothing, so a copy stays out even of a stanza without an owner."""
+        """Keep renewing this group's claim on the stanza.
+
+        A server that does not archive claims nothing, so a copy of the cluster does not take even a stanza that has no owner.
+        """
         repository = None
         while True:
             try:
@@ -230,7 +233,11 @@ class PostgresBackups(BackupTool):
         return await self._stanza.repository_numbers()
 
     async def read(self, number: int) -> RepositoryStatus:
-        """The history is the local server's if it is running, and otherwise the newest one that the repository can restore."""
+        """Return the repository's status.
+
+        It is evaluated against the local server's timeline history if that is running, and otherwise against the newest history that the
+        repository can restore.
+        """
         self._missing.pop(number, None)
         try:
             server = await self._server()  # before the listing, which must then include `last_archived`
@@ -272,15 +279,21 @@ class PostgresBackups(BackupTool):
         return 0.0 if since_wall_s is None else max(0.0, now_wall_s - since_wall_s)
 
     async def archive_now(self) -> None:
-        """A promotion restarts the timer of archive_timeout, so the writes just before it would wait up to twice as long."""
+        """Switch to a new WAL segment.
+
+        A promotion restarts the timer of archive_timeout, so the writes just before it would otherwise wait up to twice as long.
+        """
         await self._query("SELECT pg_switch_wal()")
 
     async def keep_archiving(self) -> None:
-        """Postgres is queried only about a file that has waited for a whole interval, so a working archiver costs no connection."""
+        """Relay the WAL to the other repositories while archiving to one of them fails.
+
+        Postgres is queried only about a file that has waited for a whole interval, so a working archiver costs no connection.
+        """
         before: frozenset[str] = frozenset()
         while True:
             await asyncio.sleep(WATCH_ARCHIVER_S)
-            with contextlib.suppress(ActionError, OSError):  # the check reports a bad configuration, and WAL that waits
+            with contextlib.suppress(ActionError, OSError):  # the check reports a bad configuration and unarchived WAL
                 waiting = await asyncio.to_thread(files.waiting_for_archive, self._instance.data_dir)
                 overdue = waiting & before
                 before = waiting
@@ -309,7 +322,7 @@ class PostgresBackups(BackupTool):
             for path in found:
                 await self._stanza.push(path, number)
 
-        # Each repository separately, so that one that is down keeps nothing from the others.
+        # Push to each repository separately, so that one that is down does not hold up the others.
         for error in filter(None, await asyncio.gather(*map(send, await self.repository_numbers()), return_exceptions=True)):
             raise error
         return len(found)
@@ -334,7 +347,7 @@ def missing_settings(settings: Mapping[str, str], archive_command: str, stanza: 
 def _status(
     repository: Repository, archived: Mapping[str, float], history: History, last_archived: str
 ) -> tuple[RepositoryStatus, tuple[str, ...]]:
-    """The repository's status, and the files that it lacks."""
+    """Return the repository's status and the files that it lacks."""
     found = coverage(repository.backups, archived, history, last_archived)
     # pgBackRest expires the history files of timelines before that of the oldest backup.
     first = max(2, found.backups[0].timeline if found.backups else history.timeline)
@@ -360,7 +373,8 @@ def _status(
 
 def _entry(backup: Backup, history: History, *, is_usable: bool) -> BackupEntry:
     unusable = "its WAL is missing" if history.includes(backup) else f"it is not in the history of timeline {history.timeline}"
-    problem = unusable if not is_usable else DAMAGED if backup.has_damaged_pages else ""
+    damage = DAMAGED if backup.has_damaged_pages else ""
+    problem = damage if is_usable else unusable
     return BackupEntry(backup.label, backup.type, backup.started_wall_s, backup.ended_wall_s, backup.size_bytes, problem, is_usable)
 
 

@@ -8,14 +8,16 @@ from agent.configuration.model import Configuration
 from agent.engines.instances import login_of
 
 SENDER_TIMEOUTS = 2
-"""An upstream asks a silent standby for a reply after sync_timeout, and drops it after twice that: never before the set has shrunk for it.
+"""wal_sender_timeout as a multiple of sync_timeout, so that an unresponsive standby leaves the sync set before it is disconnected.
 
-Postgres' own 60 s would leave a dead standby's sender, which holds its slot and its name, in the way of the one that comes back."""
+The upstream requests a reply after sync_timeout, and drops the standby after twice that. With Postgres' default of 60 s, the WAL sender of
+a dead standby would keep its slot and its name, and block the standby when it returns.
+"""
 SENDER_TIMEOUT_LEAST_S = 2.0
 
 
 def instance_and_upstreams(configuration: Configuration, group: str, node: str) -> tuple[PostgresInstance, dict[str, Upstream]]:
-    """The instance that `node` runs for `group`, and the addresses of the other members' servers."""
+    """Return the instance that `node` runs for `group`, and the addresses of the other members' servers."""
     section = configuration.groups[group]
     own = postgres_of(section, node)
     upstreams = {

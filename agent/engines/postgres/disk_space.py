@@ -9,11 +9,11 @@ from pathlib import Path
 from agent.toolkit.words import size_text
 
 LEAST_BYTES = 32 * 2**20
-"""Two of Postgres' WAL segments, as large as they usually are: when no new one can be made, it panics."""
+"""Two WAL segments of the default size. Postgres panics when it cannot create a new one."""
 BLOCK_BYTES = 8192
-"""What a table grows by."""
+"""The size of a page, by which a table grows."""
 ENOUGH = 2
-"""Times as much has to be free before it counts as room again, so that a lease does not go to and fro at the edge."""
+"""A shortage ends only when this multiple of the minimum is free, so that the lease does not flap at the threshold."""
 
 
 class DiskSpace:
@@ -24,18 +24,17 @@ class DiskSpace:
         self._was_full = False
 
     def shortage(self) -> str:
-        """Which folder has no room, as a sentence; empty: none. Takes microseconds; what cannot be asked is taken for roomy."""
+        """Describe the first directory that is low on space, or return "". This takes microseconds, and skips unreadable directories."""
         limit = LEAST_BYTES * (ENOUGH if self._was_full else 1)
         short = next(((path, free) for path, free in self._free() if free < limit), None)
         self._was_full = short is not None
-        return (
-            ""
-            if short is None
-            else (f"the file system of {short[0]} is {'full' if short[1] < BLOCK_BYTES else 'nearly full'} ({size_text(short[1])} free)")
-        )
+        if short is None:
+            return ""
+        path, free = short
+        return f"the file system of {path} is {'full' if free < BLOCK_BYTES else 'nearly full'} ({size_text(free)} free)"
 
     def exhausted(self) -> str:
-        """Which folder has nothing left at all, so that writes fail by now; empty: none."""
+        """Describe the first directory that is so full that writes already fail, or return ""."""
         return next((f"the file system of {path} is full" for path, free in self._free() if free < BLOCK_BYTES), "")
 
     def _free(self) -> Iterator[tuple[Path, int]]:

@@ -63,7 +63,7 @@ _ANSWER = TypeAdapter(tuple[list[tuple[str, bool]], list[tuple[int, str]]])
 
 
 async def read_inventory(connection: Connection, timeout_s: float) -> Inventory:
-    """Raises ProbeFailed."""
+    """Read the server's replication slots, pg_hba.conf rules and settings. Raises ProbeFailed."""
     slots, rules = await read_answer(connection, _INVENTORY, timeout_s, "Postgres", _ANSWER)
     if len(rules) > MAX_RULES:
         rules[MAX_RULES - 1 :] = [(rules[MAX_RULES - 1][0], "".join(text for _, text in rules[MAX_RULES - 1 :]))]

@@ -21,12 +21,15 @@ POLL_S = 0.25
 
 
 async def hand_back(configuration: Configuration, group: str, node: str) -> str:
-    """Leave this node's server as a plain one; what it is now. Raises ActionError with what is to be done before."""
+    """Return this node's server to manual control, and describe the state that it is left in.
+
+    Raises ActionError with instructions if something has to be done first.
+    """
     instance, _ = instance_and_upstreams(configuration, group, node)
     session = PostgresSession(instance)
     try:
         if (await read_recovery_status(session)).in_recovery:
-            await change_settings(instance, session, {"synchronous_standby_names": ""})  # of the time when it led
+            await change_settings(instance, session, {"synchronous_standby_names": ""})  # left over from when it was the primary
             await drop_kept_slots(instance, session)
             await _require_slots_dropped(instance, session)
             if not await _is_streaming(session):

@@ -35,12 +35,12 @@ class LoginTarget:
 
 
 def login_target(member: str, login: Login, purpose: str, conninfo: str) -> LoginTarget:
-    """`conninfo` has no password."""
+    """Build the target of a login test. `conninfo` must not contain the password."""
     return LoginTarget(member, login.user, purpose, parse_target(conninfo, None if login.password is None else SecretStr(login.password)))
 
 
 def standby_logins(instance: PostgresInstance, upstreams: Mapping[str, Upstream]) -> Iterator[LoginTarget]:
-    """What this member needs at each other one that may lead."""
+    """Yield the logins that this member needs on every other member that may become the leader."""
     for name, upstream in upstreams.items():
         conninfo = make_conninfo(instance.remote_conninfo(upstream, instance.replication, None), replication="true")
         yield login_target(name, instance.replication, "replication", conninfo)
@@ -49,7 +49,7 @@ def standby_logins(instance: PostgresInstance, upstreams: Mapping[str, Upstream]
 
 
 async def refusal(one: LoginTarget) -> str:
-    """Why this role is not let in, as the server says; empty: it is, or nobody can tell."""
+    """Return the server's reason for rejecting the login, or "" if it succeeds or the result is unknown."""
     try:
         async with asyncio.timeout(LOGIN_S):
             connection = await connect(one.target, Progress(RunLog()))
@@ -61,14 +61,14 @@ async def refusal(one: LoginTarget) -> str:
     return ""
 
 
-# ------------------------------------------------------------------ what a server is set to
+# ------------------------------------------------------------------ server settings
 
 FIT: Mapping[str, tuple[frozenset[str], str]] = {
     "wal_level": (frozenset({"minimal"}), "replication is impossible; set wal_level = replica"),
     "hot_standby": (frozenset({"off"}), "the agent cannot connect to a standby; set hot_standby = on"),
     "max_wal_senders": (frozenset({"0"}), "standbys cannot connect; set max_wal_senders = 10"),
 }
-"""What no member may be set to."""
+"""For each setting, the values that no member may have, and their consequence."""
 RISKY: Mapping[str, tuple[frozenset[str], str]] = {
     "full_page_writes": (frozenset({"off"}), "a diverged member cannot be rewound and needs a new base backup; set full_page_writes = on"),
     "fsync": (frozenset({"off"}), "a power failure can lose acknowledged commits; set fsync = on"),
@@ -76,6 +76,6 @@ RISKY: Mapping[str, tuple[frozenset[str], str]] = {
 
 
 async def unwise(connection: Connection, settings: Mapping[str, tuple[frozenset[str], str]]) -> tuple[str, ...]:
-    """What a running server is set to, wherever that stands, and had better not be."""
+    """Return a message for each of `settings` that has an unsafe value on the running server, wherever it was set."""
     own = await read_settings(connection, tuple(settings), LOGIN_S)
     return tuple(f"{name} is {own[name]}, so {sentence}" for name, (wrong, sentence) in settings.items() if own.get(name) in wrong)

@@ -25,7 +25,7 @@ class PendingRestore:
         """The recovery target, and the modification times of the files that it was read from."""
 
     async def describe(self, postmaster: Callable[[], int | None]) -> str:
-        """The restore and what to do about it; empty if there is none."""
+        """Describe the pending restore and what to do about it, or return "" if there is none."""
         if not (self._instance.data_dir / RECOVERY_SIGNAL).exists() or not self._is_the_operators(postmaster()):
             return ""
         target = await self._read_target()

@@ -38,14 +38,14 @@ _REWINDABLE = "SELECT current_setting('wal_log_hints') = 'on' OR current_setting
 
 
 async def judge(configuration: Configuration, group: str, node: str) -> Findings:
-    """Log in as each role at each member, and look at what the node's own server is set to."""
+    """Log in as each role on each member, and check the settings of this node's server."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
     spans_sites = configuration.groups[group].sites is not None
     doors = asyncio.gather(*(_try_login(one) for one in _doors(configuration, group, node, instance, upstreams)))
     own = await _judge_own(instance, spans_sites=spans_sites)
     refused = [(one, why) for one, why in await doors if why]
     if any(map(is_root_rejected, own.faults)):
-        with contextlib.suppress(OSError), as_data_owner(instance):  # there is no data directory to tell the user by
+        with contextlib.suppress(OSError), as_data_owner(instance):  # without a data directory its owner is unknown
             own = await _judge_own(instance, spans_sites=spans_sites)
     faults = (*own.faults, *(f"the {one.purpose} login failed: {why}" for one, why in refused if one.member == node))
     cautions = (*own.cautions, *(f"the {one.purpose} login to {one.member} failed: {why}" for one, why in refused if one.member != node))
@@ -55,7 +55,7 @@ async def judge(configuration: Configuration, group: str, node: str) -> Findings
 def _doors(
     configuration: Configuration, group: str, node: str, instance: PostgresInstance, upstreams: dict[str, Upstream]
 ) -> Iterator[LoginTarget]:
-    """Every role at every member, this node's own server included, over the network."""
+    """Yield a network login for every role on every member, including this node's own server."""
     section = configuration.groups[group]
     observer = PostgresProbe(configuration, group)
     here = Upstream(node, configuration.nodes[node].address, instance.port)
@@ -69,7 +69,7 @@ async def _try_login(one: LoginTarget) -> tuple[LoginTarget, str]:
 
 
 def lost_slots(slots: Iterable[tuple[str, bool]], kept: Collection[str]) -> Iterator[str]:
-    """A sentence for each slot of a primary, logical or not, that no other member would have after a failover."""
+    """Yield a warning for each logical or physical slot of a primary that no other member would have after a failover."""
     for name, is_logical in slots:
         if is_logical:
             yield (
@@ -85,7 +85,7 @@ def lost_slots(slots: Iterable[tuple[str, bool]], kept: Collection[str]) -> Iter
 
 
 async def _judge_own(instance: PostgresInstance, *, spans_sites: bool = False) -> Findings:
-    """The node's own server, as its superuser."""
+    """Check the settings, unlogged tables and slots of this node's server, as the admin role."""
     try:
         async with asyncio.timeout(JUDGE_S):
             connection = await connect(target_of(instance), Progress(RunLog()))

@@ -31,14 +31,17 @@ class PostgresProbe:
             self._targets[name] = parse_target(dsn), instance.monitor
 
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
-        """True, False, or None when it cannot be told (a wrong password, a full server, a member only of a newer file); and a sentence."""
+        """Return whether the member accepts writes, and a message.
+
+        The result is None if it is unknown: the password is wrong, no connection is free, or the member is only in a newer configuration.
+        """
         if node not in self._targets:
             return None, f"{node} is not a member of group {self._group} in this node's configuration"
         seen = await is_writable(self.target(node), timeout_s)
         return seen.writable, seen.sentence
 
     def target(self, node: str) -> Target:
-        """Where this member is asked, with the password of this moment: it may have been renewed."""
+        """Return the member's connection target with the current password, which may have been rotated."""
         target, login = self._targets[node]
         _, password = read_login(login)
         return replace(target, password=None if password is None else SecretStr(password))

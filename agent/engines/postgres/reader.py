@@ -42,17 +42,17 @@ from checks.postgres.client import Connection, Target, connect, parse_target
 from checks.postgres.facts import PostgresFacts, read_facts, read_numbers
 
 QUIET = frozenset({Reason.STARTING, Reason.STOPPING, Reason.REFUSED, Reason.CLOSED})
-"""A server that comes or goes says these; none of them makes it HUNG."""
+"""Connection failures of a server that is starting or stopping. None of them makes it HUNG."""
 ENDED = frozenset({Reason.CLOSED, Reason.STOPPING})
 LIVES = OURS | {Reason.FULL}
-"""Whoever refuses us so may serve everybody else: clients that use up all connections, a password that was changed."""
+"""Failures that affect the agent while the server may still serve its clients: no free connection, or a changed password."""
 
 
 YOUNG_S = 1.0
 LOG_S = 0.1
 """Deadline for reading the log of a server that has exited. A failover waits for it."""
 STILL_S = 10.0
-"""How long nothing reaches the WAL disk while somebody waits for it, before it counts as hanging: one that is only slow takes less."""
+"""How long no WAL may be flushed while a session waits for it, before the disk counts as hung. A merely slow disk takes less."""
 STRANGER = "an unknown server"
 PAUSED = "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()"
 
@@ -65,12 +65,12 @@ class Offline:
     history: tuple[Branch, ...]
     system_identifier: str | None
     initialised: bool = True
-    """Whether it could be started at all: a rewind or a copy that was cut short leaves nothing that may."""
+    """Whether the server could be started at all. False after an interrupted rewind or base backup."""
     exit_cause: str = ""
 
 
 class PostgresReader:
-    """Reads the status of the local instance. `finding` returns a warning from the slower background checks, or an empty string."""
+    """Reads the status of the local instance. `background_warning` returns a warning from the slower background checks, or ""."""
 
     def __init__(
         self,
@@ -86,33 +86,36 @@ class PostgresReader:
         self._clock = clock or SystemClock()
         self.streams = Streams((instance.node, *upstreams), {})
         self._connection: Connection | None = None
-        """Facts are read on a connection of their own, so that no action stands in their way."""
+        """A separate connection for the status, so that no action can block it."""
         self._room = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
         self.refusals = Refusals()
         self._restore = PendingRestore(instance)
         self._answered: tuple[int, int] | None = None
-        """The postmaster (pid, start time) that has answered."""
+        """The last postmaster (pid, start time) that responded."""
         self._offline: Offline | None = None
         self._offline_version: tuple[int, int] | None = None
         self._last_commit: tuple[Position, float | None] | None = None
         self._wrote_to: Position | None = None
-        """Where it was when it last took writes, and was not a standby since."""
+        """Its last position as a primary, or None if it has been a standby since."""
         self._still: tuple[int, Instant] | None = None
-        """The WAL that was on disk while somebody waited for more, at every look since."""
+        """The flushed LSN at which sessions have been waiting for WAL at every poll, and since when."""
         self.effective: tuple[tuple[str, ...], int] | None = None
-        """The sync names that are in force, and an LSN read after they were."""
+        """The synchronous standbys that are in effect, and an LSN that was read after they took effect."""
         self._must_restart: tuple[tuple[int, int], bool, str] | None = None
-        """Why this life has to end, by whether its replay was paused; asked once."""
+        """The postmaster, whether its replay was paused, and why it must restart. This is evaluated only when the first two change."""
 
     def main_pid(self) -> int | None:
-        """The living postmaster's pid, by its lock file and by where it stands."""
+        """Return the pid of the running postmaster, from its lock file and verified by its working directory."""
         try:
             return self._find_postmaster()
         except PermissionError:
             return None
 
     def _find_postmaster(self) -> int | None:
-        """Raises PermissionError when the lock file may not be read; a process that may not be looked at counts as the one it names."""
+        """Return the postmaster's pid, or None if it is not running. Raises PermissionError if the lock file is not readable.
+
+        A process that the agent may not inspect is assumed to be the postmaster that the lock file names.
+        """
         try:
             pid = int((self._data_dir / "postmaster.pid").read_text(encoding="ascii").split("\n", 1)[0])
         except PermissionError:
@@ -127,7 +130,7 @@ class PostgresReader:
             return None
 
     async def read(self, timeout_s: float) -> ServiceView:
-        """The facts of this moment."""
+        """Return the current status of the server."""
         try:
             seen = await self._read(timeout_s)
             if seen.state is ServiceState.HUNG:
@@ -158,7 +161,10 @@ class PostgresReader:
         return self._view_of(facts, must_restart)
 
     async def _ask(self, timeout_s: float) -> tuple[Connection, PostgresFacts]:
-        """The facts. A kept connection that somebody ended, or that was idle for too long, says nothing of the server: one more try."""
+        """Query the server's status, and retry once if the connection was closed.
+
+        A persistent connection may have been terminated or have timed out while idle, which does not mean that the server has failed.
+        """
         try:
             connection = await self._connect()
             return connection, await read_facts(connection, timeout_s)
@@ -169,7 +175,10 @@ class PostgresReader:
         return connection, await read_facts(connection, timeout_s)
 
     async def _judge_life(self, life: tuple[int, int], facts: PostgresFacts, connection: Connection, timeout_s: float) -> str:
-        """Why this standby has to be started anew; empty: it need not. Postgres pauses the replay of one whose settings are too low."""
+        """Return why this standby must be restarted, or "".
+
+        Postgres pauses replay on a standby whose settings are lower than the primary's.
+        """
         if self._must_restart is None or self._must_restart[:2] != (life, facts.is_replay_paused):
             why = ""
             if facts.is_replay_paused:
@@ -185,9 +194,10 @@ class PostgresReader:
         return self._must_restart[2]
 
     def _stall(self, facts: PostgresFacts) -> str:
-        """Whether its WAL disk hangs, in one sentence: another member had better lead, and where none can it serves reads; empty: no.
+        """Return a message if the WAL disk is hung, or "". Another member should then lead; if none can, this one still serves reads.
 
-        That more was inserted than flushed would prove nothing: what an open transaction wrote may stay in memory for long.
+        A gap between the inserted and the flushed WAL would prove nothing: the WAL of an open transaction may stay in memory for a long
+        time.
         """
         now = self._clock.now()
         if facts.in_recovery or not facts.awaits_wal:
@@ -198,12 +208,12 @@ class PostgresReader:
         return "" if still_s < STILL_S else f"WAL writes have been stalled for {STILL_S:g} s while sessions are waiting for them"
 
     async def _read_stopped(self) -> ServiceView:
-        """Nothing runs, or only what a dead postmaster left."""
+        """Return the status when there is no postmaster. Its child processes may still be running."""
         if not (self._data_dir / "PG_VERSION").exists():
             return ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
         oldest_s = await asyncio.to_thread(self._oldest_s)
         if oldest_s is not None:
-            # A server in its first instants has no lock file yet: it is no remains of a crash.
+            # A server that has only just started has no lock file yet. Do not mistake it for the remains of a crash.
             if oldest_s < YOUNG_S:
                 return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
             return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
@@ -227,14 +237,17 @@ class PostgresReader:
         )
 
     def _control_version(self) -> tuple[int, int] | None:
-        """Changes when the data of a stopped server is replaced or deleted; None if there is no data that could be started."""
+        """Return a value that changes when a stopped server's data is replaced or deleted, or None if there is no startable data."""
         with contextlib.suppress(FileNotFoundError, NotADirectoryError):
             status = (self._data_dir / "global" / "pg_control").stat()
             return None if rewind_is_unfinished(self._data_dir) else (status.st_ino, status.st_ctime_ns)
         return None
 
     def _at_least(self, position: Position | None) -> Position | None:
-        """After a crash pg_control tells of the last checkpoint only: a standby that lags far behind would seem to have everything."""
+        """Return the later of `position` and the last position seen on this primary, if they are on the same timeline.
+
+        After a crash pg_control has only the last checkpoint, so a standby that lags far behind would seem to have everything.
+        """
         seen = self._wrote_to
         if position is None or seen is None or seen.timeline != position.timeline:
             return position
@@ -250,7 +263,7 @@ class PostgresReader:
         streams = self.streams
         names = tuple(streams.member_of(name) for name in parse_sync_names(facts.synchronous_standby_names))
         effective = self.effective[1] if self.effective is not None and self.effective[0] == names else None
-        # Without a receiver, a standby's own functions go on naming the timeline of its last restartpoint.
+        # Without a WAL receiver, a standby's SQL functions keep reporting the timeline of its last restartpoint.
         timeline = reachable_timeline(self._data_dir, facts.timeline, facts.min_recovery_lsn) if facts.in_recovery else facts.timeline
         self._wrote_to = None if facts.in_recovery else Position(timeline, facts.lsn)
         stall = self._stall(facts)
@@ -283,7 +296,10 @@ class PostgresReader:
         )
 
     def _last_write_wall_s(self, facts: PostgresFacts, position: Position) -> float | None:
-        """Postgres forgets the time of the last commit in a restart. It still applies if the standby has not moved."""
+        """Return the time of the last commit that this standby replayed.
+
+        Postgres forgets that time in a restart. The previous value still applies if the standby has not moved.
+        """
         if facts.replayed_commit_wall_s is not None or self._last_commit is None or self._last_commit[0] != position:
             self._last_commit = position, facts.replayed_commit_wall_s
         return self._last_commit[1] if facts.in_recovery else None
@@ -295,7 +311,7 @@ class PostgresReader:
         return (RefusalCause.WAL_STALLED.value, stall) if stall else refusal
 
     def _upstream_of(self, facts: PostgresFacts) -> str | None:
-        """The member it is set to receive from. The setting may be a user's: several hosts, or nothing that can be read."""
+        """Return the member that primary_conninfo points to. A user may have set it to several hosts, or to an invalid value."""
         try:
             address = facts.upstream
         except (ValueError, psycopg.Error):
@@ -304,21 +320,25 @@ class PostgresReader:
             return None
         member = self._nodes.get(address, STRANGER)
         is_named = "application_name=" in (facts.primary_conninfo or "")
-        return STRANGER if is_named == self.streams.knows(member) else member  # set up again, it bears the name that counts
+        # A wrong application name makes the agent set up replication again.
+        return STRANGER if is_named == self.streams.knows(member) else member
 
     def _is_sealed(self) -> bool:
         return (self._data_dir / "standby.signal").exists()
 
-    # ------------------------------------------------------------------ what is asked
+    # ------------------------------------------------------------------ queries and files
 
     async def _connect(self) -> Connection:
-        """The caller keeps the deadline. Why a server lets nobody in is told by its codes, whatever language it speaks."""
+        """Return the persistent connection, and reconnect if necessary. The caller enforces the deadline.
+
+        A rejection is classified by its error code, so the language of the server's messages does not matter.
+        """
         if self._connection is None or self._connection.closed:
             self._connection = await connect(target_of(self._instance), Progress(RunLog()))
         return self._connection
 
     def _oldest_s(self) -> float | None:
-        """The age of the oldest process of the service; None: there is none. Found by the data directory, not by a pid."""
+        """Return the age of the service's oldest process, or None if it has none. Processes are found by the data directory."""
         return oldest_s(members_of(str(self._data_dir), self._instance.owner_uid))
 
     def _is_working(self) -> bool:
@@ -338,7 +358,7 @@ class PostgresReader:
             facts = await read_offline(self._instance)
         except ActionError as error:
             return Offline(None, (), None, exit_cause=str(error))
-        if facts.state in (ControlState.ABSENT, ControlState.SHUT_DOWN):  # its position is exact, and it may be other data by now
+        if facts.state in (ControlState.ABSENT, ControlState.SHUT_DOWN):  # the position is exact, and the data may have been replaced
             self._wrote_to = None
         if not facts.initialised:
             return Offline(None, (), None, initialised=False)
@@ -358,12 +378,12 @@ class PostgresReader:
 
 
 def target_of(instance: PostgresInstance) -> Target:
-    """Of the reader: the admin over the local socket, whose questions wait for no standby."""
+    """Return the reader's connection target: the admin role on the local socket, with commits that wait for no standby."""
     password = None if instance.admin.password is None else SecretStr(instance.admin.password)
     return parse_target(make_conninfo(instance.local_conninfo, options="-c synchronous_commit=local"), password)
 
 
 def parse_sync_names(setting: str) -> tuple[str, ...]:
-    """The names in `FIRST n ("a", "b")`, which is the form that quorate writes, or in a user's plain list; empty for an empty setting."""
+    """Return the names in synchronous_standby_names: `FIRST n ("a", "b")` as quorate writes it, or a user's plain list."""
     inside = setting.partition("(")[2].rpartition(")")[0] if "(" in setting else setting
     return tuple(part.strip().strip('"') for part in inside.split(",") if part.strip())

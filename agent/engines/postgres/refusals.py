@@ -29,7 +29,7 @@ class _Wait:
 
 
 class Refusals:
-    """Follows one server from poll to poll."""
+    """Tracks one server from poll to poll, to detect why its writes fail or hang."""
 
     def __init__(self) -> None:
         self._wait: _Wait | None = None
@@ -37,7 +37,7 @@ class Refusals:
         """The age of the oldest unfrozen transaction ID. The adapter reads it less often than the other facts."""
 
     def see(self, facts: PostgresFacts, streams: Streams, now: Instant) -> Refusal:
-        """Take the facts of one poll."""
+        """Record the facts of one poll, and return why writes are refused, or NO_REFUSAL."""
         if facts.waiting_commit is None:
             self._wait = None
         elif self._wait is None or self._wait.commit != facts.waiting_commit:
@@ -58,5 +58,5 @@ class Refusals:
 
 
 def _stop_age(server_version: int) -> int:
-    """The age at which Postgres stops assigning transaction IDs."""
+    """Return the age at which Postgres stops assigning transaction IDs."""
     return 2**31 - 1 - (3_000_000 if server_version >= 140000 else 1_000_000)

@@ -1,4 +1,4 @@
-"""Lets root run a command although the agent, and so the configuration, expects the server's own user."""
+"""Lets root run a CLI command although the agent's configuration assumes the server's own system user."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from actions.postgres.instance import PostgresInstance
 
 
 def with_owner(instance: PostgresInstance) -> PostgresInstance:
-    """Programs run as the owner of the data directory or, if that is missing or root's, of its parent."""
+    """Under root, set `os_user` to the owner of the data directory or, if that is missing or owned by root, of its parent."""
     if os.geteuid() == 0 and instance.os_user is None:
         for directory in (instance.data_dir, instance.data_dir.parent):
             with contextlib.suppress(OSError, KeyError):
@@ -27,7 +27,10 @@ def is_root_rejected(error: str) -> bool:
 
 @contextlib.contextmanager
 def as_data_owner(instance: PostgresInstance) -> Iterator[None]:
-    """The user changes for the whole process, so nothing else may run meanwhile. Raises OSError without a data directory."""
+    """Switch the effective user to the owner of the data directory. Raises OSError if there is no such directory.
+
+    The user changes for the whole process, so nothing else may run meanwhile.
+    """
     os.seteuid(instance.data_dir.stat().st_uid)
     try:
         yield

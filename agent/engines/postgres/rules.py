@@ -24,11 +24,17 @@ class PostgresEngine:
     survives_a_crash = True
 
     def is_recoverable(self, lsn: int) -> bool:
-        """WAL is flushed and sent up to the end of a record or of a page. A page may end inside a record, which recovery discards."""
+        """Return whether crash recovery is certain to reach `lsn`.
+
+        WAL is flushed and sent up to the end of a record or of a page. A page may end inside a record, which recovery discards.
+        """
         return lsn % WAL_PAGE_BYTES != 0
 
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
-        """FOLLOW when the own history is a beginning of the leader's; COPY when a timeline number was taken twice; else REWIND."""
+        """Return how this member rejoins the leader.
+
+        FOLLOW if its history is a prefix of the leader's, COPY if a timeline number was used twice, and otherwise REWIND.
+        """
         if own.system_identifier is not None and leader.system_identifier not in (None, own.system_identifier):
             return Rejoin.WAIT
         if not own.initialised or own.is_stranded:
@@ -48,7 +54,10 @@ class PostgresEngine:
         return Rejoin.FOLLOW if switch is not None and own.position.lsn <= switch else Rejoin.REWIND
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
-        """A member is a part of the group's history when it is on the newest timeline, or on an ancestor before its end."""
+        """Return why the member is not in the group's history, or "".
+
+        It is in the history if it is on the newest timeline, or on an ancestor and not past the switch point.
+        """
         if record.system_identifier is not None and member.system_identifier != record.system_identifier:
             return f"its system identifier {member.system_identifier} differs from the group's ({record.system_identifier})"
         if member.position is None:
@@ -68,16 +77,19 @@ class PostgresEngine:
         return ""
 
     def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
-        """A crash loses nothing. A disk that was restored to an earlier state is detected by decision/acknowledged.py."""
+        """Report no loss, because Postgres loses nothing in a crash.
+
+        A disk that was restored to an earlier state is detected by decision/acknowledged.py.
+        """
 
 
 def newest_promotion(record: LeaseRecord) -> Promotion | None:
-    """The last promotion that the record knows to have happened."""
+    """Return the last promotion in the lease record that is known to have happened, as opposed to being only reserved."""
     return max((p for p in record.promotions if not p.is_reserved), key=lambda p: (p.epoch, p.timeline), default=None)
 
 
 def safe_beyond(record: LeaseRecord, node: str) -> dict[int, int]:
-    """For each timeline, the LSN beyond which WAL that `node` writes cannot be mistaken for the group's."""
+    """Return, for each timeline, the LSN beyond which WAL that `node` writes cannot be mistaken for the group's."""
     ends = {p.parent_timeline: _end_of(p.parent_timeline, record) for p in record.promotions if not p.is_reserved}
     last = record.acknowledged
     own = {last.timeline: last.lsn} if last is not None and last.node == node else {}
@@ -85,14 +97,17 @@ def safe_beyond(record: LeaseRecord, node: str) -> dict[int, int]:
 
 
 def _of_another_branch(member: MemberView, newest: Promotion) -> str:
-    """A timeline of the group's number that began elsewhere is another one: somebody promoted by hand."""
+    """Return a message if the member's timeline has the group's number but forked elsewhere, as after a manual promotion."""
     if not member.history or member.history[-1] == Branch(newest.parent_timeline, newest.switch_lsn):
         return ""
     return f"its timeline {newest.timeline} forked at a different point than the group's"
 
 
 def _is_unrecorded(member: MemberView, record: LeaseRecord, newest: Promotion) -> bool:
-    """Whether it followed a holder that promoted itself, perhaps more than once, to reserved numbers, and died before it recorded that."""
+    """Return whether the member is on a reserved timeline that continues the group's history.
+
+    This happens if it followed a leader that promoted itself, perhaps more than once, and died before it recorded the promotion.
+    """
     later = {p.timeline for p in record.promotions if p.is_reserved and (p.epoch, p.timeline) > (newest.epoch, newest.timeline)}
     if member.position is None or member.position.timeline not in later:
         return False
@@ -104,7 +119,7 @@ def _is_unrecorded(member: MemberView, record: LeaseRecord, newest: Promotion) -
 
 
 def _end_of(timeline: int, record: LeaseRecord) -> int | None:
-    """Where `timeline` ended in the newest leader's line of ancestors; None when it is no part of that line."""
+    """Return the LSN at which the group's history left `timeline`, or None if that is not an ancestor of the newest timeline."""
     by_timeline = {p.timeline: p for p in sorted(record.promotions, key=lambda p: p.epoch) if not p.is_reserved}
     newest = newest_promotion(record)
     seen: set[int] = set()
@@ -119,7 +134,7 @@ def _end_of(timeline: int, record: LeaseRecord) -> int | None:
 
 
 def _took_a_number_twice(own: ServiceView, record: LeaseRecord, node: str) -> bool:
-    """Whether a timeline that this node made by its own promotion is, in the group's record, somebody else's."""
+    """Return whether the timeline that this node created by its own promotion belongs to another promotion in the lease record."""
     current = own.position.timeline if own.position is not None else None
     made_in = [epoch for epoch, timeline in own.own_timelines if timeline == current]
     if not made_in:
@@ -129,7 +144,10 @@ def _took_a_number_twice(own: ServiceView, record: LeaseRecord, node: str) -> bo
 
 
 def _is_another_of_its_number(own: ServiceView, leader: MemberView) -> bool:
-    """Whether both are on a timeline of one number that branched off at different places: this one followed a promotion that was lost."""
+    """Return whether both timelines have the same number but different histories.
+
+    This member then followed a promotion that was lost.
+    """
     if own.position is None or leader.position is None or not own.history or not leader.history:
         return False
     return own.position.timeline == leader.position.timeline and own.history != leader.history

@@ -1,4 +1,4 @@
-"""Measures what a base backup of this member needs, and the space that it has for one, as actions/postgres/rejoin.py does."""
+"""Measures the space that a base backup of this member needs and the space that is free, as actions/postgres/rejoin.py does."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ class StorageMeter:
         self._measured: tuple[int, Path] | None = None
 
     def storage(self) -> Storage | None:
-        """None until the first measurement. Both values are rounded to the safe side, so that they seldom change."""
+        """Return the data size and the free space, or None until the first measurement.
+
+        Both values are rounded to the safe side, so that they seldom change.
+        """
         self._poller.finding()
         if self._measured is not None:
             data_bytes, place = self._measured

@@ -16,36 +16,40 @@ from agent.decision.durability import NO_STANDBY
 from checks.postgres.facts import ReplicaFacts
 
 UNKNOWN = "?"
-"""Before a name that is no member's: no node can be called so."""
+"""The prefix of an application name that belongs to no member. It is not valid in a node name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Streams:
     """The replication names of the members.
 
-    `said` has the name that each agent reports, which is empty for an older agent. Without a report, this version's name is assumed.
+    `reported_names` has the name that each agent reports, which is empty for an older agent. Without a report, this version's name is
+    assumed.
     """
 
     members: tuple[str, ...]
     said: Mapping[str, str]
 
     def name_of(self, member: str) -> str:
-        """The member's name in synchronous_standby_names. Reports and the sync set come from the coordinator, so neither is copied."""
+        """Return the member's name in synchronous_standby_names.
+
+        The reported names and the sync set come from the coordinator, so neither is copied into the setting unchecked.
+        """
         if not re.fullmatch(NAME_PATTERN, member):
             return stream_name(NO_STANDBY)
         return stream_name(member) if self.knows(member) else member
 
     def knows(self, member: str) -> bool:
-        """Whether that member's agent knows streams by their own names."""
+        """Return whether the member's agent uses a dedicated replication name. Older agents use the node name."""
         return self.said.get(member) != ""
 
     def member_of(self, name: str) -> str:
-        """The member whose stream bears this name; else the name itself, marked. Postgres does not tell capitals apart."""
+        """Return the member with this application name, or else the name prefixed with UNKNOWN. Postgres ignores case in these names."""
         known = (*self.members, NO_STANDBY)
         return next((member for member in known if self.name_of(member).casefold() == name.casefold()), f"{UNKNOWN}{name}")
 
     def strangers(self, replicas: Iterable[ReplicaFacts]) -> tuple[str, ...]:
-        """Who receives and is no member, for people, and members that receive from two places at once."""
+        """Describe the replicas that are not members, and the members that are connected from two addresses at once."""
         places: dict[str, set[str]] = {}
         for replica in replicas:
             places.setdefault(self.member_of(replica.application_name), set()).add(replica.address or "this host")

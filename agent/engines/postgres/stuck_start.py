@@ -1,4 +1,4 @@
-"""Notices a Postgres that stays in recovery without accepting connections, and that another start would bring up."""
+"""Detects a Postgres that stays in recovery without accepting connections, and that a restart would bring up."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ STUCK_S = 5.0
 
 
 class StuckStart:
-    """Watches one instance. It happens when Postgres restarts itself, or when the agent started it before it knew the leader."""
+    """Watches one instance. A start gets stuck when Postgres restarts itself, or was started before the agent knew the leader."""
 
     def __init__(self, instance: PostgresInstance, clock: Clock) -> None:
         self._instance = instance
@@ -21,7 +21,7 @@ class StuckStart:
         self._reason = ""
 
     async def reason(self, service: ServiceView, group: GroupHistory) -> str:
-        """Why the server has to be restarted; empty if it need not be. Reads the WAL at most every STUCK_S."""
+        """Return why the server has to be restarted, or "". This reads the WAL at most once every STUCK_S."""
         now = self._clock.now()
         if service.state is not ServiceState.STARTING:
             self._checked = None

@@ -38,17 +38,17 @@ from checks.redis.asking import Server, ask
 from checks.redis.facts import LinkFacts, RedisFacts, Role, parse_info
 
 SHORTEST_LAG_S = 2
-"""Redis counts whole seconds, and replicas answer once a second."""
+"""The lowest min-replicas-max-lag. Redis counts whole seconds, and replicas acknowledge once a second."""
 LEARN_S = 0.5
-"""How long another member's server is waited for when it is asked which timeline its replication id is."""
+"""How long to wait for another member's server to report the timeline of its replication ID."""
 LOOK_S = 0.5
-"""How often the leader is looked at while its data is copied."""
+"""How often the leader is polled during a full synchronisation."""
 GONE = frozenset({Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.TIMEOUT})
-"""Why a server does not answer from which nothing more will come."""
+"""Connection failures that mean that the server will send no more data."""
 
 
 class Copied(NamedTuple):
-    """The leader's timeline when this replica (process `life`, replication ID `own_id`) began to replicate from it."""
+    """The leader's timeline when this replica began to replicate from it, with the replica's process and replication ID then."""
 
     life: tuple[int, int] | None
     own_id: str
@@ -56,13 +56,19 @@ class Copied(NamedTuple):
     line: Line
 
     def line_of(self, replication_id: str, link: LinkFacts, life: tuple[int, int] | None) -> Line | None:
-        """The same for the id that came with the leader's data; None for the id of before, or of a server that was started anew since."""
+        """Return the leader's timeline for the replication ID that came with its data.
+
+        Return None if the ID is still the previous one, the upstream is another server, or this server has restarted since.
+        """
         is_its = (link.host, link.port) in (self.upstream[1:], NOBODY) and replication_id != self.own_id and life == self.life
         return self.line._replace(replication_id=replication_id) if is_its else None
 
 
 class RedisAdapter:
-    """Controls the local Redis instance. `upstreams` are the other members; `observed` are the same servers with the `monitor` login."""
+    """Controls the local Redis instance.
+
+    `upstreams` are the other members, and `monitor_addresses` are the same servers with the `monitor` login.
+    """
 
     guarded_as = Kind.NOTED
 
@@ -92,7 +98,7 @@ class RedisAdapter:
     def owner_uid(self) -> int:
         return self._instance.owner_uid
 
-    # ------------------------------------------------------------------ facts
+    # ------------------------------------------------------------------ status
 
     async def read(self, timeout_s: float) -> ServiceView:
         seen = await self._reader.read(timeout_s)
@@ -108,7 +114,10 @@ class RedisAdapter:
         return ""
 
     def _note_stranger(self) -> None:
-        """A replica that somebody else started is noted as one, so that the watchdog can tell. At once: no promotion may come between."""
+        """Record the role of a replica that the agent did not start, so that the watchdog knows that it is a replica.
+
+        This does not await, because no promotion may happen in between.
+        """
         life = find_server(self.data_dir)
         if life is not None and life != noted_process(self.data_dir):
             with contextlib.suppress(OSError):
@@ -119,11 +128,14 @@ class RedisAdapter:
         return None if life is None else life.pid
 
     async def _learn(self, facts: RedisFacts) -> Line | None:
-        """From the own note; else from the master itself, which may be another member's."""
+        """Return the timeline of the server's replication ID, from the local history file or else from the master.
+
+        The master may be this server or another member's.
+        """
         lines = {line.replication_id: line for line in await asyncio.to_thread(files.read_history, self.data_dir)}
         line = lines.get(facts.replication_id) or await self._ask_master(facts)
         if line is None and self._copied is not None and facts.link is not None:
-            line = self._copied.line_of(facts.replication_id, facts.link, find_server(self.data_dir))  # it died right after the copy
+            line = self._copied.line_of(facts.replication_id, facts.link, find_server(self.data_dir))  # the leader died just after the sync
         if line is not None and line.replication_id not in lines:
             await remember(self.data_dir, line)
         return line
@@ -140,7 +152,7 @@ class RedisAdapter:
             return self._instance.local
         return None if facts.link is None or not facts.link.is_up else self._observed.get((facts.link.host, facts.link.port))
 
-    # ------------------------------------------------------------------ changes
+    # ------------------------------------------------------------------ actions
 
     async def start(self, guard: Guard) -> None:
         try:
@@ -179,7 +191,7 @@ class RedisAdapter:
         return await asyncio.to_thread(keep_files, self._instance)
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
-        del mode  # each is a full synchronisation
+        del mode  # every mode is a full synchronisation
         self._copying = Copy(self._instance, upstream_of(self._upstreams, leader))
         try:
             has_restarted = await self._stop_for_copy(self._copying.upstream, guard)
@@ -192,7 +204,7 @@ class RedisAdapter:
             self._copying = None
 
     async def _stop_for_copy(self, leader: Upstream, guard: Guard) -> bool:
-        """Stop a replica that would not take a full copy as it is. Returns whether it did."""
+        """Stop a replica that would not accept a full synchronisation without a restart. Return whether it was stopped."""
         address = self._observed[leader[1:]]
         if find_server(self.data_dir) is None or not await needs_restart_to_copy(self._instance, address):
             return False
@@ -214,23 +226,27 @@ class RedisAdapter:
             looks.cancel()
 
     async def _end_in_vain(self, leader: Upstream, patience: CancellableWait) -> None:
-        """Redis itself would go on asking a leader that is gone, and until the copy ends this replica cannot be made the next one."""
+        """Cancel the wait for a full synchronisation when the leader is gone.
+
+        Redis itself would keep retrying, and this replica cannot be promoted until the synchronisation ends.
+        """
         server = server_of(self._observed[leader[1:]])
         while not (why := await _why_gone(server, leader.node, self._instance.follow_timeout_s)):  # noqa: ASYNC110 (another host)
             await asyncio.sleep(LOOK_S)
         patience.end(why)
 
     async def _receive(self, action: Follow, guard: Guard) -> None:
-        """What the leader writes is asked before its data comes: it may die right after."""
+        """Start to replicate. The leader's timeline is queried first, because the leader may die right after it has sent its data."""
         address = self._observed[action.upstream[1:]]
         with contextlib.suppress(ActionError, ProbeFailed, ValueError, KeyError):
-            said, life = await ask_timeline(address, LEARN_S), find_server(self.data_dir)
+            said = await ask_timeline(address, LEARN_S)
+            life = find_server(self.data_dir)
             own = parse_info(await self._reader.info(LEARN_S)).replication_id
             self._copied = None if said is None else Copied(life, own, action.upstream, said)
         await action.apply(guard)
 
     async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
-        del sync_names  # never any: Redis acknowledges a write before any replica has it
+        del sync_names  # always empty: Redis acknowledges a write before any replica has it
         before = (await self.read(self._instance.query_timeout_s)).position or Position(0, 0)
         action = Promote(self._instance, max([before.timeline, *(p.timeline for p in known)]) + 1)
         self._is_promoting = True
@@ -240,7 +256,7 @@ class RedisAdapter:
             self._is_promoting = False
 
     async def disconnect_clients(self, older_than_s: float) -> int:
-        """All of them, because CLIENT KILL can select by age only from Redis 7.4 on. Subscribers and replicas stay."""
+        """Disconnect all normal clients, because CLIENT KILL can select by age only from Redis 7.4 on. Subscribers and replicas stay."""
         del older_than_s
         try:
             async with asyncio.timeout(self._instance.query_timeout_s), connected(self._instance.local) as session:
@@ -252,7 +268,7 @@ class RedisAdapter:
         await Seal(self._instance).apply(guard)
 
     async def unseal(self, guard: Guard) -> None:
-        """Never asked for: what it does not save is gone with it, or there is no data."""
+        """Do nothing. This is never called, because Redis does not keep all of its data in a crash."""
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
         del guard
@@ -265,7 +281,7 @@ class RedisAdapter:
 
 
 async def _why_gone(server: Server, name: str, timeout_s: float) -> str:
-    """Why this server has nothing more to give; empty: it has, or nobody can tell (it may be full)."""
+    """Return why this server can no longer be replicated from, or "" if it can or that is unknown (it may be at maxclients)."""
     try:
         role = parse_info(await ask(server, timeout_s, "INFO")).role
     except ProbeFailed as failed:
@@ -276,7 +292,7 @@ async def _why_gone(server: Server, name: str, timeout_s: float) -> str:
 
 
 def redis_service(configuration: Configuration, group: str, node: str) -> RedisAdapter:
-    """The instance that `node` runs for `group`, as configured."""
+    """Build the adapter of the instance that `node` runs for `group`."""
     section = configuration.groups[group]
     instance = redis_instance(configuration, group, node)
     upstreams = {}
@@ -309,6 +325,6 @@ def redis_instance(configuration: Configuration, group: str, node: str) -> Redis
 
 
 def address_of(configuration: Configuration, group: str, name: str, tls: ssl.SSLContext | None) -> Address:
-    """Where a member is asked over the network, as `monitor`."""
+    """Return a member's network address with the `monitor` login."""
     member = redis_of(configuration.groups[group], name)
     return Address(configuration.nodes[name].address, member.port, login_of(member.monitor), None, tls)

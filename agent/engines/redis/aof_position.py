@@ -1,6 +1,7 @@
 """Record the replication position that the append-only file has reached, and find the valid record after a restart.
 
-Writing a record may wait for a slow disk, so the status reader does not wait for it. One is written at a time, at most every NOTED_EVERY_S.
+Writing a record may wait for a slow disk, so the status reader does not wait for it. Records are written one at a time, at most once every
+RECORD_INTERVAL_S.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ Life = tuple[int, int]
 
 
 class AofTracker:
-    """Tracks the append-only file of one instance. `note(timeline, offset, unwritten bytes)` and `last` are blocking calls."""
+    """Tracks the append-only file of one instance.
+
+    `write_record(timeline, offset, unwritten_bytes)` and `read_record()` are blocking calls.
+    """
 
     def __init__(self, note: Callable[[int, int, int], None], last: Callable[[], AofPosition | None], clock: Clock) -> None:
         self._note = note
@@ -31,11 +35,11 @@ class AofTracker:
         self._clock = clock
         self._noting: asyncio.Task[None] | None = None
         self._primary_at: Position | None = None
-        """What the file had at the last poll, if the server was the primary."""
+        """The file's position at the last poll, if the server was the primary."""
         self._noted_at: Instant | None = None
         self._appends = False
         self._loaded: tuple[tuple[Life, str], AofPosition | None] | None = None
-        """What was found for a server's life and replication id."""
+        """The record that was read for a server process and replication ID."""
 
     def keep(self, facts: RedisFacts, timeline: int) -> None:
         """Record the server's position if that is due. A primary's file stays complete during a rewrite, but a replica's may not."""
@@ -79,7 +83,10 @@ class AofTracker:
         return self._loaded is not None and self._loaded[1] is not None and self._loaded[1].is_final
 
     async def position(self, life: Life, facts: RedisFacts) -> Position | None:
-        """How far the data has come at least that this server found in its file; None: it did not, or nobody can tell."""
+        """Return a lower bound for the position of the data that the server loaded from its append-only file.
+
+        Return None if it loaded no such file, or the position is unknown.
+        """
         if facts.unappended_bytes is None or not facts.has_keys:
             return None
         key = (life, facts.replication_id)

@@ -1,4 +1,4 @@
-"""Backups of a Redis group with restic, as one member sees them."""
+"""Backups of a Redis group with restic, from the point of view of one member."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from actions.base import ActionError
 from actions.redis.catalog import Catalog
 from actions.redis.programs import companion
 from actions.redis.restic import Restic
-from actions.redis.snapshots import DAY_S, member_tag
+from actions.redis.snapshots import DAY_S, Snapshot, member_tag
 from agent.configuration.backups import Restic as ResticSection
 from agent.configuration.engine_section import redis_of
 from agent.configuration.model import Configuration
@@ -23,7 +23,7 @@ FOREIGN = "another group with the same name took it"
 
 
 def restic_section(configuration: Configuration, group: str) -> ResticSection:
-    """Raises ActionError."""
+    """Return the group's `backups.restic` section. Raises ActionError if it has none."""
     backups = configuration.groups[group].backups
     if backups is None or backups.restic is None:
         raise ActionError(f"{group} has no backups. Set groups.{group}.backups.restic, and run: quorate backup setup {group}")
@@ -31,7 +31,7 @@ def restic_section(configuration: Configuration, group: str) -> ResticSection:
 
 
 def restic_of(configuration: Configuration, group: str, node: str) -> Restic:
-    """For a member. Raises ActionError."""
+    """Return the restic wrapper for a member of the group. Raises ActionError if the group has no backups."""
     section = restic_section(configuration, group)
     given = configuration.groups[group]
     members = frozenset(member_tag(name, configuration.nodes[name].address, redis_of(given, name).port) for name in given.members)
@@ -39,7 +39,7 @@ def restic_of(configuration: Configuration, group: str, node: str) -> Restic:
 
 
 class RedisBackups(BackupTool):
-    """restic."""
+    """The backup tool of a Redis group."""
 
     name = "restic"
 
@@ -80,17 +80,19 @@ class RedisBackups(BackupTool):
         except ActionError as error:
             lineage = None
             problem = str(error)
-        own = dict.fromkeys(each.snapshot for each in catalog.restorable(lineage))
+        own = dict.fromkeys(entry.snapshot for entry in catalog.restorable(lineage))
         return RepositoryStatus(
             number,
-            backups=tuple(
-                BackupEntry(each.label, "full", each.wall_s, each.wall_s, each.size_bytes, "" if each in own else FOREIGN, each in own)
-                for each in (entry.snapshot for entry in catalog.snapshots)
-            ),
-            restorable=tuple(TimeRange(each.wall_s, each.wall_s) for each in own),
+            backups=tuple(_entry(entry.snapshot, is_usable=entry.snapshot in own) for entry in catalog.snapshots),
+            restorable=tuple(TimeRange(snapshot.wall_s, snapshot.wall_s) for snapshot in own),
             problem=problem,
             warning="" if lineage is None else _warning(catalog, lineage, restic_section(self.configuration, self.group).keep),
         )
+
+
+def _entry(snapshot: Snapshot, *, is_usable: bool) -> BackupEntry:
+    problem = "" if is_usable else FOREIGN
+    return BackupEntry(snapshot.label, "full", snapshot.wall_s, snapshot.wall_s, snapshot.size_bytes, problem, is_usable)
 
 
 def _warning(catalog: Catalog, lineage: str, keep_s: float) -> str:

@@ -14,21 +14,24 @@ from checks.redis.client import Refused
 from checks.redis.facts import LinkFacts, RedisFacts, Role
 
 NEEDED = (("CONFIG", "SET", "a", "b"), ("CONFIG", "GET", "a"), ("REPLICAOF", "NO", "ONE"), ("CLIENT", "PAUSE", "1"), ("SHUTDOWN",))
-"""What a leader is made with, and stopped with."""
+"""The commands that quorate needs to promote and to stop a server."""
 IN_VAIN = 3
-"""So many copies are begun without an end until it is said: one may fail with its leader, another with the link."""
+"""How many full synchronisations may start without completing before that is reported.
+
+One may fail because its leader died, and another because of the link.
+"""
 STEADY_S = 10.0
-"""A link that has been up for so long has ended its copy. One that is too slow for the leader's buffer is up for a moment, too."""
+"""A link that has been up this long has completed its synchronisation. One that overflows the leader's buffer is also up briefly."""
 
 ASK_S = 0.5
-"""Clients may be paused, and this question with them."""
+"""The write probe blocks while clients are paused, so its timeout is short."""
 
 REFUSALS = {
     "OOM": (RefusalCause.OUT_OF_MEMORY, "Redis rejects writes because it has reached maxmemory and cannot evict keys (OOM)"),
     "MISCONF": (RefusalCause.CANNOT_SAVE, "Redis rejects writes because it cannot save its data to disk (MISCONF)"),
     "NOREPLICAS": (RefusalCause.TOO_FEW_REPLICAS, "Redis rejects writes because it has fewer replicas than min-replicas-to-write"),
 }
-"""By the error code of the answer."""
+"""The cause and message for each error code."""
 
 Life = tuple[int, int]
 
@@ -42,7 +45,7 @@ class AclProbe:
         self._fine: Life | None = None
 
     async def refusal(self, life: Life, timeout_s: float) -> str:
-        """What it would refuse and what to do, in one sentence; empty: nothing, or it cannot be told."""
+        """Return a message about the first required command that is disabled or denied, or "" if none is or that is unknown."""
         if life == self._fine:
             return ""
         for command in NEEDED:
@@ -68,7 +71,7 @@ class AclProbe:
 
 
 async def refused_writes(ask: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float) -> tuple[str, str]:
-    """The RefusalCause and message if a master rejects writes; both empty if it accepts them or does not answer.
+    """Return the RefusalCause and message if a master rejects writes. Both are empty if it accepts them or does not respond.
 
     Redis itself decides, on a write that changes nothing. That write is sent only if INFO shows a possible cause.
     """
@@ -93,8 +96,8 @@ class FullSyncTracker:
     _up_since: Instant | None = None
 
     def hear(self, link: LinkFacts | None, now: Instant) -> str:
-        """Take what it says of its link. Why no copy ends, in one sentence; empty: one does, or none is needed."""
-        if link is None:  # for a moment only, where it is told again to follow the same one
+        """Record the state of the replication link. Return a message if full synchronisations keep failing, and otherwise ""."""
+        if link is None:  # keep the count: the link is briefly absent when the same upstream is set again
             self._was_syncing = False
             self._up_since = None
             return ""

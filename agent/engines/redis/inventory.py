@@ -33,7 +33,7 @@ IGNORED_RULES = frozenset({"sanitize-payload", "skip-sanitize-payload", "resetch
 
 
 async def read_inventory(address: Address, peer_key_file: Path | None) -> Inventory | None:
-    """None if the server does not respond."""
+    """Read the server's settings, ACL users and modules. Return None if it does not respond."""
     try:
         async with asyncio.timeout(TIMEOUT_S), connected(address) as session:
             inventory = Inventory(redis=await read_access(session, await _read_key(peer_key_file)))
@@ -56,7 +56,7 @@ async def _read_key(file: Path | None) -> bytes | None:
 
 
 async def read_access(session: RedisSession, key: bytes | None) -> RedisAccess:
-    """Raises ActionError if the connection fails."""
+    """Read the server's ACL users and modules. Raises ActionError if the connection fails."""
     modules = None
     try:
         loaded = re.findall(r"^module:name=([^,]+),ver=(\d+)", str(await session.do("INFO", "modules")), re.MULTILINE)

@@ -20,7 +20,10 @@ class RedisProbe:
         self._addresses = {name: address_of(configuration, group, name, tls[name]) for name in section.members}
 
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
-        """True, False, or None when it cannot be told (a wrong password, a full server, a member only of a newer file); and a sentence."""
+        """Return whether the member accepts writes, and a message.
+
+        The result is None if it is unknown: the password is wrong, no connection is free, or the member is only in a newer configuration.
+        """
         if node not in self._addresses:
             return None, f"{node} is not a member of group {self._group} in this node's configuration"
         return await is_writable(server_of(self._addresses[node]), timeout_s)

@@ -1,6 +1,6 @@
 """Read the status of the local Redis for the decision core, from one INFO on a persistent connection and from its processes.
 
-A position is the group's timeline and the offset in the stream of its replication ID. `learn` maps an ID to a timeline once. An unknown ID
+A position is the group's timeline and the offset in the stream of its replication ID. Each ID is mapped to a timeline once. An unknown ID
 (a server started without its history) is timeline 0, which is not part of the group's history. A server that loaded its append-only file
 has the position recorded for that file. /proc shows whether the server is running, and the server itself reports its role. The memory of a
 killed server is lost, so a stopped service has a position only after a clean shutdown.
@@ -40,13 +40,16 @@ YOUNG_S = 1.0
 STRANGER = "an unknown server"
 NOBODYS_PORT = 0
 QUIET = frozenset({Reason.STARTING, Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.LOCAL})
-"""A server that comes or goes says these (a socket that is not there yet counts as local); none of them makes it HUNG."""
+"""Connection failures of a server that is starting or stopping; a missing socket counts as LOCAL. None of them makes it HUNG."""
 FULL = frozenset({Reason.FULL, Reason.CLOSED})
-"""One that has no connection left says so and hangs up, often before it was asked. It serves all the others."""
+"""A server at maxclients sends an error and disconnects, often before it has read the command. It still serves its other clients."""
 
 
 class RedisReader:
-    """Reads the status of the local instance. `nodes` maps addresses to members; `learn` maps a replication ID to its timeline."""
+    """Reads the status of the local instance.
+
+    `nodes` maps addresses to members, and `resolve_timeline` a replication ID to its timeline.
+    """
 
     def __init__(
         self,
@@ -63,13 +66,13 @@ class RedisReader:
         places = (instance.config_file, instance.data_dir)
         self._dates = AofTracker(partial(note_date, *places), partial(last_date, *places), self._clock)
         self._answered: tuple[int, int] | None = None
-        """The server (pid, start time) that has answered."""
+        """The last server process (pid, start time) that responded."""
         self._known: Line | None = None
-        """What the replication id is that was seen last."""
+        """The timeline of the replication ID that was seen last."""
         self.ended_at: Position | None = None
-        """Where it was stopped in order, until it runs again."""
+        """The position at which the server was stopped cleanly. It is cleared when the server runs again."""
         self.fault = ""
-        """Why it does not start, until it answers."""
+        """Why the server failed to start. It is cleared when the server responds."""
         self._copies = FullSyncTracker()
         self._is_append_only: bool | None = None
         self._received: tuple[Process, float] | None = None
@@ -80,7 +83,7 @@ class RedisReader:
         await self._dates.end(note)
 
     async def read(self, timeout_s: float) -> ServiceView:
-        """The facts of this moment."""
+        """Return the current status of the server."""
         seen = await self._read(timeout_s)
         if self._is_append_only is None or seen.state is ServiceState.DOWN:
             self._is_append_only = await asyncio.to_thread(self._is_configured_append_only)
@@ -114,7 +117,7 @@ class RedisReader:
         try:
             known = await self._timeline_of(facts)
             if known is None and facts.role is Role.MASTER:
-                await self.info(timeout_s)  # it may have died since it answered: a leader of no known history has the others copy it
+                await self.info(timeout_s)  # it may have died since; a leader with an unknown history would force full syncs
         except ProbeFailed as failed:
             return self._silent(life, failed)
         if known is not None:
@@ -130,7 +133,7 @@ class RedisReader:
         return replace(seen, position=position, is_reloaded=is_reloaded, unwell=unwell, refuses_writes=refuses, refusal_cause=cause)
 
     def _last_received_wall_s(self, life: Process, facts: RedisFacts) -> float | None:
-        """When this replica last received from its primary, in whole seconds. Redis reports that only while the link is up."""
+        """Return when this replica last received data from its primary, in whole seconds. Redis reports that only while the link is up."""
         if facts.link is None or (self._received is not None and self._received[0] != life):
             self._received = None
         if facts.link is not None and facts.link.silent_s is not None:
@@ -138,7 +141,7 @@ class RedisReader:
         return None if self._received is None else self._received[1]
 
     async def _read_stopped(self) -> ServiceView:
-        """Nothing runs, or only what a dead server forked."""
+        """Return the status when there is no server process. Its forked children may still be running."""
         self._dates.note_exit()
         oldest_s = await asyncio.to_thread(self._oldest_s)
         if oldest_s is None:
@@ -185,10 +188,10 @@ class RedisReader:
             strangers=strangers((each.address for each in facts.replicas), members),
         )
 
-    # ------------------------------------------------------------------ what is asked
+    # ------------------------------------------------------------------ queries and processes
 
     async def info(self, timeout_s: float) -> str:
-        """The answer to INFO. Raises ProbeFailed."""
+        """Return the reply to INFO. Raises ProbeFailed."""
         return await self._connection.ask(timeout_s, "INFO")
 
     def _life(self) -> Process | None:
@@ -207,7 +210,7 @@ class RedisReader:
 
 
 def server_of(address: Address) -> Server:
-    """The same address as the checks' client wants it."""
+    """Convert an action's address into the form that the Redis check's client takes."""
     target = network_target(address.host, address.port, tls=address.tls is not None, db=0)
     if address.socket is not None:
         target = Target(str(address), "", socket=str(address.socket))
@@ -220,7 +223,7 @@ def _follows(facts: RedisFacts) -> bool:
 
 
 def _sentence(facts: RedisFacts) -> str:
-    """What it is, and what ails it: each ailment its own sentence."""
+    """Describe the server's role, followed by each of its problems."""
     memory = facts.memory
     notes = [f"{way} could not be written to disk, so Redis may reject writes (MISCONF)" for way in facts.failed_saves]
     if memory.limit_bytes and not memory.evicts and memory.used_bytes >= memory.limit_bytes:

@@ -23,7 +23,7 @@ from agent.engines.postgres.rules import PostgresEngine, newest_promotion
 from agent.toolkit.instant import observer_elapsed_s
 
 NOTHING = Position(0, 0)
-"""Of a server without a key and without a history: it is empty."""
+"""The position of an empty server, which has no keys and no history."""
 UNDATED = (
     "the position of its data is unknown (Redis keeps no replication ID with appendonly, and no recorded position matches). "
     "Start the last primary's host. If that is permanently lost, `quorate status` prints the `failover` or `recover` command"
@@ -38,17 +38,17 @@ class RedisEngine:
 
     def __init__(self) -> None:
         self._timelines = PostgresEngine()
-        """Timelines and their switch points are judged alike."""
+        """Timelines and their switch points follow the same rules as in Postgres."""
 
     def is_recoverable(self, lsn: int) -> bool:
-        """Redis loses what it has not saved."""
+        """Return False, because Redis loses what it has not saved."""
         del lsn
         return False
 
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
-        """FOLLOW when the own history is a beginning of the leader's, or Redis has made it one already; else COPY.
+        """Return FOLLOW if this member's history is a prefix of the leader's or it already replicates from it, and otherwise COPY.
 
-        One that is down is only asked for when it does not start.
+        This is called for a server that is down only if it fails to start.
         """
         del record, node
         if own.state is ServiceState.DOWN:
@@ -64,15 +64,20 @@ class RedisEngine:
         return Rejoin.FOLLOW if is_same or (is_beginning and not own.is_reloaded) else Rejoin.COPY
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
-        """A member is a part of the group's history when its replication id is the newest one, or an ancestor before its end."""
+        """Return why the member is not in the group's history, or "".
+
+        It is in the history if it has the newest replication ID, or an ancestor and is not past the switch point.
+        """
         if member.position is not None and member.position.timeline == 0 and newest_promotion(record) is not None:
             return UNDATED if _is_undated(member) else "it is empty: Redis started without its data, or has never replicated from a primary"
         return self._timelines.divergence(member, record)
 
     def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
-        """Nothing where nobody led yet, or where it was chosen by its final position and has run on since.
+        """Return the data loss that this leader may have suffered in a restart, or None.
 
-        Whoever is alive is heard within half the ttl (a renewal takes less): so long one that was started anew asks around.
+        There is none if the group has never had a primary, or if this member was elected for its final position and has kept running since.
+        A restarted leader waits half the ttl for the other members to report: every running agent does so within that time, because a
+        renewal takes less.
         """
         newest = newest_promotion(record)
         led_last = any(epoch == record.epoch or (newest is not None and epoch == newest.epoch) for epoch, _ in own.own_timelines)
@@ -113,32 +118,38 @@ class RedisEngine:
 
 
 def _held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:
-    """Whether the holder also held that epoch. A member that reacquires its own lease was not elected for its position."""
+    """Return whether the holder also held that epoch. A member that reacquires its own lease was not elected for its position."""
     return any((promotion.node, promotion.epoch) == (record.holder, epoch) for promotion in record.promotions)
 
 
 def is_current_file(own: ServiceView, *, is_old: bool) -> bool:
-    """Whether the server has loaded an append-only file that was complete while the last primary was writing."""
+    """Return whether the server has loaded an append-only file that was complete while the last primary was writing."""
     return own.is_reloaded and not is_old
 
 
 def has_unknown_position(member: MemberView | None) -> bool:
-    """Whether a server may be running with data that it cannot report, as while it loads a full synchronisation."""
+    """Return whether a server may be running with data that it cannot report, as while it loads a full synchronisation."""
     return member is not None and member.position is None and member.state is not ServiceState.DOWN
 
 
 def _may_lead_instead(member: MemberView, *, has_newest_file: bool) -> bool:
-    """The file from which a replica has restarted cannot have more than the last primary's."""
+    """Return whether the member is a standby that may have more data than this leader.
+
+    The file from which a replica has restarted cannot have more than the last primary's.
+    """
     return member.state is ServiceState.STANDBY and not (member.is_reloaded and has_newest_file)
 
 
 def _is_undated(member: MemberView) -> bool:
-    """Whether it has data and nobody can tell of when: Redis keeps no replication id when it starts from its append-only file."""
+    """Return whether the member has data at an unknown position. Redis keeps no replication ID when it loads an append-only file."""
     return member.position is not None and member.position.timeline == 0 and member.position != NOTHING
 
 
 def _may_have_more(member: MemberView | None, own: ServiceView, *, is_old: bool) -> bool:
-    """Whether a member that cannot be compared may have what this server lost. `is_old`: it lost all of its time as the leader."""
+    """Return whether a member that cannot be compared may have the data that this server lost.
+
+    `is_on_old_timeline` means that this server lost everything that was written while it was the leader.
+    """
     mine = own.position or NOTHING
     if mine == NOTHING:
         return member is None or member.state is ServiceState.UNKNOWN or member.position != NOTHING

@@ -157,7 +157,7 @@ class Check(abc.ABC, Generic[OptionsT]):
 
     @abc.abstractmethod
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
-        """Probe once. Returns within about `timeout_s` whatever the target does; a timeout is UNHEALTHY, not an error."""
+        """Probe once, and return within about `timeout_s` whatever the target does. A timeout is UNHEALTHY, not an error."""
 
     async def close(self) -> None:
         """Free connections kept between probes."""

@@ -18,5 +18,5 @@ ENGINES: Mapping[str, Engine] = {"postgres": PostgresEngine(), "redis": RedisEng
 
 
 def decide(memory: Memory, view: View, now: Instant) -> Decision:
-    """Decide once for a group, by the rules of its kind."""
+    """Make one decision for a group, with the rules of its engine."""
     return core.decide(memory, view, ENGINES[view.group.engine], now)

@@ -24,7 +24,7 @@ PAGE_SIZE = 250
 """The number of objects in one response. It is reduced whenever a response exceeds the size limit."""
 MAX_PAGES = 1000
 MAX_ATTEMPTS = 10
-"""For one request that the server throttles."""
+"""The number of attempts for one request that the server throttles."""
 ItemT = TypeVar("ItemT")
 
 
@@ -44,7 +44,7 @@ class ApiSession:
     was_throttled: bool = False
 
     async def get(self, path: str, permission: str) -> HttpResponse:
-        """A successful response. Raises ProbeFailed; `permission` is what the account lacks if the request is forbidden."""
+        """Return the response to a successful GET, or raise ProbeFailed. `permission` is what the account lacks if that is forbidden."""
         response = await self.http.get(path)
         progress = self.http.progress
         for _ in range(MAX_ATTEMPTS - 1):
@@ -64,7 +64,7 @@ class ApiSession:
     async def items(
         self, resource: str, adapter: TypeAdapter[Listed[ItemT]], query: Mapping[str, str], *, from_cache: bool = False
     ) -> AsyncGenerator[ItemT, None]:
-        """The objects of a list, with one page in memory at a time.
+        """Yield the objects of a list, with one page in memory at a time.
 
         `from_cache` spares etcd. The server's cache ignores the page size, so a list that is too large is requested again from etcd.
         """

@@ -34,7 +34,7 @@ from checks.secret_file import at_most_one
 from checks.tls_trust import TlsCheckOptions
 
 _SPARE_S = 0.5
-"""Every question keeps the deadline itself; this is for what comes after them."""
+"""Each request enforces the deadline itself. This is extra time for evaluating the results."""
 
 
 class CloudspaceOptions(TlsCheckOptions):
@@ -180,10 +180,10 @@ runners:
             self._was_complete = facts.ready >= facts.wanted or (self._was_complete and facts.ready > 0)
         return judge(reading)
 
-    # ------------------------------------------------------------ asking
+    # ------------------------------------------------------------ requests
 
     async def _ask_service(self, timeout_s: float, progress: Progress) -> Failure | None:
-        """Why the service is not well; None: it is, or there is none."""
+        """Return why `service_url` is unhealthy, or None if it is healthy or not configured."""
         if self.options.service_url is None:
             return None
         return await attempt(self.options.service_url, timeout_s, progress, self._get_service(self.options.service_url, progress))
@@ -197,7 +197,7 @@ runners:
     async def _ask_provider(self, timeout_s: float, progress: Progress) -> Known:
         return Known() if self.level is Level.LIVENESS else await self._provider.look(timeout_s, progress)
 
-    # ------------------------------------------------------------ putting together
+    # ------------------------------------------------------------ combining the results
 
     def _service_answers(self, failure: Failure | None) -> bool | None:
         if self.options.service_url is None or (failure is not None and not failure.is_conclusive):
@@ -208,11 +208,11 @@ runners:
         options = self.options
         found = None if isinstance(seen, Failure) else seen
         cluster = None if found is None else found.cluster
+        provider_region = known.facts.region if known.facts is not None else ""
+        cluster_region = cluster.region if cluster is not None else ""
         facts = CloudspaceFacts(
             name=options.cloudspace,
-            region=options.region
-            or (known.facts.region if known.facts is not None else "")
-            or (cluster.region if cluster is not None else ""),
+            region=options.region or provider_region or cluster_region,
             api_answers=self._cluster.has_responded or (isinstance(seen, Failure) and seen.reason is Reason.LOGIN),
             api_latency_s=None if found is None else found.latency_s,
             service_answers=self._service_answers(service_failure),
@@ -235,7 +235,7 @@ runners:
 
 
 def _finder(options: CloudspaceOptions) -> Callable[[], Access]:
-    """Returns a function that gives the cluster's address and credentials. A kubeconfig is read again when it has changed."""
+    """Return a function that loads the cluster's address and credentials. A kubeconfig is read again when it has changed."""
     if options.kubeconfig is not None:
         return ReloadingFile((options.kubeconfig,), partial(read_kubeconfig, options.kubeconfig, options.context)).get
     if options.url is not None:

@@ -125,8 +125,10 @@ class ClusterClient:
         return self._api is not None and (self._api.first_response is not None or self._api.was_throttled)
 
     async def poll(self, progress: Progress) -> Snapshot | Failure:
-        """Returns within `progress.timeout_s`. A cluster that is too large to be listed in that time is not down."""
-        self._api, target, timeout_s = None, self._auth.target, progress.timeout_s
+        """Poll the cluster within `progress.timeout_s`. A cluster that is too large to be listed in that time is not down."""
+        self._api = None
+        target = self._auth.target
+        timeout_s = progress.timeout_s
         result = await attempt(target, timeout_s, progress, self._poll_with_valid_credentials(progress))
         if isinstance(result, Failure) and result.reason is Reason.TIMEOUT and self.has_responded:
             return Failure(Reason.LOCAL, f"{target} responds, but the check did not finish within {timeout_s:g} s; raise `timeout`")
@@ -152,7 +154,7 @@ class ClusterClient:
         return Snapshot(cluster, api.first_response.took_s, credentials.ends(cluster.now_wall_s), credentials.source)
 
     async def _read_nodes(self, api: ApiSession) -> Cluster:
-        """Nodes are not read from the server's cache, which would hide a failure of etcd."""
+        """List the nodes. They are not read from the server's cache, which would hide a failure of etcd."""
         nodes: list[Node] = []
         async with aclosing(api.items("nodes", _NODES, {})) as items:
             async for item in items:
@@ -167,7 +169,10 @@ class ClusterClient:
         return Cluster(now_wall_s, counted, len(workers) - len(counted), region=regions.pop() if len(regions) == 1 else "")
 
     async def _add_pods(self, api: ApiSession, cluster: Cluster) -> Cluster:
-        """Pods are read from the server's cache. Otherwise it would fetch every pod of the cluster from etcd to apply the selector."""
+        """Add the unscheduled pods to `cluster`.
+
+        They are read from the server's cache. Otherwise it would fetch every pod of the cluster from etcd to apply the selector.
+        """
         pods: list[_Pod] = []
         async with aclosing(api.items("pods", _PODS, _UNSCHEDULED, from_cache=True)) as items:
             async for item in items:
@@ -213,7 +218,7 @@ def _age_s(pod: _Pod, now_wall_s: float) -> float:
 
 
 def _scheduling(pod: _Pod) -> _Condition | None:
-    """The scheduler's verdict, or None if it has not examined the pod."""
+    """Return the pod's PodScheduled condition, or None if the scheduler has not examined it."""
     return next((each for each in pod.status.conditions if each.type == "PodScheduled"), None)
 
 

@@ -13,11 +13,11 @@ from agent.toolkit.names import UnresolvedName, is_address
 from checks.network import LAST_KNOWN
 
 LOOKUP_S = 0.2
-"""For all names together: a name service that hangs must not hold up the look at a healthy server."""
+"""The deadline for all lookups together. A hung name service must not delay the poll of a healthy server."""
 
 
 async def members_at(addresses: Iterable[str], nodes: Mapping[tuple[str, int], str]) -> dict[str, str]:
-    """The member at each of these `host:port`; whoever is none is left out. `nodes`: which member has which address."""
+    """Return the member at each `host:port` in `addresses`, leaving out non-members. `nodes` maps addresses to members."""
     found = {address: nodes.get(_parts(address)) for address in addresses}
     if None in found.values():
         numbers = await _numbers_of(nodes)
@@ -26,7 +26,7 @@ async def members_at(addresses: Iterable[str], nodes: Mapping[tuple[str, int], s
 
 
 def strangers(addresses: Iterable[str], members: Mapping[str, str]) -> tuple[str, ...]:
-    """The others, for people. A program that only fetches a copy, as a backup does, listens nowhere: port 0."""
+    """Return the addresses that are not members, for display. A client that only fetches a snapshot, such as a backup, has port 0."""
     return tuple(sorted(address.removesuffix(":0") for address in addresses if address not in members))
 
 
@@ -36,7 +36,7 @@ def _parts(address: str) -> tuple[str, int]:
 
 
 async def _numbers_of(nodes: Mapping[tuple[str, int], str]) -> dict[tuple[str, int], str]:
-    """The same addresses as numbers, as far as their names lead anywhere now or did before."""
+    """Return `nodes` keyed by IP address, for the host names that resolve now or did before."""
     numbers: dict[tuple[str, int], str] = {}
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(LOOKUP_S):

@@ -29,7 +29,7 @@ async def ask_for_failover(settings: Sentinel, sentinels: tuple[str, ...]) -> st
         except ProbeFailed as failed:
             silent.append(failed.failure.sentence)
             continue
-        except OSError as error:  # a deadline is one, too
+        except OSError as error:  # this includes timeouts
             silent.append(explain_os_error(error, f"Sentinel {name}").sentence)
             continue
         if refused:
@@ -41,7 +41,10 @@ async def ask_for_failover(settings: Sentinel, sentinels: tuple[str, ...]) -> st
 
 
 async def _ask_one(settings: Sentinel, name: str) -> str:
-    """The Sentinel's refusal, or empty if a failover may be running. A request whose reply is lost must not be repeated elsewhere."""
+    """Request a failover from one Sentinel. Return its refusal, or "" if a failover may be running.
+
+    A request whose reply is lost must not be repeated on another Sentinel.
+    """
     host, port = host_and_port(name)
     target = target_at(host, port, tls=settings.tls is not None)
     is_sent = False

@@ -28,10 +28,10 @@ from agent.toolkit.waiting import wait_for_event
 log = structlog.get_logger()
 
 BLOCKED_S = 0.05
-"""The old master's host is dropping the address at this very moment: ask again soon."""
+"""The retry delay while another host still has the VIP. It is short, because the old master's host is probably removing it."""
 BLOCKED_LONG_S = 1.0
 SOON = 20
-"""So often; whoever answers for it then does not let go."""
+"""After this many fast retries, the other host is assumed to keep the VIP, and retries slow down."""
 FAILED_S = 0.5
 MAX_FAILED_HOOKS = 3
 
@@ -49,8 +49,8 @@ class Place:
 class SentinelFollower:
     """Manages the client routing and hooks of one group on this node.
 
-    `everything_points_here` is called once per epoch when all routing points to this node. `hooks_ended` receives the epoch, a success
-    message and an error message.
+    `on_routed` is called once per epoch when all routing points to this node. `on_hooks_finished` receives the epoch, a success message and
+    an error message.
     """
 
     def __init__(
@@ -82,7 +82,7 @@ class SentinelFollower:
     # ------------------------------------------------------------------ permission
 
     def take(self, verdict: Verdict) -> None:
-        """Follow this verdict from now on. Returns at once."""
+        """Act on this verdict from now on. This does not block."""
         was = (self._choice and self._choice.address, self._leader)
         self._choice = verdict.choice
         self._leader = verdict.leader
@@ -91,7 +91,7 @@ class SentinelFollower:
             self._changed.set()
 
     def left_s(self) -> float:
-        """How long this node may still count as the master's host. Raises ActionTooLate when it may not."""
+        """Return how long this node may still count as the master's host. Raises ActionTooLate if it no longer may."""
         if self._choice is None or self._leader != self._place.node:
             raise ActionTooLate("the Sentinels do not report this node as the master")
         left_s = self._place.hold_s - holder_elapsed_s(self._choice.dated, self._clock.now())
@@ -104,7 +104,7 @@ class SentinelFollower:
 
     @property
     def guard(self) -> Guard:
-        """Permission as long as this node is the master's host; no step is journaled, because nothing has to be resumed."""
+        """A guard that permits actions while this node is the master's host. No step is journaled, because nothing has to be resumed."""
         return Guard(self._permit)
 
     @property
@@ -116,17 +116,17 @@ class SentinelFollower:
             return False
         return True
 
-    # ------------------------------------------------------------------ keeping
+    # ------------------------------------------------------------------ reconciliation
 
     async def run(self) -> None:
-        """Until cancelled: bring everything where it belongs, and look again."""
+        """Reconcile the VIPs, endpoints and hooks with the verdict, until cancelled."""
         while True:
             self._changed.clear()
             pause_s = await self._settle()
             await wait_for_event(self._changed, pause_s)
 
     async def close(self) -> None:
-        """Touch nothing more. What stands falls by its lifetime, or an agent that comes back goes on with it."""
+        """Stop making changes. An assigned VIP expires with its lifetime, unless a restarted agent renews it."""
         if self._hooking is not None:
             self._hooking.cancel()
             await asyncio.gather(self._hooking, return_exceptions=True)
@@ -136,7 +136,7 @@ class SentinelFollower:
             await self.signposts.close()
 
     async def _settle(self) -> float:
-        """One pass; how long to wait for the next one."""
+        """Reconcile once, and return how long to wait before the next iteration."""
         choice = self._choice
         leads = self.leads
         if not leads and (choice is None or self._leader == self._place.node):
@@ -165,7 +165,7 @@ class SentinelFollower:
         return self._place.every_s
 
     async def _raise(self) -> bool:
-        """Whether somebody else still answers for any of it."""
+        """Renew and assign the VIPs. Return whether another host still responds on any of them."""
         if self.vips is None:
             return False
         await self.vips.renew(self.left_s)
@@ -177,7 +177,7 @@ class SentinelFollower:
         return False
 
     def _turn_signposts(self, epoch: int | None) -> None:
-        """Here in `epoch`; None: they are somebody else's."""
+        """Point the endpoints to this node in `epoch`, or stop managing them if it is None."""
         if self.signposts is None or epoch == self._led_epoch:
             return
         self._led_epoch = epoch
@@ -189,7 +189,7 @@ class SentinelFollower:
     # ------------------------------------------------------------------ hooks
 
     def _tell_hooks(self, choice: Choice | None, *, leads: bool) -> None:
-        """Each occasion once at least; who was never told `elected` is not told `defeated`."""
+        """Start the hooks that are due. They run at least once per change of role, and `defeated` runs only after `elected`."""
         told = self._remembered.told
         if leads and choice is not None:
             occasion = (HookRole.ELECTED, choice.epoch)
@@ -203,7 +203,7 @@ class SentinelFollower:
             self._hooking = asyncio.create_task(self._run_hooks(*occasion), name=f"hooks of {self._place.group}")
 
     async def _run_hooks(self, role: HookRole, epoch: int) -> None:
-        """In their order; a failure ends the run, and the next pass tries again."""
+        """Run the hooks of one role in order. A failure ends the run, and the next iteration tries again."""
         occasion = Occasion(self._place.group, epoch, Role(role.value), self._place.node)
         guard = self.guard if role is HookRole.ELECTED else Guard()
         try:
@@ -216,4 +216,4 @@ class SentinelFollower:
             self._hooks_ended(epoch, "", str(error))
         else:
             self._hooks_ended(epoch, f"ran the hooks for {role.value}", "")
-            self._changed.set()  # it may have become something else meanwhile
+            self._changed.set()  # the role may have changed meanwhile

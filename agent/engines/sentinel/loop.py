@@ -43,7 +43,7 @@ from checks.sentinel.facts import address_of
 
 RESTLESS = frozenset({SentinelSituation.SWITCHING, SentinelSituation.DISAGREED})
 RESTLESS_S = 0.1
-"""How often each Sentinel is asked while a failover is under way."""
+"""How often each Sentinel is polled during a failover."""
 BEGIN_S = 4.0
 """How long a request waits for an early refusal. The API's own deadline is longer."""
 STOP_S = 5.0
@@ -84,29 +84,29 @@ class SentinelLoop:
         self._routes: tuple[VipView, ...] = ()
         self._signposts: tuple[EndpointView, ...] = ()
         self._told_master = ""
-        """Its address. The same one after a silence is no change."""
+        """The address of the master that was logged last. The same master after an outage is not logged as a change."""
         self._news: tuple[str, Instant] | None = None
-        """Where the master went, and when the first Sentinel said so."""
+        """The address in the last +switch-master, and when the first Sentinel announced it."""
         self.servers = RedisServers({address: sentinel_of(of, name) for address, name in self._members.items()}, self.settings)
         self._requests: dict[str, StoredIntent] = {}
         self._switching: asyncio.Task[None] | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._writes: Writes | None = None
         self.judged: Callable[[Verdict], None] = lambda _: None
-        """Told each verdict; must not block."""
+        """Called with each verdict. It must not block."""
         self.drill_note: Callable[[], str] = lambda: ""
         """Names the drill that has interrupted the group, if any."""
 
-    # ------------------------------------------------------------------ life
+    # ------------------------------------------------------------------ lifecycle
 
     async def start(self) -> None:
-        """Begin to listen and to follow. Sentinels that are away hold nothing up."""
+        """Start to watch the Sentinels and to manage client routing. Unreachable Sentinels do not delay this."""
         loops = [*((watch.run, watch.view.name) for watch in self._watches), (self.follower.run, "follower")]
         self._tasks = [asyncio.create_task(run(), name=f"{self._group} {name}") for run, name in loops]
         self._tasks.append(start_loop(self.servers.run, f"{self._group} survey"))
 
     async def stop(self) -> None:
-        """End. What points here stays for what is left of its lifetime, so that a restart does not move it."""
+        """Stop the loop. Assigned VIPs stay for the rest of their lifetime, so that an agent restart does not move them."""
         if (switching := self._switching) is not None:
             await asyncio.wait({switching}, timeout=STOP_S)
             self._tasks.append(switching)
@@ -117,16 +117,16 @@ class SentinelLoop:
 
     @property
     def failed(self) -> BaseException | None:
-        """What ended one of the loops, if anything did: a bug."""
+        """The exception that ended one of the tasks, if any. It indicates a bug."""
         ended = (task for task in self._tasks if task.done() and not task.cancelled())
         return next((error for task in ended if (error := task.exception()) is not None), None)
 
     def wake(self) -> None:
-        """Ask every Sentinel now."""
+        """Poll every Sentinel now."""
         for watch in self._watches:
             watch.wake()
 
-    # ------------------------------------------------------------------ judging
+    # ------------------------------------------------------------------ evaluation
 
     @property
     def views(self) -> tuple[SentinelView, ...]:
@@ -138,14 +138,13 @@ class SentinelLoop:
         return self.verdict.situation in RESTLESS
 
     def has(self, node: str) -> bool:
-        """Whether the node is a member."""
         return node in self._members.values()
 
     def _judged(self, before: Choice | None) -> Verdict:
         return judge(self.views, self._members, before, self._clock.now())
 
     def _judge(self) -> None:
-        """A Sentinel has answered, or failed to."""
+        """Update the verdict after a Sentinel has replied or failed, and log what changed."""
         before = self.verdict
         self.verdict = self._judged(self.verdict.choice)
         self.follower.take(self.verdict)
@@ -160,11 +159,11 @@ class SentinelLoop:
         self.judged(after)
 
     def _pause_s(self) -> float:
-        """How long to leave a Sentinel alone now."""
+        """Return the current interval between two polls of a Sentinel."""
         return min(RESTLESS_S, self.settings.every) if self.is_restless or self._switching is not None else self.settings.every
 
     def _switched(self, sentinel: str, address: str) -> None:
-        """One says that the master has moved: the others are asked at once, too."""
+        """Log a +switch-master event, and poll all Sentinels at once."""
         if self._news is None or self._news[0] != address:
             self._news = address, self._clock.now()
             self._note(EventKind.SENTINEL_SPOKE, f"Sentinel {sentinel} announced +switch-master to {address}")
@@ -181,7 +180,7 @@ class SentinelLoop:
         self._audit.note(EventKind.COMMAND_FAILED if problem else EventKind.HOOKS_RUN, self._group, epoch, problem or done)
 
     def vips_changed(self, routes: tuple[VipView, ...]) -> None:
-        """Take how everything that follows the leader stands here."""
+        """Record the state of this node's VIPs, and log each change."""
         before = {route.name: route.state for route in self._routes}
         self._routes = routes
         for route in routes:
@@ -191,14 +190,14 @@ class SentinelLoop:
                 self._note(EventKind.ROUTE_CHANGED, f"{route.name}: {was.value if was else 'unknown'} -> {route.state.value}{why}")
 
     def take_signposts(self, signposts: tuple[EndpointView, ...]) -> None:
-        """Take how everything stands that sends clients to this node from elsewhere."""
+        """Record the state of the endpoints (DNS records and proxies) that point to this node."""
         self._signposts = signposts
 
     def _note(self, kind: EventKind, sentence: str) -> None:
         choice = self.verdict.choice
         self._audit.note(kind, self._group, None if choice is None else choice.epoch, sentence)
 
-    # ------------------------------------------------------------------ the face
+    # ------------------------------------------------------------------ status and API
 
     def _sight(self) -> SentinelSnapshot:
         left_s = self.follower.left_s() if self.follower.leads else None
@@ -219,22 +218,22 @@ class SentinelLoop:
         )
 
     def status(self) -> GroupStatus:
-        """The group as this node sees it now."""
+        """Return the group's status as this node sees it now."""
         sight = self._sight()
         now = self._clock.now()
         self._writes = step(self._writes, writes_of(sight, now))
         return status_of(sight, self._writes, now)
 
     def explain(self) -> Explanation:
-        """Whom Sentinel would choose now."""
+        """Explain which replica Sentinel would promote now."""
         return explanation_of(self._sight())
 
     def serves(self) -> ServesAs:
-        """As what this node's Redis may be used."""
+        """Return the roles in which this node's Redis may serve clients."""
         return serves_of(self._sight())
 
     def hear_of(self, sentence: str) -> None:
-        """A Sentinel's script says that something happened."""
+        """Log an event that a Sentinel's script reported, and poll all Sentinels."""
         self._note(EventKind.SENTINEL_SPOKE, sentence)
         self.wake()
 
@@ -266,7 +265,7 @@ class SentinelLoop:
         return identity
 
     def intent(self, identity: str) -> StoredIntent | None:
-        """A request that this agent has received since it started."""
+        """Return a request that this agent has received since it started, or None if it is unknown."""
         return self._requests.get(identity)
 
     async def _switch_over(self, identity: str, switchover: Switchover, begun: asyncio.Event) -> None:
@@ -291,7 +290,7 @@ class SentinelLoop:
 
 
 def members_of(configuration: Configuration, group: str) -> dict[str, str]:
-    """The node at each address, as the file writes it."""
+    """Return the member at each address, as written in the configuration."""
     of = configuration.groups[group]
     found: dict[str, str] = {}
     for node in of.members:

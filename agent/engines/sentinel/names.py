@@ -12,7 +12,7 @@ from agent.toolkit.names import LastKnown, UnresolvedName
 from checks.sentinel.facts import SentinelFacts
 
 PATIENCE_S = 0.3
-"""For all names of one answer: a name service that is away must not make a Sentinel silent."""
+"""The deadline for all names in one reply. An unavailable name service must not make a Sentinel look unreachable."""
 
 
 class MemberNames:
@@ -23,21 +23,21 @@ class MemberNames:
         self._resolver = resolver or LastKnown(patience_s=PATIENCE_S / 3)
 
     async def as_listed(self, facts: SentinelFacts) -> SentinelFacts:
-        """The same facts with the members' addresses as the file has them."""
+        """Return the same facts with the members' addresses as written in the configuration."""
         said = {facts.master, *(each.address for each in facts.instances)}
         listed = dict(zip(said, await asyncio.gather(*map(self.listed, said)), strict=True))
         instances = tuple(replace(each, address=listed[each.address]) for each in facts.instances)
         return replace(facts, master=listed[facts.master], instances=instances)
 
     async def listed(self, address: str) -> str:
-        """The member's address that leads to the same host and port; as it was said when there is none, or no name can be looked up."""
+        """Return the configured address that resolves to the same host and port, or `address` if there is none or the lookup fails."""
         if address in self._members:
             return address
         with contextlib.suppress(TimeoutError, ValueError):
             async with asyncio.timeout(PATIENCE_S):
                 host, port = host_and_port(address)
                 near = {member: name for member, (name, number) in self._members.items() if number == port}
-                meant, *theirs = await asyncio.gather(*map(self._addresses, (host, *near.values())))  # a lost name takes its time
+                meant, *theirs = await asyncio.gather(*map(self._addresses, (host, *near.values())))  # a failing lookup is slow
                 return next((member for member, found in zip(near, theirs, strict=True) if meant & found), address)
         return address
 

@@ -35,11 +35,11 @@ class SentinelReporter:
         self._leader: str | None = None
         self._epoch = 0
         self._unled: Instant | None = None
-        """Since when the master has been down or on its way elsewhere."""
+        """When the master went down or the failover began."""
         self._writing: set[asyncio.Task[None]] = set()
 
     def judged(self, verdict: Verdict) -> None:
-        """A verdict was reached. The first leader that it knows of is no change: nobody saw how that came about."""
+        """Record a failover if the verdict has a new leader. The first known leader is not a change, because no failover was observed."""
         now = self._clock.now()
         if verdict.situation is SentinelSituation.SWITCHING and self._unled is None:
             self._unled = now

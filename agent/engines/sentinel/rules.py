@@ -17,11 +17,11 @@ from agent.decision.situation import SentinelSituation
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 SPREAD_S = 5.0
-"""How long Sentinels may name different masters: the news of a failover takes 2 s at most to reach all of them."""
+"""How long Sentinels may report different masters. The result of a failover reaches all of them within 2 s."""
 
 
 REFUSAL_HOLDS_S = 300.0
-"""So long after a majority named a master, sentinels that refuse to answer still speak for it: time to mend a password file."""
+"""How long Sentinels that reject the agent still count for the last majority's master. This leaves time to fix a password file."""
 
 
 class Hearing(StrEnum):
@@ -29,7 +29,7 @@ class Hearing(StrEnum):
 
     ANSWERS = "answers"
     REFUSES = "refuses"
-    """Its host was reached, and there was no answer to the question: the process is gone, the login is wrong."""
+    """The host is reachable, but the query failed: the process is not running, or the login is wrong."""
     SILENT = "silent"
 
 
@@ -40,34 +40,34 @@ class RedisView:
     address: str
     is_down: bool
     is_linked: bool
-    """A replica's link to its master is up."""
+    """Whether a replica's link to its master is up."""
     priority: int
     offset_bytes: int
     heard_s: float
-    """Since its last good answer to that Sentinel."""
+    """The time since its last valid reply to that Sentinel."""
     is_stale: bool = False
     """Its link has been down for so long that Sentinel would not choose it."""
 
 
 @dataclass(frozen=True, slots=True)
 class SentinelView:
-    """The last report of one Sentinel. `asked` is when the query was sent, and `since` when it first reported this master."""
+    """The last report of one Sentinel. `queried_at` is when the query was sent, and `since` when it first reported this master."""
 
     name: str
     hearing: Hearing
     asked: Instant
     since: Instant
     problem: str = ""
-    """Why there is no answer."""
+    """Why the query failed."""
     master: str = ""
     epoch: int = 0
     is_down: bool = False
     is_failing_over: bool = False
     is_tilted: bool = False
     sentinels: int = 1
-    """All that it knows of."""
+    """The number of Sentinels that it knows of."""
     refusal: str = ""
-    """Why it could not have a failover agreed upon, in its own words."""
+    """Its own explanation of why it could not get a failover authorised."""
     instances: tuple[RedisView, ...] = ()
     announced_master: str = ""
     """`master` as the Sentinel spells it, which may differ from the configuration."""
@@ -75,13 +75,13 @@ class SentinelView:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The master that Sentinel has chosen. No other master can have been agreed on before `dated`."""
+    """The master that Sentinel has chosen. No other master can have been agreed on before `confirmed_at`."""
 
     address: str
     epoch: int
     dated: Instant
     agreed: Instant
-    """When a majority named it last."""
+    """When a majority last reported it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,18 +92,21 @@ class Verdict:
     sentence: str
     choice: Choice | None = None
     leader: str | None = None
-    """The member that `choice` is; None: there is none, or it is no member."""
+    """The member at the chosen address, or None if there is no choice or it is not a member."""
     obstacles: tuple[str, ...] = ()
     """Why Sentinel could not fail over right now."""
 
 
 def majority_of(sentinels: int) -> int:
-    """How many of them must agree."""
+    """Return how many Sentinels must agree."""
     return sentinels // 2 + 1
 
 
 def judge(views: tuple[SentinelView, ...], members: Mapping[str, str], before: Choice | None, now: Instant) -> Verdict:
-    """The verdict on all Sentinels that the file lists. `members`: the node at each address; `before`: the choice of the last verdict."""
+    """Return the verdict from all configured Sentinels.
+
+    `members` maps addresses to nodes, and `previous` is the choice of the last verdict.
+    """
     choice = choose(views, before, now)
     leader = None if choice is None else members.get(choice.address)
     obstacles = tuple(_obstacles(views, choice, members))
@@ -112,9 +115,10 @@ def judge(views: tuple[SentinelView, ...], members: Mapping[str, str], before: C
 
 
 def choose(views: tuple[SentinelView, ...], before: Choice | None, now: Instant) -> Choice | None:
-    """The master that a majority names; else the one of before, while nobody can have agreed on another.
+    """Return the master that a majority reports, or else the previous one as long as no other can have been elected.
 
-    A refusal speaks for it for REFUSAL_HOLDS_S only: a wrong password proves that there is no cut, but hides a failover all the same.
+    A Sentinel that rejects the agent counts for that master only for REJECTION_GRACE_S. A wrong password proves that there is no partition,
+    but it still hides a failover.
     """
     answers = [view for view in views if view.hearing is Hearing.ANSWERS]
     named = Counter(view.master for view in answers).most_common(1)
@@ -138,7 +142,7 @@ def choose(views: tuple[SentinelView, ...], before: Choice | None, now: Instant)
 
 
 def _named(views: tuple[SentinelView, ...], choice: Choice | None, leader: str | None, now: Instant) -> tuple[SentinelSituation, str]:
-    """The situation, the worst first, and its sentence."""
+    """Return the most severe situation that applies, and its message."""
     answers = [view for view in views if view.hearing is Hearing.ANSWERS]
     needed = majority_of(len(views))
     if len(answers) < needed:
@@ -163,7 +167,7 @@ def _named(views: tuple[SentinelView, ...], choice: Choice | None, leader: str |
 
 
 def _cautioned(answers: list[SentinelView], listed: int, agreed: str) -> tuple[SentinelSituation, str]:
-    """All agree on a member: what is wrong all the same."""
+    """Return the situation when all responding Sentinels report the same member. There may still be a warning."""
     refused = [view for view in answers if view.refusal]
     if len(answers) - len(refused) < majority_of(listed):
         return SentinelSituation.NO_QUORUM, f"{agreed}; a failover cannot be authorised: {refused[0].refusal}"
@@ -179,17 +183,17 @@ def _cautioned(answers: list[SentinelView], listed: int, agreed: str) -> tuple[S
     return SentinelSituation.AGREED, agreed
 
 
-# ------------------------------------------------------------------ what a failover would do now
+# ------------------------------------------------------------------ failover forecast
 
 
 def newest_of(views: tuple[SentinelView, ...], choice: Choice | None) -> SentinelView | None:
-    """The Sentinel whose sight of the instances counts: one that names the choice, and was asked last."""
+    """Return the view whose list of instances is used: the most recent one that reports the chosen master."""
     answers = [view for view in views if view.hearing is Hearing.ANSWERS and (choice is None or view.master == choice.address)]
     return max(answers, key=lambda view: (view.epoch, view.asked.boot_ns), default=None)
 
 
 def heirs(views: tuple[SentinelView, ...], choice: Choice | None, members: Mapping[str, str]) -> tuple[tuple[str, ...], dict[str, str]]:
-    """Members in the order in which Sentinel would choose them, and for the others why it would not."""
+    """Return the eligible members in the order in which Sentinel would choose them, and the reason for each ineligible one."""
     seen = newest_of(views, choice)
     replicas = {} if seen is None or choice is None else {each.address: each for each in seen.instances}
     rejected: dict[str, str] = {}
@@ -207,7 +211,7 @@ def heirs(views: tuple[SentinelView, ...], choice: Choice | None, members: Mappi
 
 
 def candidates(views: tuple[SentinelView, ...], master: str) -> tuple[str, ...]:
-    """The addresses of the replicas that any Sentinel could promote, including those that are not members."""
+    """Return the addresses of the replicas that any Sentinel could promote, including those that are not members."""
     replicas = (each for view in views if view.hearing is Hearing.ANSWERS and view.master == master for each in view.instances)
     return tuple(sorted({each.address for each in replicas if each.address != master and not _unfit(each)}))
 

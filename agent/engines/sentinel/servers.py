@@ -34,13 +34,13 @@ class RedisServers:
         self._members = members
         self._others = others
         self.access: dict[str, RedisAccess] = {}
-        """These digests have no secret key, so they must not leave this process."""
+        """The ACL users and modules of each server. These digests have no secret key, so they must not leave this process."""
         self.switchover_loss: dict[str, str] = {}
         """The last result of `check_switchover` for each server."""
 
     @asynccontextmanager
     async def session(self, address: str) -> AsyncIterator[RedisSession]:
-        """A new connection, because a failover closes the existing ones. Raises ActionError, also after TIMEOUT_S."""
+        """Open a new connection, because a failover closes the existing ones. Raises ActionError, also after TIMEOUT_S."""
         try:
             async with asyncio.timeout(TIMEOUT_S), connected(await in_thread(lambda: self._target(address))) as session:
                 yield session
@@ -75,7 +75,7 @@ class RedisServers:
             self.access[address] = RedisAccess(problem=clean(str(error)))
 
     async def check_switchover(self, address: str) -> str:
-        """Why a switchover from this server would lose writes, and the remedy. Empty if it would not."""
+        """Return why a switchover from this server would lose writes, and the remedy, or "" if it would not."""
         try:
             loss = await self._check_commands(address)
         except ActionError as error:
@@ -85,7 +85,10 @@ class RedisServers:
         return loss
 
     async def _check_commands(self, address: str) -> str:
-        """Redis rejects a forbidden or renamed command when it is queued. The transaction is never executed."""
+        """Test that the server supports and permits the commands of a switchover. Return why it is too old, or "".
+
+        Redis rejects a forbidden or renamed command when it is queued. The transaction is never executed.
+        """
         async with self.session(address) as session:
             version = (await session.info()).get("redis_version", "")
             if tuple(int(part) for part in version.split(".") if part.isdecimal()) < FIRST_WITH_WRITE_PAUSE:

@@ -18,7 +18,10 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class SentinelSnapshot:
-    """One node's view of the group. `members` maps addresses to nodes; `left_s` is how long this node still counts as the master's host."""
+    """One node's view of the group.
+
+    `members` maps addresses to nodes, and `remaining_s` is how long this node still counts as the master's host.
+    """
 
     group: str
     node: str
@@ -32,11 +35,11 @@ class SentinelSnapshot:
     switchover_loss: str = ""
     """Why a switchover from the current master would lose writes, and the remedy."""
     access: Mapping[str, RedisAccess] = field(default_factory=dict)
-    """By address."""
+    """The ACL users and modules of each server, by address."""
 
 
 def status_of(sight: SentinelSnapshot, writes: Writes, now: Instant) -> GroupStatus:
-    """The group's part of the document."""
+    """Return the group's part of the status document."""
     verdict = sight.verdict
     status = GroupStatus(
         name=sight.group,
@@ -78,7 +81,7 @@ def _warnings(sight: SentinelSnapshot) -> Iterator[str]:
 
 
 def writes_of(sight: SentinelSnapshot, now: Instant) -> Sighting:
-    """Whether the master that the sentinels name takes writes, as they see it."""
+    """Return whether the master accepts writes, according to the Sentinels."""
     master = next((member for member in _members(sight) if member.role is Role.LEADER), None)
     if master is None or master.state is ServiceState.UNKNOWN:
         return Sighting(None, now, sight.verdict.sentence, taken=None)
@@ -87,7 +90,10 @@ def writes_of(sight: SentinelSnapshot, now: Instant) -> Sighting:
 
 
 def _serving_s(sight: SentinelSnapshot) -> float | None:
-    """How long this node may count as the master's host and serve; None: it is not, or the sentinels do not reach its Redis."""
+    """Return how long this node may still serve as the master's host.
+
+    Return None if it is not the master's host, or the Sentinels cannot reach its Redis.
+    """
     seen = newest_of(sight.views, sight.verdict.choice)
     down = {each.address for each in seen.instances if each.is_down} if seen is not None else set()
     choice = sight.verdict.choice
@@ -111,7 +117,7 @@ def _sentinel(view: SentinelView, verdict: Verdict, now: Instant) -> SentinelSta
 def _members(sight: SentinelSnapshot) -> tuple[MemberStatus, ...]:
     seen = newest_of(sight.views, sight.verdict.choice)
     instances = {} if seen is None else {each.address: each for each in seen.instances}
-    return tuple(_member(sight, node, instances.get(address)) for address, node in sorted(sight.members.items(), key=lambda each: each[1]))
+    return tuple(_member(sight, node, instances.get(address)) for address, node in sorted(sight.members.items(), key=lambda item: item[1]))
 
 
 def _member(sight: SentinelSnapshot, node: str, redis: RedisView | None) -> MemberStatus:
@@ -157,7 +163,7 @@ def _problem(redis: RedisView | None, routes: tuple[VipView, ...], *, leads: boo
 
 
 def _witness(name: str) -> MemberStatus:
-    """It runs nothing here; whether its agent lives is not known to the others."""
+    """Return a witness's status. It runs no Redis, and the other nodes do not know whether its agent is running."""
     return MemberStatus(
         name=name,
         state=ServiceState.UNKNOWN,
@@ -173,7 +179,7 @@ def _witness(name: str) -> MemberStatus:
 
 
 def explanation_of(sight: SentinelSnapshot) -> Explanation:
-    """Whom Sentinel would choose now, and what is in its way."""
+    """Explain which replica Sentinel would promote now, and what would block a failover."""
     verdict = sight.verdict
     order, rejected = heirs(sight.views, verdict.choice, sight.members)
     return Explanation(
@@ -190,7 +196,7 @@ def explanation_of(sight: SentinelSnapshot) -> Explanation:
 
 
 def serves_of(sight: SentinelSnapshot) -> ServesAs:
-    """As what this node's Redis may be used: the master by Sentinel's choice while that lasts, a replica while its link is up."""
+    """Return the role in which this node's Redis may serve: leader while Sentinel's choice is valid, or replica while its link is up."""
     own = next((member for member in _members(sight) if member.name == sight.node), None)
     if _serving_s(sight) is not None:
         return ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the Sentinels report this node as the master")

@@ -28,9 +28,9 @@ from checks.redis.asking import PROBE_KEY
 PAUSE_S = 30.0
 CATCH_UP_S = 3.0
 SWITCHOVER_S = 60.0
-"""For the Sentinels to name a new master."""
+"""How long the Sentinels may take to report a new master."""
 SETTLE_S = 10.0
-"""For each of the steps after that."""
+"""The deadline of each step after that."""
 POLL_S = 0.02
 PING_BYTES = 14
 """A paused master still adds a PING to the replication stream, at most once a second."""
@@ -58,14 +58,14 @@ class StreamPosition:
     offset_bytes: int
 
     def is_reached_by(self, info: Mapping[str, str]) -> bool:
-        """Whether the server with this INFO has everything up to here. It may have been promoted since."""
+        """Return whether the server with this INFO has everything up to this position. It may have been promoted since."""
         if info.get("master_replid") == self.replication_id:
             return int(info["master_repl_offset"]) >= self.offset_bytes
         return info.get("master_replid2") == self.replication_id and int(info["second_repl_offset"]) > self.offset_bytes
 
 
 class Switchover:
-    """One switchover from the master at the address `old`."""
+    """One switchover away from the master at the address `old_master`."""
 
     def __init__(self, group: SentinelGroup, old: str, clock: Clock) -> None:
         self._group = group
@@ -76,7 +76,7 @@ class Switchover:
         self._loss = ""
         self._paused: Instant | None = None
         self._position: StreamPosition | None = None
-        """Of the last write before the pause."""
+        """The position of the last write before the pause."""
 
     async def begin(self) -> None:
         """Pause writes, and have a Sentinel start the failover. Raises CoordinationRefused if the master stays as it is."""
@@ -116,7 +116,7 @@ class Switchover:
         return StreamPosition(info["master_replid"], int(info["master_repl_offset"]))
 
     async def _await_replicas(self, position: StreamPosition) -> None:
-        """Sentinel chooses among the replicas, so each candidate must have the writes."""
+        """Wait until every candidate has reached `position`, because Sentinel may choose any of them."""
 
         async def check() -> None:
             for address in candidates(self._group.views, self._old):
@@ -164,7 +164,10 @@ class Switchover:
             raise ActionError("it is not a member of the group, so clients are not routed to it")
 
     async def _has_pause_held(self) -> bool:
-        """Any client may end a pause. If the old master cannot tell, only the time counts."""
+        """Return whether the old master has accepted no write since it was paused.
+
+        Any client may end a pause. If the old master's position cannot be read, only the elapsed time counts.
+        """
         assert self._paused is not None
         paused_s = holder_elapsed_s(self._paused, self._clock.now())
         with contextlib.suppress(ActionError):
@@ -175,13 +178,16 @@ class Switchover:
         return paused_s < PAUSE_S
 
     async def _demote(self, master: str) -> None:
-        """Clients are disconnected before the pause ends, so that they send their waiting writes to the new master."""
+        """Make the old master a replica of `master`.
+
+        Clients are disconnected before the pause ends, so that they send their waiting writes to the new master.
+        """
         async with self._servers.session(self._old) as session:
             await session.do("REPLICAOF", *host_and_port(master))
             await session.do("CLIENT", "KILL", "TYPE", "normal")
             await session.do("CLIENT", "KILL", "TYPE", "pubsub")
             await session.do("CLIENT", "UNPAUSE")
-            with contextlib.suppress(RedisRefused):  # as for Sentinel, a server need not have a writable file
+            with contextlib.suppress(RedisRefused):  # Sentinel does not require a writable configuration file either
                 await session.do("CONFIG", "REWRITE")
 
     async def _check_writable(self, address: str) -> None:

@@ -34,17 +34,18 @@ log = structlog.get_logger()
 
 SWITCHED = "+switch-master"
 CHANNELS = (SWITCHED, "+promoted-slave", "+failover-end", "+config-update-from", "+reset-master", "+odown", "-odown", "+tilt", "-tilt")
-"""What is worth a question at once."""
+"""The events that trigger an immediate poll."""
 UNREACHED = frozenset({Reason.TIMEOUT, Reason.UNREACHABLE, Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.LOCAL})
-"""Failures that leave open whether the host is beyond a cut."""
+"""Failures after which the host may be on the other side of a partition."""
 TIMEOUT_S = 1.0
-"""Deadline of a question, and of a connection with its first one."""
+"""The deadline of a query, and of connecting together with the first query."""
 
 
 class SentinelWatch:
-    """Watches one Sentinel of a group. `changed` is called after every reply and failure; `pause_s` returns the current polling interval.
+    """Watches one Sentinel of a group.
 
-    `switched` is called with the Sentinel's name and the new master's address when it publishes +switch-master.
+    `on_change` is called after every reply and failure, and `interval_s` returns the current polling interval. `on_switch` is called with
+    the Sentinel's name and the new master's address when it publishes +switch-master.
     """
 
     def __init__(
@@ -70,11 +71,11 @@ class SentinelWatch:
         self.view = SentinelView(name, Hearing.SILENT, self._asked, self._asked, "not queried yet")
 
     def wake(self) -> None:
-        """Ask it now."""
+        """Poll the Sentinel now."""
         self._woken.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Poll the Sentinel, and reconnect after each failure, until cancelled."""
         while True:
             try:
                 await self._converse()
@@ -87,14 +88,14 @@ class SentinelWatch:
             await self._rest(self._settings.every)
 
     async def _rest(self, pause_s: float) -> None:
-        """Until something is published, for `pause_s` at most. What comes while it is asked is not forgotten."""
+        """Wait for an event, for at most `interval_s`. An event that arrived during a query is not lost."""
         await wait_for_event(self._woken, pause_s)
         self._woken.clear()
 
-    # ------------------------------------------------------------------ one conversation
+    # ------------------------------------------------------------------ one connection
 
     async def _converse(self) -> None:
-        """Connect, subscribe, and ask again and again until that fails."""
+        """Connect, subscribe, and poll until that fails."""
         login = login_of(self._settings)
         context = context_of(self._settings.tls)
         progress = Progress(RunLog())
@@ -141,13 +142,16 @@ class SentinelWatch:
 
 
 def switched_to(text: object, master: str) -> str | None:
-    """The new address in the text of `+switch-master`: NAME, old host and port, new host and port. None: of another master."""
+    """Return the new address in a `+switch-master` message, or None if it is about another master.
+
+    The message consists of the master's name, the old host and port, and the new host and port.
+    """
     words = text.split() if isinstance(text, str) else []
     return address_of(words[3], words[4]) if len(words) == 5 and words[0] == master else None
 
 
 def view_of(facts: SentinelFacts, before: SentinelView, asked: Instant) -> SentinelView:
-    """What it said, as the core reads it. `before`: what it said last."""
+    """Convert a Sentinel's facts into the view that the rules use. `previous` is its last view."""
     return SentinelView(
         name=before.name,
         hearing=Hearing.ANSWERS,
@@ -167,7 +171,7 @@ def view_of(facts: SentinelFacts, before: SentinelView, asked: Instant) -> Senti
 
 
 def login_of(settings: Sentinel) -> Login:
-    """Without a password that can be read it is asked all the same: that shows whether its host is reached."""
+    """Return the login for the Sentinels, or an empty one if the password is unreadable. That query still tests reachability."""
     try:
         return Login(settings.user, secret_of("password_file", settings.password, settings.password_file))
     except ProbeFailed:
@@ -175,5 +179,5 @@ def login_of(settings: Sentinel) -> Login:
 
 
 def context_of(tls: TlsOptions | None) -> ssl.SSLContext | None:
-    """None without TLS. Raises ProbeFailed."""
+    """Return the TLS context, or None without TLS. Raises ProbeFailed."""
     return None if tls is None else context_for(tls.client_tls)

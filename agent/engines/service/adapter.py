@@ -46,17 +46,17 @@ log = structlog.get_logger()
 
 POLL_S = 0.01
 APPEARS_S = 1.0
-"""So long a start command that has ended, or systemd, may take until its processes work where they belong."""
+"""How long the processes may take to appear in their directory or cgroup, after a start command or systemd has returned."""
 VAIN_S = 0.5
-"""How long a fence that proves nothing takes at least: it is wanted again at once."""
+"""The minimum duration of a failed fence, because it is retried at once."""
 STUCK_BLOWS = 50
-"""So many blows that did not end it, a tenth of a second: what is paused where the kernel's own kill does not wake it Docker has to end."""
+"""After this many failed kill attempts (0.1 s), Docker is asked to kill the container. SIGKILL may not wake a paused one."""
 LOOKS = 3
-"""So many looks in a row that find nothing are the proof: one may miss a child whose parent was just ending."""
+"""This many consecutive empty scans prove that no process is left. One scan may miss a child whose parent was just exiting."""
 
 
 class ServiceAdapter:
-    """Controls the local instance. `place` identifies its processes; if it is None, only the health checks determine its state.
+    """Controls the local instance. `target` identifies its processes; if it is None, only the health checks determine its state.
 
     `container` is the container that it runs in, if any.
     """
@@ -73,57 +73,62 @@ class ServiceAdapter:
         self.guarded_as = Kind(place.kind) if place is not None and is_killed else Kind.ADDRESSES
         self.owner_uid = os.getuid() if place is None else place.uid
         self._is_ready = False
-        """It was made ready, and nothing has happened to it since."""
+        """Whether `start` has put it on standby, and nothing has happened to it since."""
         self._is_led: bool | None = None
-        """Whether this node was promoted; None: this life does not know. Of what runs everywhere its mark does."""
+        """Whether this node was promoted, or None if this agent process does not know.
+
+        With `runs: everywhere` the marker file then decides.
+        """
         self._may_come = section.unit is not None and not self._is_everywhere and self._is_marked()
-        """systemd may yet start it: a start did not end well, or an earlier life did not see its end."""
+        """Whether systemd may still start it, because a start failed or an earlier agent process did not see it finish."""
         self._fault = ""
-        """Why this node must not run it, as its last start found."""
+        """Why this node must not run the service, according to the last `start`."""
         self._has_checked_autostart = section.unit is None
         self._astray = ""
-        """Why nothing can prove it over: it lives, or may live, where no fence finds it. Only a new agent forgets that."""
+        """Why fencing cannot be confirmed: the service may be running where no fence finds it. Only an agent restart clears this."""
         self._begun: Instant | None = None
-        """When it was last started for the leader; None: it was told to end since."""
+        """When it was last started for a promotion, or None if it has been stopped or fenced since."""
         self._seen: tuple[tuple[int, int], ...] = ()
-        """Its processes at the last look since that start, each with when it began."""
+        """Its processes (pid, start time) at the last poll since that start."""
         self._children: list[subprocess.Popen[bytes]] = []
-        """What this life began and has not reaped: the last one may run."""
+        """The children that this agent process has started and not reaped. The last one may be running."""
         only_there = not self._is_everywhere
         self._health = Health(section.health, only_there, section.start_timeout, section.rest, section.failover_after)
 
-    # ------------------------------------------------------------------ facts
+    # ------------------------------------------------------------------ status
 
     def hear(self, check: str, status: Status, sentence: str) -> bool:
-        """Take what a check of the catalogue says; whether it is about this service."""
+        """Record the status of a check. Return whether the check concerns this service."""
         return self._health.hear(check, status, sentence)
 
     async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nobody is asked
+        """the service is not queried"""
         if self._container is not None:
             await self._container.look()
         runs = self._runs()
         if self._container is not None and not self._container.is_known and not runs:
             return ServiceView(ServiceState.UNKNOWN, position=NOWHERE, sealed=True, unwell=self._container.fault)
-        if self._astray:  # it counts as active, so that nobody else begins another one
+        if self._astray:  # it counts as active, so that no other node starts a second instance
             return ServiceView(ServiceState.PRIMARY, position=NOWHERE, sealed=True, unwell=self._astray)
         if self._is_led and not runs and not self._is_everywhere:
             self._is_led = False
             if self._is_young():
                 self._health.failed(self._clock.now(), "the service exited immediately after starting")
-        if self._may_come and not runs:  # it is fenced, and so called off
+        if self._may_come and not runs:  # this gets it fenced, which cancels the start job
             return ServiceView(
                 ServiceState.CRASHED, position=NOWHERE, sealed=True, sentence="systemd may still have a start job pending for the service"
             )
-        if runs is not self._is_everywhere:  # it ended by itself, or somebody started it
+        if runs is not self._is_everywhere:  # it exited by itself, or was started from outside
             self._is_ready = False
         is_active = runs and (not self._is_everywhere or self._leads())
-        state = ServiceState.PRIMARY if is_active else ServiceState.STANDBY if self._is_ready else ServiceState.DOWN
+        inactive_state = ServiceState.STANDBY if self._is_ready else ServiceState.DOWN
+        state = ServiceState.PRIMARY if is_active else inactive_state
         container = "" if self._container is None else self._container.unwell(is_active=is_active)
         unwell = self._fault or container or self._health.unwell(self._clock.now(), is_active=is_active)
         return ServiceView(
             state,
             position=NOWHERE,
-            sealed=True,  # nothing on this host makes it the leader's but an agent with the lease
+            sealed=True,  # only an agent that holds the lease activates it
             unwell=unwell,
             refuses_writes=unwell if is_active else "",
         )
@@ -166,16 +171,16 @@ class ServiceAdapter:
         return self._is_led
 
     def _is_marked(self) -> bool:
-        """A mark of another boot is none."""
+        """Return whether the marker file exists and was written since the last boot."""
         try:
             return self._mark.read_text(encoding="ascii") == boot_id()
         except OSError:
             return False
 
-    # ------------------------------------------------------------------ changes
+    # ------------------------------------------------------------------ actions
 
     async def start(self, guard: Guard) -> None:
-        """Stand by: what runs everywhere is started."""
+        """Put the service on standby. With `runs: everywhere`, this starts it."""
         if self._container is not None:
             await self._container.ask()
         else:
@@ -192,7 +197,7 @@ class ServiceAdapter:
         self._is_ready = True
 
     async def stop(self, guard: Guard) -> Position | None:
-        """Lead no more; what runs on the leader alone is stopped, by force when that takes too long."""
+        """Deactivate the service. With `runs: leader` it is stopped, and killed if that takes too long."""
         await guard.step("stop")
         self._forget()
         if self._is_everywhere:
@@ -200,7 +205,7 @@ class ServiceAdapter:
         try:
             async with asyncio.timeout(self._section.stop_timeout):
                 await self._ask_to_end()
-                while self._runs():  # noqa: ASYNC110 - nobody else could set an event
+                while self._runs():  # noqa: ASYNC110 - there is no event to wait for
                     await asyncio.sleep(POLL_S)
             if self._astray:
                 raise ActionError(self._astray)
@@ -210,6 +215,7 @@ class ServiceAdapter:
         return NOWHERE
 
     async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - always permitted, and no step is noted
+        """always permitted, and no step is journaled"""
         self._forget()
         if not self._is_everywhere:
             await self._kill(self._section.stop_timeout)
@@ -218,7 +224,7 @@ class ServiceAdapter:
         return NOWHERE
 
     async def follow(self, leader: str, guard: Guard) -> None:
-        """There is nothing to receive."""
+        """Do nothing, because there is no replication."""
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
         raise ActionError("a service without data cannot be rewound or reinitialised")
@@ -228,7 +234,7 @@ class ServiceAdapter:
         await guard.step("promote")
         if self._is_everywhere:
             self._is_led = True
-            with contextlib.suppress(OSError):  # a full disk: an agent that restarts then leads anew
+            with contextlib.suppress(OSError):  # on a full disk, a restarted agent just promotes again
                 self._mark.write_text(boot_id(), encoding="ascii")
         else:
             self._begun = self._clock.now()
@@ -246,20 +252,20 @@ class ServiceAdapter:
             raise
 
     async def seal(self, guard: Guard) -> None:
-        """It always is."""
+        """Do nothing, because the service is always sealed."""
 
     async def unseal(self, guard: Guard) -> None:
-        """Never asked for: what it does not save is gone with it, or there is no data."""
+        """Do nothing. This is never called, because the service has no data."""
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        """Nobody is waited for."""
+        """Do nothing, because there is no replication."""
 
     async def close(self) -> None:
-        """The service runs on."""
+        """Stop polling the container. The service keeps running."""
         if self._container is not None:
             await self._container.close()
 
-    # ------------------------------------------------------------------ its processes
+    # ------------------------------------------------------------------ processes
 
     def _forget(self) -> None:
         self._is_ready = self._is_led = False
@@ -268,11 +274,11 @@ class ServiceAdapter:
             self._unmark()
 
     def _unmark(self) -> None:
-        with contextlib.suppress(OSError):  # an agent that restarts then fences once more than it has to
+        with contextlib.suppress(OSError):  # a restarted agent then fences once more than necessary
             self._mark.unlink(missing_ok=True)
 
     async def _start(self) -> None:
-        """Until it runs and, where it has a port, answers there. Raises ActionError."""
+        """Start the service, and wait until it runs and accepts connections on its port, if it has one. Raises ActionError."""
         section = self._section
         rights = self._rights()
         if section.unit is not None:
@@ -302,24 +308,24 @@ class ServiceAdapter:
             await tell(command, self._section.start_timeout, {})
             return
         if not await asyncio.to_thread(is_known, unit):
-            raise ActionError("systemd is not responding")  # nothing was asked of it, so nothing may come
+            raise ActionError("systemd is not responding")  # no start was requested, so none can be pending
         try:
             self._mark.write_text(boot_id(), encoding="ascii")
         except OSError as error:
             raise ActionError(f"cannot write {self._mark}: {error.strerror}") from None
         try:
             await tell(command, self._section.start_timeout, {})
-        except BaseException:  # a fence that goes first cancels it
+        except BaseException:  # this includes cancellation by a fence
             self._may_come = True
             raise
         self._settle()
 
     async def _stop_unit(self, unit: str) -> None:
-        """Stopping it calls off a start that waits."""
+        """Stop the unit, which also cancels a pending start job."""
         try:
             await tell(("systemctl", "stop", unit), self._section.stop_timeout, {})
         except ActionError:
-            if not self._may_come or await asyncio.to_thread(may_come, unit):  # who may not stop it could not start it, either
+            if not self._may_come or await asyncio.to_thread(may_come, unit):  # a user who may not stop it could not start it either
                 raise
         self._settle()
 
@@ -328,23 +334,23 @@ class ServiceAdapter:
         self._unmark()
 
     async def _appears(self) -> bool:
-        """Whether it runs where it belongs; what a command or systemd began may need a moment to get there."""
+        """Return whether its processes are found. Those that a command or systemd started may need a moment to appear."""
         is_begun_by_others = self._section.start is not None or self._section.unit is not None
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(APPEARS_S if is_begun_by_others else 0):
-                while not self._runs():  # noqa: ASYNC110 - nobody else could set an event
+                while not self._runs():  # noqa: ASYNC110 - there is no event to wait for
                     await asyncio.sleep(POLL_S)
         return self._runs()
 
     async def _end_unseen(self) -> None:
-        """It was started and is not where a fence would find it: have it stopped. An empty place proves nothing then."""
-        if self._is_everywhere or self._container is not None:  # Docker's and the kernel's word together: it ended at once
+        """Stop a service that was started but is not where a fence would find it. Finding no process then proves nothing."""
+        if self._is_everywhere or self._container is not None:  # for a container, Docker and the kernel agree that it exited
             return
         try:
             await self._ask_to_end()
         except ActionError:
             self._lose()
-        if self._section.start is not None:  # systemd knows what it stops, and a program is our child; a command says what it likes
+        if self._section.start is not None:  # systemd knows what it stops, and a program is our child, but a command cannot be trusted
             self._lose()
 
     async def _ask_to_end(self) -> None:
@@ -355,11 +361,11 @@ class ServiceAdapter:
             await self._container.stop(section.stop_timeout)
         elif section.stop is not None:
             await tell(section.stop, section.stop_timeout, self._rights())
-        else:  # it may have been begun by an earlier life of this agent
+        else:  # an earlier agent process may have started it
             await asyncio.to_thread(terminate, self._pids() or tuple(child.pid for child in self._children))
 
     async def _kill(self, within_s: float) -> None:
-        """Until nothing of it is left. Raises ActionError when something is after `within_s`."""
+        """Kill the service's processes until none is left. Raises ActionError if any remain after `timeout_s`."""
         if self._place is None:
             return
         clean = blows = 0
@@ -383,7 +389,7 @@ class ServiceAdapter:
                 await self._container.settle_kill()
             if self._may_come:
                 await strike_during(self._place, self._ask_to_end())
-                await self._kill(within_s)  # what systemd had begun by then
+                await self._kill(within_s)  # kill whatever systemd had started by then
             if self._astray:
                 raise ActionError(self._astray)
         except ActionError:
@@ -395,7 +401,7 @@ class ServiceAdapter:
 
 
 def terminate(pids: tuple[int, ...]) -> None:
-    """SIGTERM to the first of them: the others are its children."""
+    """Send SIGTERM to the first process. The others are its children."""
     for pid in pids[:1]:
         try:
             os.kill(pid, 15)
@@ -404,14 +410,14 @@ def terminate(pids: tuple[int, ...]) -> None:
 
 
 def named(pids: tuple[int, ...]) -> Iterator[tuple[int, int]]:
-    """Each living one with when it began."""
+    """Yield the pid and start time of each process that still exists."""
     for pid in pids:
         with contextlib.suppress(OSError):
             yield pid, start_ticks(pid)
 
 
 def lives_elsewhere(process: tuple[int, int]) -> bool:
-    """Whether this very process, which is in its place no more, still works somewhere. One that is ending does not."""
+    """Return whether this process, which has left the service's directory, is still running. An exiting process is not."""
     pid, ticks = process
     try:
         return bool(Path(f"/proc/{pid}/cwd").readlink()) and start_ticks(pid) == ticks
@@ -420,7 +426,7 @@ def lives_elsewhere(process: tuple[int, int]) -> bool:
 
 
 def plain_service(configuration: Configuration, group: str, node: str) -> ServiceAdapter:
-    """The instance that `node` runs for `group`, as configured."""
+    """Build the adapter of the instance that `node` runs for `group`."""
     section = service_of(configuration.groups[group], node)
     folder = configuration.state_dir / node
     budget_s = configuration.groups[group].lease.fence_budget

@@ -19,17 +19,17 @@ from agent.watchdog.deadline import Kind, Target
 from agent.watchdog.places import may_kill, pids_of
 
 ANSWER_S = 2.0
-"""So long the engine may take for an answer."""
+"""The deadline of a request to Docker."""
 LOOK_S = 0.1
-"""So long a look at the service waits for it; then the engine's last word stands."""
+"""How long a poll of the service waits for Docker. After that, Docker's last reply is used."""
 ROOT = 0
-"""A container's processes count as root's: not everybody may kill them."""
+"""A container's processes are treated as root's, so killing them needs privileges."""
 NO_POLICY = frozenset({"", "no"})
 UNUSABLE = frozenset({ContainerState.DEAD, ContainerState.REMOVING})
 
 
 class ServiceContainer:
-    """One container, by name. `link` is the symbolic link to its control group; `is_alone` means that it runs only on the leader."""
+    """One container, by name. `link` is the symbolic link to its control group."""
 
     def __init__(self, name: str, engine: DockerEngine, link: Path, fence_budget_s: float, *, is_alone: bool) -> None:
         self.name = name
@@ -39,31 +39,31 @@ class ServiceContainer:
         self._is_alone = is_alone
         self._asking: asyncio.Task[None] | None = None
         self._seen: Container | None = None
-        """The engine's last word; None: it has said nothing in this life."""
+        """Docker's last reply, or None if this agent process has received none."""
         self._silence = ""
-        """Why it says nothing now."""
+        """Why the last request to Docker failed, or "" if it succeeded."""
         self._usurper = ""
-        """Why two containers count as this service."""
+        """The message if two containers count as this service."""
         self._elsewhere = ""
-        """Why the kernel does not show its processes here. Only a new agent forgets that."""
+        """Why the container's processes are not visible on this host. Only an agent restart clears this."""
         self._shown = ""
-        """The identity of the last container whose processes the kernel has shown here: without any, that one has ended."""
+        """The ID of the last container whose processes were visible here. If none is left, that container has exited."""
 
-    # ------------------------------------------------------------------ facts
+    # ------------------------------------------------------------------ status
 
     @property
     def is_known(self) -> bool:
-        """Whether the engine has said in this life which container has this name: before that an empty place proves nothing."""
+        """Whether Docker has reported which container has this name. Until then, an empty control group proves nothing."""
         return self._seen is not None
 
     @property
     def runs_unseen(self) -> bool:
-        """Whether it runs by the engine's word alone."""
+        """Whether Docker reports it as running although its processes are not visible here."""
         return bool(self._elsewhere) and self._seen is not None and self._seen.has_processes
 
     @property
     def fault(self) -> str:
-        """Why this node must not start it, and what to do, by the engine's last word; empty: it may."""
+        """Why this node must not start the container and what to do about it, according to Docker's last reply. Empty if it may."""
         name = self.name
         seen = self._seen
         if seen is None:
@@ -86,7 +86,7 @@ class ServiceContainer:
         return ""
 
     def unwell(self, *, is_active: bool) -> str:
-        """Why another member had better lead; empty: nothing. Without Docker what runs goes on running, and nothing can be started."""
+        """Return why another member should lead, or "". Without Docker a running container keeps running, but none can be started."""
         if self._seen is not None and self._seen.state is ContainerState.PAUSED:
             return f"container {self.name} is paused. To resume it, run: docker unpause {self.name}"
         if is_active and self._seen is None:
@@ -94,7 +94,7 @@ class ServiceContainer:
         return self._usurper or self.fault or ("" if is_active else self._silence)
 
     async def look(self) -> None:
-        """Ask the engine, and wait a moment for its answer."""
+        """Start a refresh in the background, and wait briefly for it."""
         if self._asking is None or self._asking.done():
             self._asking = asyncio.create_task(self._ask())
         await asyncio.wait({self._asking}, timeout=LOOK_S)
@@ -104,7 +104,7 @@ class ServiceContainer:
             await self.ask()
 
     async def ask(self) -> None:
-        """Have the engine's word of this moment, and the link point to where the container's processes are. Raises ActionError."""
+        """Inspect the container now, and point the link to its control group. Raises ActionError."""
         try:
             seen = await self.engine.look(self.name)
             if seen.state is not ContainerState.MISSING:
@@ -119,48 +119,48 @@ class ServiceContainer:
         self._silence = ""
 
     async def close(self) -> None:
-        """Ask no more."""
+        """Cancel a refresh that is in progress."""
         if self._asking is not None:
             self._asking.cancel()
             await asyncio.wait({self._asking})
 
-    # ------------------------------------------------------------------ changes
+    # ------------------------------------------------------------------ actions
 
     async def start(self, timeout_s: float) -> None:
-        """Start it where a fence will find it. Raises ActionError."""
+        """Start the container, and verify that a fence can find its processes. Raises ActionError."""
         await self.ask()
         if self.fault:
             raise ActionError(self.fault)
         if self._has_ended_unnoticed():
-            await self.engine.stop(self.name, timeout_s)  # it returns when the engine has heard of the end; before that it starts nothing
+            await self.engine.stop(self.name, timeout_s)  # waits until Docker notices the exit; it starts nothing before that
         await self.engine.start(self.name, timeout_s)
         await self.ask()
-        if self.fault:  # only now it shows where its processes are
+        if self.fault:  # only now is it known where its processes are
             await self.engine.kill(self.name)
             raise ActionError(self.fault)
 
     async def stop(self, grace_s: float) -> None:
-        """Its own stop signal, and SIGKILL after `grace_s`. Raises ActionError."""
+        """Stop the container with its stop signal, and with SIGKILL after `grace_s`. Raises ActionError."""
         await self.engine.stop(self.name, grace_s)
         await self.ask()
 
     async def settle_kill(self) -> None:
-        """After the kernel has killed what it found: what only the engine can end. Raises ActionError when it does not say so.
+        """Have Docker kill the container if killing its visible processes was not enough. Raises ActionError unless Docker confirms it.
 
-        That is one whose processes do not show here, and one that the engine would start again.
+        This applies to a container whose processes are not visible here, and to one that Docker would restart.
         """
         seen = self._seen
         if seen is not None and seen.restart_policy in NO_POLICY and not self._elsewhere:
             return
-        await strike_during(self.place, self.engine.kill(self.name))  # Docker spares, and waits for, what it is just starting again
+        await strike_during(self.place, self.engine.kill(self.name))  # Docker waits for a container that it is restarting
         await self.ask()
         if self.runs_unseen:
             raise ActionError(f"Docker reports that {self.name} is still running")
 
-    # ------------------------------------------------------------------ its place
+    # ------------------------------------------------------------------ control group
 
     async def _follow(self, seen: Container) -> None:
-        """Have the link point to the container's group; one that still holds processes of another container is not let go."""
+        """Point the link to the container's control group, unless the current one still has processes of another container."""
         here = self._link.readlink() if self._link.is_symlink() else None
         wanted = group_of_process(seen.pid, seen.identity) if seen.has_processes else None
         if wanted is not None:
@@ -184,17 +184,17 @@ class ServiceContainer:
             fresh.replace(self._link)
 
     def _has_ended_unnoticed(self) -> bool:
-        """Whether the engine's last word names a process that is gone: it hears of an end later than the kernel."""
+        """Return whether Docker's last reply names a process that is gone. Docker learns of an exit later than the kernel."""
         seen = self._seen
         return seen is not None and seen.has_processes and seen.identity == self._shown and not pids_of(self.place)
 
     async def _still_runs(self, seen: Container) -> bool:
-        """Whether it is the same process still: one that has just ended shows nowhere, either."""
+        """Return whether Docker still reports the same process. One that has just exited is not visible either."""
         return (await self.engine.look(self.name)).pid == seen.pid
 
 
 def container_of(section: Section, link: Path, fence_budget_s: float) -> ServiceContainer | None:
-    """The container that a service runs in, as configured; None: in none."""
+    """Return the container that the service is configured to run in, or None if there is none."""
     if section.container is None:
         return None
     engine = DockerEngine(section.docker_host, ANSWER_S)
@@ -202,7 +202,7 @@ def container_of(section: Section, link: Path, fence_budget_s: float) -> Service
 
 
 def group_of_process(pid: int, identity: str, proc: Path = Path("/proc")) -> Path | None:
-    """The control group of a container's first process; None: this host's process of that number is not the container's."""
+    """Return the control group of a container's main process, or None if this host's process with that pid is not the container's."""
     try:
         lines = (proc / str(pid) / "cgroup").read_text(encoding="utf-8").splitlines()
     except OSError:
@@ -212,7 +212,7 @@ def group_of_process(pid: int, identity: str, proc: Path = Path("/proc")) -> Pat
 
 
 def usual_group(seen: Container, *, has_systemd: bool) -> Path:
-    """Where Docker will put one that does not run: needed for the moment between its start and the first look at it."""
+    """Return the control group that Docker will use for a stopped container. It covers the time from its start to the next poll."""
     root = cgroup_root(MOUNTS)
     parent = seen.cgroup_parent
     if not has_systemd:

@@ -13,10 +13,10 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.base import Status
 
 YOUNG_S = 2.0
-"""How long after its start nothing is held against a service: it may not have read its configuration, and no check may have run since."""
+"""How long failing checks are ignored after a start. The service may not have read its configuration, and no check may have run since."""
 
 FEW = 3
-"""So many starts in a row fail before another member tries."""
+"""After this many consecutive failed starts, each further one doubles the hold-down time."""
 MOST_DOUBLINGS = 6
 
 
@@ -38,14 +38,14 @@ class Health:
     _was_well: bool = False
     _rests: tuple[Instant, str] | None = None
     _bouts: int = 0
-    """How often in a row it led and was unwell."""
+    """How many times in a row it became unhealthy while it was active."""
     _is_ill: bool = False
     _well_since: Instant | None = None
     _failed: tuple[Instant, str] | None = None
     _failures: int = 0
 
     def hear(self, check: str, status: Status, sentence: str) -> bool:
-        """Take a verdict; False when it is none of this service's. UNKNOWN is never down."""
+        """Record the status of a check. Return False if the check does not concern this service. UNKNOWN never counts as down."""
         if check not in self.checks:
             return False
         self._unhealthy.pop(check, None)
@@ -57,15 +57,16 @@ class Health:
         return True
 
     def started(self, now: Instant) -> None:
-        """The service was just started."""
+        """Record that the service was just started."""
         self._started = now
 
     def failed(self, now: Instant, sentence: str) -> None:
-        """It was to lead and did not come up. It rests as whoever was unwell, and longer each time after the first few."""
-        self._failed, self._failures = (now, sentence), self._failures + 1
+        """Record a failed start for a promotion. The node is then ineligible for `rest_s`, and for longer after repeated failures."""
+        self._failed = (now, sentence)
+        self._failures += 1
 
     def unwell(self, now: Instant, *, is_active: bool) -> str:
-        """Why another member had better lead; empty: nothing."""
+        """Return why another member should lead, or ""."""
         is_young = self._started is not None and observer_elapsed_s(self._started, now) < YOUNG_S
         said = "" if is_young else "; ".join(f"{name}: {self._unhealthy[name]}" for name in self.checks if name in self._unhealthy)
         self._unhealthy_since = (self._unhealthy_since or now) if said and (is_active or not self.only_active) else None
@@ -94,7 +95,8 @@ class Health:
             self._failures = 0
         self._was_well = self._was_well or self._healthy.issuperset(self.checks)
         if not said or (not self._was_well and observer_elapsed_s(self._active_since, now) < self.settle_s):
-            self._is_ill, self._well_since = False, self._well_since or now
+            self._is_ill = False
+            self._well_since = self._well_since or now
             if self._was_well and not said and observer_elapsed_s(self._well_since, now) >= self.rest_s:
                 self._bouts = 0
             return ""

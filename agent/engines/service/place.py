@@ -18,14 +18,14 @@ from agent.watchdog.places import may_kill, strike_place
 
 MOUNTS = Path("/proc/self/mountinfo")
 SYSTEMCTL_S = 1.0
-"""An agent that restarts waits for it once, before it renews."""
+"""A restarting agent waits this long at most once before it renews its lease."""
 ASKED = ("LoadState", "ControlGroup", "Slice", "User", "Restart")
 STRIKE_S = 0.01
-"""Between two blows while somebody else ends it."""
+"""The interval between two kill attempts while systemd or Docker stops the service."""
 
 
 def place_of(section: Section, fence_budget_s: float) -> Target | None:
-    """Where its processes are found: in its unit's cgroup, or by their working directory."""
+    """Return where the service's processes are found: in its unit's cgroup, or by their working directory."""
     return _place_by(section, fence_budget_s, _facts(section))
 
 
@@ -39,7 +39,10 @@ def _place_by(section: Section, fence_budget_s: float, facts: Mapping[str, str])
 
 
 def fault_of(section: Section, place: Target | None) -> str:
-    """Why this node must not run it, and what to do; empty: it may. `place`: where this agent and its watchdog look for it."""
+    """Return why this node must not run the service and what to do about it, or "" if it may.
+
+    `target` is where this agent and its watchdog expect its processes.
+    """
     try:
         rights_of(section.os_user)
     except ActionError as error:
@@ -62,7 +65,7 @@ def fault_of(section: Section, place: Target | None) -> str:
 
 
 def unit_fault(unit: str, facts: Mapping[str, str]) -> str:
-    """Why the unit cannot be used with `runs: leader`, or an empty string."""
+    """Return why the unit cannot be used with `runs: leader`, or ""."""
     if facts["LoadState"] == "not-found":
         return f"unit {unit} does not exist"
     if facts["Restart"] != "no":
@@ -71,7 +74,7 @@ def unit_fault(unit: str, facts: Mapping[str, str]) -> str:
 
 
 def autostart_of(section: Section) -> str:
-    """Why systemd would start a unit with `runs: leader` without a lease, or an empty string."""
+    """Return why systemd would start a unit with `runs: leader` without a lease, or ""."""
     unit = section.unit
     if unit is None or section.runs == "everywhere":
         return ""
@@ -90,18 +93,18 @@ def _facts(section: Section) -> Mapping[str, str]:
 
 
 def facts_of(unit: str) -> Mapping[str, str]:
-    """What systemd says of a unit; empty where it does not answer."""
+    """Return the unit's properties, or an empty mapping if systemd does not respond."""
     facts = _shown(unit, ASKED)
     return facts if set(ASKED) <= facts.keys() else {}
 
 
 def is_known(unit: str) -> bool:
-    """Whether systemd answers when it is asked for a unit."""
+    """Return whether systemd responds to a query about the unit."""
     return bool(_shown(unit, ("ActiveState",)))
 
 
 def may_come(unit: str) -> bool:
-    """Whether systemd may yet start a unit by itself: it is at it, a job waits, or it does not say."""
+    """Return whether systemd may still start the unit: it is activating, a job is queued, or systemd does not respond."""
     facts = _shown(unit, ("ActiveState", "Job"))
     return facts.get("ActiveState", "activating") == "activating" or bool(facts.get("Job"))
 
@@ -116,7 +119,10 @@ def _shown(unit: str, asked: tuple[str, ...]) -> Mapping[str, str]:
 
 
 async def strike_during(place: Target, ending: Coroutine[Any, Any, object]) -> None:
-    """Kill what shows there until somebody else, who may be just starting it, has ended it for good. Raises as that one does."""
+    """Keep killing the target's processes until `stopping` completes, and propagate its exception.
+
+    systemd or Docker may be starting the service at that moment.
+    """
     task = asyncio.create_task(ending)
     try:
         while not task.done():
@@ -128,9 +134,9 @@ async def strike_during(place: Target, ending: Coroutine[Any, Any, object]) -> N
 
 
 def cgroup_of(unit: str, mounts: Path, facts: Mapping[str, str]) -> Path:
-    """Where systemd keeps a unit; without its word, where it puts one that does not say otherwise (`Slice=`).
+    """Return the unit's control group. If systemd reports none, return the default for the unit's slice.
 
-    `mounts`: what this process sees mounted; version 2 may lie below version 1.
+    `mounts` is this process's mountinfo, because cgroup v2 may be mounted below v1.
     """
     root = cgroup_root(mounts)
     template, at, _ = unit.partition("@")
@@ -141,19 +147,19 @@ def cgroup_of(unit: str, mounts: Path, facts: Mapping[str, str]) -> Path:
 
 
 def cgroup_root(mounts: Path) -> Path:
-    """Where control groups of version 2 are mounted, by this process' mountinfo."""
+    """Return the mount point of cgroup v2, from this process's mountinfo."""
     lines = (line.split(" - ") for line in mounts.read_text(encoding="utf-8").splitlines())
     return next((Path(place.split()[4]) for place, kind in lines if kind.startswith("cgroup2 ")), Path("/sys/fs/cgroup"))
 
 
 def slice_folder(root: Path, name: str) -> Path:
-    """Where systemd keeps a slice: `a-b.slice` is in `a.slice`, and `-.slice` is the root."""
+    """Return the control group of a systemd slice: `a-b.slice` is in `a.slice`, and `-.slice` is the root."""
     words = name.removesuffix(".slice").split("-")
     return root.joinpath(*(f"{'-'.join(words[: end + 1])}.slice" for end in range(len(words)) if any(words)))
 
 
 def _owner(section: Section) -> int:
-    """A user that is not there owns nothing: `fault_of` says so."""
+    """Return the uid of `os_user`, or the agent's if that user does not exist. `start_error_of` reports the missing user."""
     try:
         return rights_of(section.os_user).get("user", os.getuid())
     except ActionError:
@@ -161,7 +167,7 @@ def _owner(section: Section) -> int:
 
 
 def _uid_of(user: str) -> int:
-    """Of a unit's `User=`. Whom nobody knows yet (`DynamicUser=`) counts as root: not everybody may kill it."""
+    """Return the uid of a unit's `User=`. An unknown user (`DynamicUser=`) counts as root, so killing it needs privileges."""
     if user.isdecimal():
         return int(user)
     try:

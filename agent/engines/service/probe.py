@@ -23,7 +23,7 @@ from checks.network import LastKnownResolver, ProbeFailed, Progress
 from checks.tcp import reach
 
 OURS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.EADDRNOTAVAIL, errno.EACCES, errno.EPERM})
-"""Errors that say something of this host, and nothing of the one that was asked. The way there may have gone with that one's host."""
+"""Errors that are about this host, not the probed one. A missing route is not among them: it may have gone down with that host."""
 LEADS = 200
 DOES_NOT = 503
 
@@ -42,7 +42,7 @@ class ServiceProbe:
         self._group = group
 
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
-        """True, False, or None when it cannot be told; and a sentence."""
+        """Return whether the member's instance is active (None if that is unknown), and a message."""
         if node not in self._urls:
             return None, f"{node} is not a member of group {self._group} in this node's configuration"
         port = self._ports[node]
@@ -54,12 +54,12 @@ class ServiceProbe:
         try:
             async with asyncio.timeout(timeout_s):
                 await reach(self._hosts[node], port, timeout_s, progress, look)
-        except (ProbeFailed, OSError) as error:  # a timeout is one, too
+        except (ProbeFailed, OSError) as error:  # this includes timeouts
             return _silent(f"{node} on port {port}", error, progress)
         return look.qualify(f"{node} accepts connections on port {port}")
 
     async def _ask_agent(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
-        """One connection a question: a connection that was cut says nothing about a new one."""
+        """Ask the member's agent whether it is the leader. Each probe uses a new connection, because a broken old one proves nothing."""
         look = LastKnownResolver()
         progress = Progress(RunLog())
         try:
@@ -69,7 +69,7 @@ class ServiceProbe:
                 session.head(self._urls[node], allow_redirects=False) as answer,
             ):
                 status = answer.status
-        except (aiohttp.ClientSSLError, aiohttp.ServerFingerprintMismatch) as error:  # it is there, and certificates are no service
+        except (aiohttp.ClientSSLError, aiohttp.ServerFingerprintMismatch) as error:  # the agent is up; only TLS failed
             return None, f"the TLS connection to the agent of {node} failed ({type(error).__name__})"
         except (ProbeFailed, aiohttp.ClientError, OSError) as error:
             return _silent(f"the agent of {node}", error, progress)
@@ -81,7 +81,7 @@ class ServiceProbe:
 
 
 def _silent(who: str, error: Exception, progress: Progress) -> tuple[bool | None, str]:
-    """What it means that there was no answer: nothing where that may be this host's own fault."""
+    """Return the result of a probe that got no response: None if this host may be at fault, and otherwise False."""
     if progress.ours is not None:
         return None, f"cannot probe {who}: its name cannot be resolved"
     words = (error.strerror if isinstance(error, OSError) else None) or type(error).__name__

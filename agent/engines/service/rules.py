@@ -13,7 +13,7 @@ from agent.decision.lease import LeaseRecord, Position
 from agent.decision.view import MemberView, ServiceView
 
 NOWHERE = Position(1, 0)
-"""The position of every member, always."""
+"""The position that every member always has."""
 
 
 class ServiceEngine:
@@ -23,17 +23,17 @@ class ServiceEngine:
     survives_a_crash = True
 
     def is_recoverable(self, lsn: int) -> bool:
-        """There is no data."""
+        """Return False, because there is no data."""
         del lsn
         return False
 
     def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:  # noqa: ARG002
-        """There is nothing to differ in."""
+        """Return FOLLOW, because a member without data cannot diverge."""
         return Rejoin.FOLLOW
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:  # noqa: ARG002
-        """Nobody's history is another one."""
+        """Return "", because a member without data cannot diverge."""
         return ""
 
     def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
-        """There is nothing to lose."""
+        """Report no loss, because there is no data."""

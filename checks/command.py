@@ -25,10 +25,10 @@ ERRORS_LIMIT_BYTES = 16 << 20
 _ERRORS_KEPT_BYTES = 64 << 10
 """Only the end of standard error is kept."""
 KEPT_ENVIRONMENT = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
-"""What a command gets of the agent's own environment."""
+"""The variables that a command inherits from the agent's environment."""
 
 ENDS_S = 1.0
-"""For one that was killed."""
+"""How long to wait for a killed command to exit."""
 
 Command = Annotated[tuple[str, ...], Field(min_length=1, max_length=256)]
 """A program and its arguments, as a list."""
@@ -44,16 +44,16 @@ class Ended:
 
     @property
     def last_words(self) -> str:
-        """The last line of its errors."""
+        """The last line of standard error."""
         return clean((self.errors.decode("utf-8", "replace").strip().splitlines() or [""])[-1], 120)
 
 
 async def output_of(
     known_as: str, command: tuple[str, ...], environment: Mapping[str, str], progress: Progress, *, fault: Reason = Reason.LOCAL
 ) -> bytes:
-    """What it printed, if it ended well. ProbeFailed with a sentence about `known_as`; the caller keeps the deadline.
+    """Run a command and return its standard output. Raises ProbeFailed unless it exits with 0. The caller enforces the deadline.
 
-    `fault`: whose it is that it fails or does not end.
+    `description` names the command in messages, and `failure_reason` is the reason to report if it fails or times out.
     """
     ended = await run_command(known_as, command, environment, progress, fault=fault)
     if ended.code != 0:
@@ -65,7 +65,7 @@ async def output_of(
 async def run_command(
     known_as: str, command: tuple[str, ...], environment: Mapping[str, str], progress: Progress, *, fault: Reason = Reason.LOCAL
 ) -> Ended:
-    """Run it to its end. ProbeFailed when it cannot be run or prints too much; the caller keeps the deadline."""
+    """Run a command to completion. Raises ProbeFailed if it cannot be run or prints too much. The caller enforces the deadline."""
     progress.enter(f"running {known_as}", ours=fault if fault in OURS else None)
     kept = {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ}
     pipe = asyncio.subprocess.PIPE
@@ -90,7 +90,7 @@ async def run_command(
         for descriptor in (1, 2):
             if (reading := transport.get_pipe_transport(descriptor)) is not None:
                 reading.close()
-        with suppress(TimeoutError):  # one that hangs in the kernel, as on a dead share, ends when that lets it
+        with suppress(TimeoutError):  # a process that hangs in the kernel, as on a dead NFS mount, cannot exit yet
             async with asyncio.timeout(ENDS_S):
                 await collector.ended.wait()
     if collector.excess:
@@ -101,7 +101,7 @@ async def run_command(
 
 
 class _Collector(asyncio.SubprocessProtocol):
-    """Reads both pipes all the time, so that the command never blocks on a full one."""
+    """Reads both pipes continuously, so that the command never blocks on a full one."""
 
     def __init__(self) -> None:
         self.output = bytearray()

@@ -27,7 +27,7 @@ from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import TlsCheckOptions
 
 SLOW_RAFT_MULTIPLIER = 5
-"""Consul's default: made for small machines; an election then takes seconds. Production is 1."""
+"""Consul's default, which suits small machines but makes an election take seconds. Production systems use 1."""
 _HEARTBEAT_S = 1.0
 """Raft's heartbeat timeout at multiplier 1."""
 T = TypeVar("T")
@@ -97,7 +97,7 @@ class ConsulFacts(Facts):
     """The measurements of one server. Values that were not requested or may not be read are None."""
 
     leader: str
-    """Its address; empty: none is seen."""
+    """The leader's address, or empty if the server knows none."""
     peers: tuple[str, ...] = ()
     autopilot: Autopilot | None = None
     read_latency_s: float | None = None
@@ -175,7 +175,7 @@ consul:
             return self._judge(ConsulFacts(leader, peers, autopilot, latency_s, await _raft_multiplier(session)))
 
     async def _read(self, session: HttpSession) -> float:
-        """How long a read takes that the leader confirms with a majority."""
+        """Return the duration of a consistent read, which the leader confirms with a majority."""
         answer = await session.get(f"/v1/kv/{quote(self.options.read_key)}?consistent")
         _judge_code(answer, session.name, also=404)
         return answer.took_s
@@ -210,7 +210,7 @@ consul:
 
 
 async def _leader(session: HttpSession) -> str:
-    """The leader's address; empty: none is seen. A server without a leader may also answer 500 and say so."""
+    """Return the leader's address, or "" if there is none. A server without a leader may also report that with HTTP 500."""
     answer = await session.get("/v1/status/leader")
     if answer.code == 500 and "leader" in answer.text.lower():
         return ""
@@ -218,7 +218,7 @@ async def _leader(session: HttpSession) -> str:
 
 
 async def _raft_multiplier(session: HttpSession) -> float | None:
-    """From the agent's own configuration; None where it may not be read, or the agent is no server."""
+    """Return raft_multiplier from the agent's configuration, or None if that may not be read or the agent is not a server."""
     answer = await session.get("/v1/agent/self")
     if answer.code != 200:
         return None
@@ -237,7 +237,7 @@ def _parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str, also: int =
 
 
 def _judge_code(answer: HttpResponse, name: str, also: int = 200) -> None:
-    """ProbeFailed unless it answered 200 or `also`."""
+    """Raise ProbeFailed unless the status is 200 or `also_accepted`."""
     if answer.code in {200, also}:
         return
     words = clean(answer.text, 120)

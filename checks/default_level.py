@@ -1,4 +1,4 @@
-"""Lets the storage, HTTP and Traefik checks tell that their level was not configured, and lets Traefik's fall back to liveness."""
+"""Lets the storage, HTTP and Traefik checks know that their level was not configured, and lets Traefik's fall back to liveness."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _REJECTIONS = frozenset({Cause.PERMISSION_DENIED, Cause.ENDPOINT_NOT_FOUND, Caus
 
 
 class DefaultLevelOptions(CheckOptions):
-    """Options that record whether the check has its type's default level. A reload notices the change, as of any other option."""
+    """Options that record whether the check has its type's default level. A reload notices a change of it like any other option."""
 
     _has_default_level: bool = PrivateAttr(default=False)
 
@@ -28,7 +28,7 @@ class DefaultLevelOptions(CheckOptions):
         return self._has_default_level
 
     def at_default_level(self) -> Self:
-        """A copy for a check without a configured level."""
+        """Return a copy for a check without a configured level."""
         options = self.model_copy()
         options._has_default_level = True  # noqa: SLF001 - of the same class
         return options

@@ -44,7 +44,7 @@ def _name(value: str) -> str:
 
 
 def _place(server: str) -> tuple[str, int]:
-    """ADDRESS, ADDRESS:PORT or [IPV6]:PORT: a name server that has to be looked up first would prove nothing."""
+    """Parse ADDRESS, ADDRESS:PORT or [IPV6]:PORT. A name is rejected, because a server that must be looked up first proves nothing."""
     host, port = (server, PORT) if server.count(":") != 1 and not server.startswith("[") else split_address(server)
     try:
         return ip_address(host).compressed, port
@@ -171,7 +171,7 @@ async def _query(name: str, kind: dns.rdatatype.RdataType, host: str, port: int,
 
 
 async def _exchange(query: dns.message.Message, host: str, port: int, timeout_s: float) -> dns.message.Message:
-    """The first response to any attempt. Earlier attempts keep waiting, because the server may only be slow."""
+    """Return the first response to any attempt. Earlier attempts keep waiting, because the server may only be slow."""
 
     async def send(attempt: int) -> dns.message.Message:
         await asyncio.sleep(attempt * min(timeout_s / ATTEMPTS, LONGEST_RESEND_DELAY_S))
@@ -195,7 +195,7 @@ def _nxdomain(name: str, host: str) -> str:
 
 
 def judge(options: DnsOptions, facts: DnsFacts, failures: Iterable[str]) -> Result:
-    """The result for the addresses that were found, despite `failures`. Pure."""
+    """Return the result for the addresses that were found despite `failures`. Pure."""
     found = facts.addresses
     has = f"{options.name} resolves to {', '.join(found) or 'no address'}"
     if not found:

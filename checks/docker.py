@@ -92,14 +92,14 @@ shop-container:
         except ActionError as error:
             return _engine_failure(error).result()
         before = found.restarts if self._restarts is None else self._restarts
-        if found.state is ContainerState.RUNNING:  # then it is told
+        if found.state is ContainerState.RUNNING:  # restarts are reported only while it is running
             self._restarts = found.restarts
         finding = judge(self.options, self.level, found, found.restarts - before)
         return finding.result(DockerFacts(found.state.value, found.health, found.restarts, found.image))
 
 
 def _engine_failure(error: ActionError) -> Finding:
-    """Containers stop with their engine, unless it has `live-restore`."""
+    """Return the finding for a failed request. A stopped engine raises an alert, because its containers stop without `live-restore`."""
     sentence = clean(str(error))
     if isinstance(error.__context__, aiohttp.ClientConnectorError):
         finding = explain_client_error(error.__context__, "Docker").failure.finding
@@ -109,7 +109,7 @@ def _engine_failure(error: ActionError) -> Finding:
 
 
 def judge(options: DockerOptions, level: Level, found: Container, restarted: int) -> Finding:
-    """What its state means. `restarted`: how often it was since the last look. Pure."""
+    """Return the finding for a container's state. `new_restarts` is the number of restarts since the last run. Pure."""
     name = options.container
     if found.state is ContainerState.PAUSED:
         return alert_only(Cause.PAUSED, f"{name} is paused. To resume it, run: docker unpause {name}")
@@ -127,7 +127,9 @@ def judge(options: DockerOptions, level: Level, found: Container, restarted: int
 
 
 def _how_it_ended(found: Container) -> str:
-    return " (killed, out of memory)" if found.is_out_of_memory else f" (exit code {found.exit_code})" if found.exit_code else ""
+    if found.is_out_of_memory:
+        return " (killed, out of memory)"
+    return f" (exit code {found.exit_code})" if found.exit_code else ""
 
 
 def _deep(options: DockerOptions, found: Container, restarted: int) -> Iterator[Finding]:

@@ -24,7 +24,7 @@ from checks.findings import Cause, degraded, healthy, unhealthy, unknown
 from checks.network import Progress, Reason, TargetCheck
 
 MOST = 100
-"""Measures of one run that are kept."""
+"""The number of performance data items that are kept from one run."""
 _MEASURE = re.compile(
     # The lookbehinds and possessive quantifiers keep the search linear: a label is only tried from its first character.
     r"(?:(?<!')'((?:[^']++|'')*+)'|(?<![^\s='])([^\s=']++))"
@@ -44,7 +44,7 @@ class Measure:
 
 
 def measures_in(text: str) -> tuple[Measure, ...]:
-    """All that the text has, in its order."""
+    """Return the first MAX_MEASURES items of performance data in the text, in order."""
     return tuple(measure for measure, _ in zip(_found(text), range(MOST), strict=False))
 
 
@@ -58,7 +58,7 @@ def _found(text: str) -> Iterator[Measure]:
 
 
 _PROBLEMS = {1: degraded, 2: unhealthy, 3: unknown}
-"""By exit code."""
+"""The function that builds the finding for each non-zero exit code."""
 _UNITS: Mapping[str, tuple[Unit, float]] = {
     "%": (Unit.RATIO, 0.01),
     **{symbol: (Unit.SECONDS, 1000.0**-power) for power, symbol in enumerate(("s", "ms", "us", "ns"))},

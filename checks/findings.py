@@ -104,7 +104,7 @@ class Finding(NamedTuple):
     is_alert_only: bool = False
 
     def result(self, facts: Facts | None = None) -> Result:
-        """The result of a run that found nothing else."""
+        """Return the result of a run that found nothing else."""
         return conclude((self,), self.sentence, facts)
 
 
@@ -121,7 +121,7 @@ def unhealthy(cause: Cause, sentence: str) -> Finding:
 
 
 def alert_only(cause: Cause, sentence: str) -> Finding:
-    """Unhealthy, but no reason for an automatic action; see `Result.is_alert_only`."""
+    """Return a finding that is unhealthy, but no reason for an automatic action. See `Result.is_alert_only`."""
     return Finding(Status.UNHEALTHY, sentence, cause, is_alert_only=True)
 
 
@@ -130,12 +130,12 @@ def unknown(cause: Cause, sentence: str) -> Finding:
 
 
 def worst_first(findings: Iterable[Finding]) -> list[Finding]:
-    """Findings of the same status keep their order."""
+    """Sort findings by severity. Those of the same status keep their order."""
     return sorted(findings, key=lambda finding: _WORST_FIRST.index(finding.status))
 
 
 def conclude(findings: Iterable[Finding], sentence: str, facts: Facts | None = None) -> Result:
-    """A result with the worst status of the findings and all their causes. Without findings it is healthy."""
+    """Return a result with the worst status of the findings and all their causes. Without findings it is healthy."""
     ordered = worst_first(findings)
     causes = tuple(dict.fromkeys(finding.cause.value for finding in ordered if finding.cause is not None))
     status = ordered[0].status if ordered else Status.HEALTHY
@@ -144,5 +144,5 @@ def conclude(findings: Iterable[Finding], sentence: str, facts: Facts | None = N
 
 
 def joined(findings: Iterable[Finding]) -> str:
-    """The messages of the findings as one line."""
+    """Return the messages of the findings as one line."""
     return "; ".join(finding.sentence for finding in findings)

@@ -22,7 +22,7 @@ from checks.network import Progress, TargetCheck
 from checks.tls_trust import DAY_S, TlsCheckOptions, time_left
 
 BODY_LIMIT_BYTES = 1 << 20
-"""How much of an answer is searched for `expect_text`; the rest is not read."""
+"""How much of a response is searched for `expect_text`. The rest is not read."""
 
 
 def _header_names(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
@@ -103,7 +103,7 @@ web:
 
     async def _ask(self, progress: Progress) -> Result:
         options = self.options
-        # Nothing of the body matters when no text is expected: it is not waited for.
+        # Without `expect_text` the body does not matter, so it is not waited for.
         limit_bytes = 0 if options.expect_text is None else BODY_LIMIT_BYTES
         answer = await self._request.send(progress, limit_bytes)
         facts = HttpFacts(answer.code, len(answer.body), answer.took_s, answer.certificate_expires_wall_s)

@@ -24,9 +24,9 @@ from checks.network import RESOLVER, ProbeFailed, Progress, Reason, Resolver, ex
 from checks.tls_trust import context_for, explain_certificate, explain_handshake
 
 BODY_LIMIT_BYTES = 4 << 20
-"""An answer of an API that is longer is not read."""
+"""The body of an API response is not read beyond this size."""
 PAGE_LIMIT_BYTES = 64 << 20
-"""How far a page is searched for a few of its lines."""
+"""How much of a long page `get_lines` reads at most."""
 _LINE_LIMIT_BYTES = 64 << 10
 CONNECTING = "connecting"
 _STATUS = re.compile(r"[1-5](xx|[0-9]{2})")
@@ -61,11 +61,11 @@ def _known_statuses(value: tuple[str, ...]) -> tuple[str, ...]:
 
 
 HttpUrl = Annotated[str, AfterValidator(_url)]
-"""An address that is asked as it stands; without a login."""
+"""A URL without credentials that is requested as it is."""
 BaseUrl = Annotated[str, AfterValidator(_base_url)]
-"""The address below which a server's API lies."""
+"""The base URL of a server's API."""
 StatusCodes = Annotated[tuple[str, ...], BeforeValidator(_statuses), AfterValidator(_known_statuses)]
-"""Codes or classes of them, such as 200 or 2xx; one alone may be written without a list."""
+"""Status codes or classes, such as 200 or 2xx. A single one may be written without a list."""
 HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
@@ -82,16 +82,16 @@ class HttpResponse:
 
     @property
     def text(self) -> str:
-        """The body as text; bytes that are none are replaced."""
+        """The body as text, with invalid UTF-8 replaced."""
         return self.body.decode("utf-8", "replace")
 
     def is_one_of(self, expected: StatusCodes) -> bool:
-        """Whether its code is among those, or in one of their classes."""
+        """Return whether the status code matches one of the expected codes or classes."""
         return any(str(self.code) == each or (each.endswith("xx") and str(self.code)[0] == each[0]) for each in expected)
 
 
 class HttpClient:
-    """Opens sessions to one server. `name` identifies it in messages; `at` is the host to connect to, whatever host a URL names."""
+    """Opens sessions to one server. `name` identifies it in messages, and `connect_to` overrides the host that a URL names."""
 
     def __init__(self, name: str, url: str, tls: Tls, at: str | None = None) -> None:
         self.name = name
@@ -108,7 +108,7 @@ class HttpClient:
 
     @asynccontextmanager
     async def open(self, progress: Progress, headers: Mapping[str, str] | None = None) -> AsyncIterator[HttpSession]:
-        """A session of one run; closed at its end. What goes wrong in it is raised as ProbeFailed."""
+        """Open the session of one run. Client errors inside it are raised as ProbeFailed."""
         context = self.context if self._url.lower().startswith("https") else None
         resolve = partial(resolve_as_step, progress, RESOLVER, at=self.at)
         progress.enter(CONNECTING)
@@ -132,7 +132,7 @@ class HttpSession:
     async def ask(
         self, method: str, url: str, *, limit_bytes: int = BODY_LIMIT_BYTES, form: Mapping[str, str] | None = None
     ) -> HttpResponse:
-        """One request; `limit_bytes`: how much of the body is read (0: it is not waited for); `form`: fields to send."""
+        """Send one request, with the fields of `form` if given. At most `limit_bytes` of the body are read; with 0 it is not waited for."""
         began_s = self.progress.elapsed_s
         async with self.session.request(method, url, allow_redirects=False, data=form) as response:
             self.progress.awaits = ""
@@ -144,12 +144,12 @@ class HttpSession:
         return HttpResponse(response.status, body, headers, self.progress.elapsed_s - began_s)
 
     async def get(self, path: str) -> HttpResponse:
-        """A part of the server's API."""
+        """Request a path below the server's base URL."""
         self.progress.enter(f"requesting {path}")
         return await self.ask("GET", f"{self.url}{path}")
 
     async def get_lines(self, path: str, *beginnings: bytes) -> HttpResponse:
-        """A long page of which only the lines that begin so are kept. Raises ProbeFailed(LOCAL) when it is longer than PAGE_LIMIT_BYTES."""
+        """Request a long page, and keep only the lines that start with one of `prefixes`. Raises ProbeFailed(LOCAL) if it is too large."""
         self.progress.enter(f"requesting {path or self.url}")
         began_s = self.progress.elapsed_s
         kept = bytearray()
@@ -169,7 +169,7 @@ class HttpSession:
 
 
 def note_connected(progress: Progress) -> None:
-    """From now on a failure means that the server accepted the connection."""
+    """Record that the server accepted the connection, so that a later failure is reported accordingly."""
     progress.awaits = "HTTP"
     if progress.step == CONNECTING:
         progress.enter("waiting for the response")
@@ -185,7 +185,7 @@ def _tells_when_connected(progress: Progress) -> aiohttp.TraceConfig:
 
 
 def parse_json(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
-    """The body as a typed value. ProbeFailed(GARBAGE) when it is something else."""
+    """Return the body as a typed value. Raises ProbeFailed(GARBAGE) if it does not match."""
     try:
         return adapter.validate_json(answer.body)
     except ValidationError:
@@ -194,7 +194,7 @@ def parse_json(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
 
 
 def time_of(answer: HttpResponse, name: str) -> float:
-    """The time of the response by the server's own clock, in seconds since 1970."""
+    """Return the time of the response by the server's own clock, as a Unix time."""
     try:
         return parsedate_to_datetime(answer.headers["Date"]).timestamp()
     except (KeyError, ValueError):
@@ -202,7 +202,7 @@ def time_of(answer: HttpResponse, name: str) -> float:
 
 
 def explain_client_error(error: aiohttp.ClientError, name: str) -> ProbeFailed:
-    """What an error of the client means."""
+    """Convert an aiohttp error into a classified probe failure."""
     match error:
         case aiohttp.ClientConnectorCertificateError():
             failure = explain_certificate(error.certificate_error, name)
@@ -222,7 +222,7 @@ def explain_client_error(error: aiohttp.ClientError, name: str) -> ProbeFailed:
 
 
 async def resolve_as_step(progress: Progress, resolver: Resolver, host: str, at: str | None = None) -> list[str]:
-    """Resolve `at`, or else `host`, so that a deadline that passes meanwhile counts as a local failure."""
+    """Resolve `connect_to`, or else `host`, so that a deadline that passes meanwhile counts as a local failure."""
     progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
     addresses = await resolver.resolve(at or host)
     progress.enter(CONNECTING)

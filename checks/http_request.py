@@ -43,7 +43,10 @@ class HttpRequest:
         self._bytes = _encode(method, parsed, headers)
 
     async def send(self, progress: Progress, limit_bytes: int) -> HttpResponse:
-        """The response with the first `limit_bytes` of its body; with 0 the body is not waited for. Raises ProbeFailed."""
+        """Send the request, and return the response with the first `limit_bytes` of its body. Raises ProbeFailed.
+
+        With a limit of 0 the body is not waited for.
+        """
         context = self._client.context if self._is_tls else None
         progress.enter(CONNECTING)
         began_s = progress.elapsed_s

@@ -32,19 +32,19 @@ class KindUnavailable(LookupError):
 
 @functools.cache
 def known_kinds() -> tuple[str, ...]:
-    """The names of all kinds, sorted; found without importing any of them."""
+    """Return the sorted names of all check types, without importing any of them."""
     return tuple(sorted(_own_kinds().keys() | {point.name for point in entry_points(group=ENTRY_POINTS)}))
 
 
 @functools.cache
 def is_plugin(kind: str) -> bool:
-    """Whether an entry point provides this type. Imports nothing."""
+    """Return whether an entry point provides this type. This imports nothing."""
     return any(point.name == kind for point in entry_points(group=ENTRY_POINTS))
 
 
 @functools.cache
 def _own_kinds() -> Mapping[str, str]:
-    """The module of each."""
+    """Return the module of each built-in check type."""
     here = Path(__file__).parent
     files = {path: f"checks.{path.stem}" for path in here.glob("*.py")} | {
         path: f"checks.{path.parent.name}.check" for path in here.glob("*/check.py")
@@ -53,7 +53,7 @@ def _own_kinds() -> Mapping[str, str]:
 
 
 def load_kind(kind: str) -> type[AnyCheck]:
-    """The class of one kind; imports that kind only. Raises UnknownKind or KindUnavailable."""
+    """Import one check type and return its class. Raises UnknownKind or KindUnavailable."""
     if kind not in known_kinds():
         near = difflib.get_close_matches(kind, known_kinds(), n=1)
         hint = f"; did you mean {near[0]}?" if near else ""

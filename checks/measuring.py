@@ -13,9 +13,9 @@ from typing import Any
 from checks.base import IDENTIFIER, AnyCheck, Facts, Measurement, Result, Status, Unit
 
 MAX_SAMPLES = 300
-"""Of one check."""
+"""The number of samples that one check may have."""
 MAX_SERIES = 50
-"""Of one measurement of one check."""
+"""The number of samples that one measurement of one check may have."""
 MAX_LABEL = 100
 MAX_HELP = 300
 MAX_CAUSES = 5
@@ -66,7 +66,7 @@ HEADROOM = Measurement(
 
 
 def describe(kind: str, measurement: Measurement[Any]) -> Description:
-    """The description of a measurement of the check type `kind`."""
+    """Return the description of a measurement of the check type `kind`."""
     prefix = "" if measurement is HEADROOM else re.sub(r"[^a-z0-9]+", "_", kind.lower())
     words = ("quorate", prefix, measurement.name, measurement.unit.value, "total" if measurement.is_counter else "")
     title = _text(measurement.title or measurement.name.replace("_", " "), MAX_LABEL)
@@ -76,14 +76,14 @@ def describe(kind: str, measurement: Measurement[Any]) -> Description:
 
 @cache
 def _declared(kind: type[AnyCheck]) -> tuple[tuple[Description, Measurement[Any]], ...]:
-    """A plugin may use the attribute `measurements` for something else."""
+    """Return the type's measurements with their descriptions. Other values are ignored: a plugin may use the attribute differently."""
     own: Sequence[object] = kind.measurements if isinstance(kind.measurements, tuple | list) else ()
     described = ((describe(kind.kind, each), each) for each in (HEADROOM, *own) if isinstance(each, Measurement))
     return tuple({description.metric: (description, each) for description, each in described}.values())
 
 
 def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
-    """The measurements in `facts`. Raises whatever the `read` of a measurement raises."""
+    """Return the measurements in `facts`. Raises whatever the `read` of a measurement raises."""
     if facts is None:
         return NOTHING_MEASURED
     descriptions: list[Description] = []
@@ -117,7 +117,7 @@ def _text(value: object, limit: int) -> str:
 
 
 def causes_of(result: Result) -> tuple[str, ...]:
-    """The causes of a result that can be label values. A healthy result has none."""
+    """Return the causes of a result that are valid label values. A healthy result has none."""
     if result.status is Status.HEALTHY:
         return ()
     causes = result.causes if isinstance(result.causes, tuple | list) else (result.causes,)

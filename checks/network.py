@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 class Reason(StrEnum):
-    """The cause of a failed probe. The causes in OURS may be local, and do not prove that the target is down."""
+    """The cause of a failed probe. The causes in INCONCLUSIVE may be local, and do not prove that the target is down."""
 
     REFUSED = "refused"
     TIMEOUT = "timeout"
@@ -42,7 +42,7 @@ class Reason(StrEnum):
     STOPPING = "stopping"
     FULL = "full"
     FAILED = "failed"
-    """It answered with an error of its own."""
+    """The target responded with an error."""
     READ_ONLY = "read_only"
     UNRESOLVED = "unresolved"
     LOGIN = "login"
@@ -51,9 +51,9 @@ class Reason(StrEnum):
     TLS_CLIENT = "tls_client"
     """The check's own TLS files are unusable, or the server rejects its certificate."""
     NO_ROUTE = "no_route"
-    """This host knows no way there: its own network is off, or the way went with the target's host."""
+    """This host has no route to the target: its own network is down, or the route disappeared with the target's host."""
     LOCAL = "local"
-    """Something of this host or of the options: no file descriptors, a file that cannot be read."""
+    """A problem of this host or of the options, such as no free file descriptors or an unreadable file."""
 
 
 ALERT_ONLY = frozenset({Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.TLS, Reason.NO_DATABASE})
@@ -64,9 +64,9 @@ SERVFAIL or a timeout.
 """
 OURS = ALERT_ONLY | {Reason.LOGIN, Reason.TLS_CLIENT, Reason.LOCAL}
 MAY_SERVE = (OURS - {Reason.NO_ROUTE}) | {Reason.FULL}
-"""Whoever cannot be asked for one of these may serve everybody else, so that no observer can tell.
+"""A server that fails a probe for one of these reasons may still serve its clients, so the result is unknown.
 
-Without a route it does not answer: were that this host's own fault, its vote would not commit either.
+A missing route counts as no response. If that were this host's own fault, its vote would not commit either.
 """
 CAUSES = {
     Reason.REFUSED: Cause.CONNECTION_REFUSED,
@@ -116,7 +116,7 @@ class Failure:
 
     @property
     def error(self) -> ProbeFailed:
-        """For whoever can only raise it."""
+        """The same failure as an exception."""
         return ProbeFailed(self.reason, self.sentence, self.cause)
 
 
@@ -149,11 +149,11 @@ _BY_ERRNO = {
 
 
 _BY_KIND = ((TimeoutError, errno.ETIMEDOUT), (ConnectionError, errno.ECONNRESET))
-"""What an error without a number is: asyncio raises some itself, such as for a connection that ends within the TLS handshake."""
+"""The errno to assume for an error without one. asyncio raises some itself, as when a connection ends during the TLS handshake."""
 
 
 def explain_os_error(error: OSError, target: str) -> Failure:
-    """The failure that an error of the socket layer means for `target`."""
+    """Convert a socket error into a classified failure of `target`."""
     if isinstance(error, names.UnresolvedName):
         return Failure(Reason.UNRESOLVED, str(error))
     if isinstance(error, socket.gaierror):
@@ -171,13 +171,13 @@ class Progress:
     step: str = "start"
     ours: Reason | None = None
     awaits: str = ""
-    """The protocol of which a first word is awaited: the connection stands, and nothing came yet."""
+    """The protocol whose first response is awaited: the connection is established, but nothing has been received yet."""
     started: float = field(default_factory=time.monotonic)
     timeout_s: float = math.inf
-    """Of the whole probe, for whoever passes it on."""
+    """The timeout of the whole probe, for code that passes it on."""
 
     def enter(self, step: str, *, ours: Reason | None = None) -> None:
-        """A new step begins; `ours`: a deadline that passes in it is our fault, for this reason."""
+        """Begin a new step. With `local_reason`, a deadline that passes during it is a local failure with that reason."""
         self.step = step
         self.ours = ours
         self.log.add(f"{self.elapsed_s:.3f} s: {step}")
@@ -188,13 +188,13 @@ class Progress:
 
 
 def abort(transport: asyncio.WriteTransport) -> None:
-    """End a connection at once, also one that is gone already."""
+    """Close a connection at once. It may already be closed."""
     with contextlib.suppress(AttributeError):  # Python 3.11 raises one if close() has finished in the meantime
         transport.abort()
 
 
 async def within(target: str, timeout_s: float, progress: Progress, question: Awaitable[Result]) -> Result:
-    """`question`'s Result, or its failure, or its deadline as a Result: never an exception (but cancellation)."""
+    """Await `probe` and return its result. A failure or a timeout becomes a result too; only cancellation is raised."""
     answer = await attempt(target, timeout_s, progress, question)
     result = answer.finding.result() if isinstance(answer, Failure) else answer
     latency_s = progress.elapsed_s
@@ -203,7 +203,7 @@ async def within(target: str, timeout_s: float, progress: Progress, question: Aw
 
 
 async def attempt(target: str, timeout_s: float, progress: Progress, question: Awaitable[T]) -> T | Failure:
-    """The answer to one of several questions, or why there is none: never an exception (but cancellation)."""
+    """Await `probe`, which may be one of several, and return its value or its failure. Only cancellation is raised."""
     try:
         async with asyncio.timeout(timeout_s) as deadline:
             return await question
@@ -213,13 +213,13 @@ async def attempt(target: str, timeout_s: float, progress: Progress, question: A
         cut_short = isinstance(error, TimeoutError) and deadline.expired()
         failure = late(target, timeout_s, progress) if cut_short else explain_os_error(error, target)
         return _wordless(failure, target, progress)
-    except Exception as error:  # noqa: BLE001 (a check never raises: what nobody foresaw is our own fault, and says so)
+    except Exception as error:  # noqa: BLE001 - a check never raises; an unexpected error is reported as internal
         progress.log.error = error
         return Failure(Reason.LOCAL, f"the check of {target} failed with an internal error ({type(error).__name__})", Cause.INTERNAL_ERROR)
 
 
 class TargetCheck(Check[OptionsT]):
-    """A check that repeatedly probes one target, named `target` in messages. Subclasses implement `_ask`."""
+    """A check that repeatedly probes one target, named `target` in messages. Subclasses implement `_probe_target`."""
 
     def __init__(self, level: Level, options: OptionsT, target: str) -> None:
         super().__init__(level, options)
@@ -231,18 +231,18 @@ class TargetCheck(Check[OptionsT]):
 
     @abstractmethod
     async def _ask(self, progress: Progress) -> Result:
-        """Ask once. Raises ProbeFailed; the deadline is kept here."""
+        """Probe the target once. Raises ProbeFailed. This base class enforces the deadline."""
 
 
 def _wordless(failure: Failure, target: str, progress: Progress) -> Failure:
-    """Who hangs up before the first word was never in the middle of anything."""
+    """Reword a closed connection if the target closed it before it sent any response."""
     if failure.reason is not Reason.CLOSED or not progress.awaits:
         return failure
     return Failure(Reason.CLOSED, f"{target} closed the connection without sending any {progress.awaits} response")
 
 
 def late(target: str, timeout_s: float, progress: Progress) -> Failure:
-    """The failure of a deadline that passed in the step that `progress` is in."""
+    """Return the failure for a deadline that passed during the current step of `progress`."""
     if progress.ours is Reason.UNRESOLVED:
         return Failure(
             Reason.UNRESOLVED, f"the name of {target} was not resolved within {timeout_s:g} s: the name service is not responding"
@@ -254,7 +254,7 @@ def late(target: str, timeout_s: float, progress: Progress) -> Failure:
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Host and port of `host:port` or `[v6]:port`. ValueError says what was expected."""
+    """Return the host and port of `host:port` or `[v6]:port`. Raises ValueError with the expected format."""
     host, _, port = address.rpartition(":")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
@@ -266,14 +266,14 @@ def split_address(address: str) -> tuple[str, int]:
 
 
 def some(words: Iterable[str], between: str = ", ", most: int = 5) -> str:
-    """The first few of what a target names, and how many more there are."""
+    """Join the first `limit` items that a target reported, and add how many more there are."""
     said = tuple(clean(each) for each in words)
     more = len(said) - most
     return between.join(said[:most]) + (f"{between}and {more} more" if more > 0 else "")
 
 
 def as_written(judge: Callable[[T], object]) -> AfterValidator:
-    """For an option that `judge` can take apart, or refuses with ValueError; it stays as it was written."""
+    """Return a validator that checks an option with `parse`, which raises ValueError, and keeps the value as it was written."""
 
     def keep(written: T) -> T:
         judge(written)
@@ -283,11 +283,11 @@ def as_written(judge: Callable[[T], object]) -> AfterValidator:
 
 
 HostPort = Annotated[str, as_written(split_address)]
-"""An option that split_address takes apart; it stays as it was written."""
+"""A HOST:PORT option. It is validated with split_address and kept as it was written."""
 
 
 def host_alone(written: str) -> str:
-    """The host of `HOST` or `[IPV6]`. ValueError says what was expected: a port has a key of its own, and nobody listens at HOST:PORT."""
+    """Return the host of `HOST` or `[IPV6]`. Raises ValueError with the expected format; a port belongs in its own key."""
     host = written[1:-1] if written.startswith("[") and written.endswith("]") else written
     if is_host(host):
         return host
@@ -300,7 +300,7 @@ class Resolver:
     """Resolves names for a probe. The caller enforces the deadline."""
 
     async def resolve(self, host: str) -> list[str]:
-        """The addresses of `host`, at least one. Raises ProbeFailed(UNRESOLVED)."""
+        """Return the addresses of `host`, at least one. Raises ProbeFailed(UNRESOLVED)."""
         try:
             return await self._addresses_of(host)
         except names.UnresolvedName as error:
@@ -312,7 +312,7 @@ class Resolver:
 
 RESOLVER = Resolver()
 LAST_KNOWN = names.LastKnown(patience_s=0.1)
-"""The addresses of primaries, whose names may disappear when their hosts fail. The shortest probe lasts twice its patience."""
+"""The addresses of primaries, whose names may disappear when their hosts fail. It waits half as long as the shortest probe lasts."""
 
 
 class LastKnownResolver(Resolver):
@@ -326,7 +326,7 @@ class LastKnownResolver(Resolver):
         return addresses
 
     def qualify(self, sentence: str) -> tuple[bool | None, str]:
-        """What it is worth that somebody takes writes there: True, or None where that may be a stranger who has the address by now."""
+        """Return the result for a server that accepts writes: True, or None if its last known address may now be another server's."""
         if self._is_sure:
             return True, sentence
         return None, f"{sentence}, but its name no longer resolves, so its last known address may now belong to another server"

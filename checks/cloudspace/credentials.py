@@ -63,7 +63,7 @@ class Credentials:
     is_anonymous: bool = False
 
     def ends(self, now_wall_s: float) -> float | None:
-        """The expiry, unless the credentials appear to be renewed automatically."""
+        """Return the expiry, or None if the credentials appear to be renewed automatically."""
         is_overdue = self.token is not None and is_forgotten(self.token.get_secret_value(), now_wall_s)
         return self.ends_wall_s if not self.is_renewed or is_overdue else None
 
@@ -79,7 +79,7 @@ class ClusterAuth:
 
     @asynccontextmanager
     async def open(self, progress: Progress, now_wall_s: float | None) -> AsyncIterator[tuple[HttpSession, Credentials]]:
-        """The session of one run. `now_wall_s` is the last known time by the cluster's clock."""
+        """Open the session of one run. `now_wall_s` is the last known time by the cluster's clock."""
         progress.enter("reading the credentials", ours=Reason.LOCAL)
         access = await asyncio.to_thread(self._find)  # parsing the largest permitted kubeconfig takes seconds
         credentials = await self._credentials(access, progress, now_wall_s)
@@ -110,7 +110,7 @@ def _needs_renewal(credentials: Credentials, now_wall_s: float | None) -> bool:
 
 
 def _static_credentials(target: str, access: Access) -> Credentials:
-    """Built for each run, because the files of the token and the certificate may have been renewed."""
+    """Build credentials that need no plugin. This is done on each run, because the token and certificate files may have been renewed."""
     token = secret_of("token file", access.token, access.token_file)
     is_renewed = access.token_file is not None
     of_token = end_of_token(token.get_secret_value()) if token else None
@@ -130,7 +130,7 @@ def _content(pem: Pem | None) -> bytes:
 
 
 async def _run_plugin(target: str, access: Access, command: CredentialCommand, progress: Progress) -> Credentials:
-    """The plugin receives its input in an environment variable, as with client-go."""
+    """Run a credential plugin. It receives its input in an environment variable, as with client-go."""
     spec: dict[str, object] = {"interactive": False} | ({} if command.cluster is None else {"cluster": command.cluster})
     request = {"apiVersion": command.api_version, "kind": "ExecCredential", "spec": spec}
     environment = {**command.environment, "KUBERNETES_EXEC_INFO": json.dumps(request)}
@@ -154,19 +154,19 @@ _VERSION = 0xA0
 _UTC_TIME = 0x17
 _GENERAL_TIME = 0x18
 _NAMES_BEFORE_VALIDITY = 3
-"""Serial number, algorithm, issuer."""
+"""The serial number, the signature algorithm and the issuer."""
 
 
 LAST_TENTH = 0.1
 
 
 def end_of_token(token: str) -> float | None:
-    """The field `exp` of a JSON Web Token, in seconds since 1970."""
+    """Return the `exp` claim of a JSON Web Token as a Unix time, or None if it has none."""
     return _time_in(token, "exp")
 
 
 def is_forgotten(token: str, now_wall_s: float) -> bool:
-    """Whether so little of its time is left that nobody renews it: whoever does so does it earlier."""
+    """Return whether the token is in the last 10% of its lifetime. An automatic rotation would have replaced it by then."""
     began = _time_in(token, "iat")
     end = _time_in(token, "exp")
     return began is not None and end is not None and end - now_wall_s < LAST_TENTH * (end - began)
@@ -189,7 +189,7 @@ def _is_a_time(value: float) -> bool:
 
 
 def end_of_certificate(pem: bytes) -> float | None:
-    """When the first certificate of a PEM text ends, in seconds since 1970."""
+    """Return when the first certificate in a PEM text expires, as a Unix time, or None if it cannot be parsed."""
     found = _PEM.search(pem)
     if found is None:
         return None
@@ -200,7 +200,10 @@ def end_of_certificate(pem: bytes) -> float | None:
 
 
 def _not_after(der: bytes) -> float:
-    """Certificate { tbsCertificate { version?, serial, algorithm, issuer, validity { notBefore, notAfter } ... } ... }."""
+    """Return the notAfter field of a DER certificate as a Unix time.
+
+    The structure is Certificate { tbsCertificate { version?, serial, algorithm, issuer, validity { notBefore, notAfter } ... } ... }.
+    """
     _, certificate, _ = _element(der)
     _, signed, _ = _element(certificate)
     tag, _, rest = _element(signed)
@@ -217,7 +220,7 @@ def _not_after(der: bytes) -> float:
 
 
 def _element(der: bytes) -> tuple[int, bytes, bytes]:
-    """The first element: its tag, its content, and what follows it. ValueError and IndexError where it is cut off."""
+    """Return the tag and content of the first DER element, and the bytes after it. Raises ValueError or IndexError if truncated."""
     tag = der[0]
     length = der[1]
     start = 2

@@ -20,7 +20,7 @@ class Phase(StrEnum):
     """The normalised state that a provider reports for a cloudspace."""
 
     SILENT = "silent"
-    """It says nothing: the cluster alone counts."""
+    """The provider reports no state, so only the cluster counts."""
     READY = "ready"
     BUILDING = "building"
     UPGRADING = "upgrading"
@@ -45,12 +45,12 @@ _PHASES = {
 }
 _SUSPENDED = "subscriptionsuspended"
 _REGISTERS_S = 60.0
-"""So long a node may take to say for the first time how it is."""
+"""How long a new node may take to report its status for the first time."""
 _LOST = frozenset({"lost", "nowinningbid", "nowinningbids"})
 
 
 def plain(word: str) -> str:
-    """A provider's word without what its spellings differ in."""
+    """Return a provider's state name in lower case and without separators."""
     return re.sub(r"[\s_-]", "", word).casefold()
 
 
@@ -60,15 +60,15 @@ class ProviderPool:
 
     name: str
     wanted: int | None = Field(default=None, ge=0)
-    """How many nodes it should have now; None: those that it has, but at least `min`."""
+    """The expected number of nodes. None means the number that it has, but at least `min`."""
     min: int | None = Field(default=None, ge=0)
     max: int | None = Field(default=None, ge=0)
     label: str = ""
     """The value of its nodes' label, if that is not its name."""
     won: int | None = Field(default=None, ge=0)
-    """How many servers it was given; None: nobody says."""
+    """The number of servers that it was allocated, or None if the provider does not report it."""
     bid_status: str | None = None
-    """How its bid went, in the provider's word; None: no servers are bid for. An empty one: it is not decided."""
+    """The status of its bid as the provider spells it. It is empty while undecided, and None if the pool does not bid."""
     bid_usd_per_hour: str = ""
     server_class: str = ""
     created_wall_s: float | None = None
@@ -98,20 +98,20 @@ class ProviderFacts:
     """A provider's report on one cloudspace."""
 
     now_wall_s: float | None = None
-    """The time by its own clock; None: that of the cluster counts."""
+    """The time by the provider's clock. If it is None, the cluster's clock is used."""
     phase: str = ""
-    """Its state in the provider's own word."""
+    """The state as the provider spells it."""
     reason: str = ""
     region: str = ""
     created_wall_s: float | None = None
     was_ready: bool = True
-    """Whether it has ever been ready: building it is over."""
+    """Whether it has ever been ready, which means that provisioning has finished."""
     pools: tuple[ProviderPool, ...] = ()
     leaving: tuple[Leaving, ...] = ()
 
     @property
     def state(self) -> Phase:
-        """What its word means; a reason or a bid may say that nobody pays for it any more."""
+        """The normalised phase. The reason or a bid's status may show that the subscription is suspended."""
         if _SUSPENDED in {plain(self.reason), *(plain(pool.bid_status or "") for pool in self.pools)}:
             return Phase.SUSPENDED
         return _PHASES.get(plain(self.phase), Phase.UNFAMILIAR)
@@ -123,26 +123,26 @@ class Node:
 
     name: str
     pool: str = ""
-    """The value of the label that says its pool."""
+    """The value of the label that names its pool."""
     region: str = ""
     is_ready: bool = True
     reports: bool = True
-    """Whether it says itself that it is not ready; else nobody hears of it."""
+    """Whether the node still reports its status. False if its Ready condition is Unknown."""
     since_wall_s: float | None = None
-    """Since when it is ready, or is not."""
+    """When its readiness last changed."""
     created_wall_s: float | None = None
     is_cordoned: bool = False
-    """It takes no new pods."""
+    """Whether it accepts no new pods."""
     leaves: bool = False
-    """A taint says that its server is about to be taken away."""
+    """Whether a taint shows that its server is about to be reclaimed."""
     pressure: tuple[str, ...] = ()
-    """Of what it runs out, such as MemoryPressure."""
+    """Its active pressure conditions, such as MemoryPressure."""
     taints: tuple[str, ...] = ()
-    """Their keys."""
+    """The keys of its taints."""
 
     @property
     def was_ready(self) -> bool:
-        """Whether it ever was: one that never was has been as it is since it came."""
+        """Whether the node has ever been ready. If it has not, its condition has not changed since it registered."""
         if self.is_ready or self.since_wall_s is None or self.created_wall_s is None:
             return self.is_ready
         return abs(self.since_wall_s - self.created_wall_s) > _REGISTERS_S
@@ -166,9 +166,9 @@ class Cluster:
 
     now_wall_s: float
     nodes: tuple[Node, ...] = ()
-    """Those that should take pods: not the control plane's, not those that still join, not those that are scaled away."""
+    """The worker nodes, without the control plane and the nodes that are still joining or being scaled down."""
     joining: int = 0
-    """How many still join."""
+    """The number of nodes that are still joining."""
     unseen: Waiting = Waiting()
     """Pods that the default scheduler has not examined."""
     other_schedulers: Waiting = Waiting()
@@ -176,7 +176,7 @@ class Cluster:
     unplaced: Waiting = Waiting()
     """Pods for which a scheduler finds no node."""
     region: str = ""
-    """Where its nodes say that they are; empty: nowhere, or not all in one."""
+    """The region in the nodes' labels. Empty if they have none, or are not all in the same one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,7 +186,7 @@ class Pool:
     name: str
     wanted: int
     ready: int | None = None
-    """None: the cluster could not be asked."""
+    """The number of ready nodes, or None if the cluster could not be queried."""
     min: int | None = None
     max: int | None = None
     server_class: str = ""
@@ -210,49 +210,49 @@ class CloudspaceFacts(Facts):
     region: str = ""
     api_answers: bool = False
     api_latency_s: float | None = None
-    """How long the API server took for its first answer."""
+    """The response time of the API server's first response."""
     service_answers: bool | None = None
-    """None: no address of a service is configured, or it could not be asked."""
+    """Whether `service_url` is healthy, or None if it is not configured or could not be probed."""
     pools: tuple[Pool, ...] = ()
     cluster: Cluster | None = None
-    """None: it could not be asked, or was not."""
+    """The cluster's state, or None if it was not or could not be queried."""
     provider: ProviderFacts | None = None
-    """None: it could not be asked, or none is configured."""
+    """The provider's report, or None if none is configured or it could not be queried."""
     access_ends_wall_s: float | None = None
-    """When the credentials for the cluster end; None: nobody knows, or they renew themselves."""
+    """When the cluster's credentials expire, or None if that is unknown or they are renewed automatically."""
     access: str = "the kubeconfig"
-    """What has to be renewed then."""
+    """What has to be renewed before then."""
 
     @property
     def parts(self) -> Mapping[str, Status]:
-        """Each node pool by its name."""
+        """The status of each node pool, by name."""
         return {pool.name: pool.status for pool in self.pools}
 
     @property
     def available_nodes(self) -> int | None:
-        """How many nodes take work now; None: the cluster could not be asked."""
+        """The number of nodes that accept pods now, or None if the cluster could not be queried."""
         return None if self.cluster is None else sum(node.is_ready and not node.is_cordoned for node in self.cluster.nodes)
 
     @property
     def ready(self) -> int:
-        """How many of the nodes that its pools want are ready."""
+        """The number of expected nodes that are ready."""
         return sum(min(pool.ready or 0, pool.wanted) for pool in self.pools)
 
     @property
     def wanted(self) -> int:
-        """How many nodes its pools want."""
+        """The number of nodes that the pools are expected to have."""
         return sum(pool.wanted for pool in self.pools)
 
 
 REST = "nodes"
-"""The name of a pool whose nodes no label names."""
+"""The name of the pool for nodes that have no pool label."""
 
 
 def pools_of(provider: ProviderFacts | None, cluster: Cluster | None) -> tuple[Pool, ...]:
-    """Every pool that anybody knows of: what its provider (or the configuration) wants, beside the nodes that the cluster shows."""
+    """Return every pool that the provider, the configuration or a node label names, with its expected and ready node counts."""
     nodes = cluster.nodes if cluster is not None else ()
     known = provider.pools if provider is not None else ()
-    alone = len(known) == 1 and not any(node.pool for node in nodes)  # then there is nothing to tell apart
+    alone = len(known) == 1 and not any(node.pool for node in nodes)  # all nodes then belong to that pool
     pools = []
     for each in known:
         own = [node for node in nodes if alone or (each.label or each.name) == node.pool]

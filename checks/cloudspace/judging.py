@@ -17,11 +17,11 @@ from checks.findings import Cause, Finding, alert_only, conclude, degraded, heal
 from checks.network import Failure
 
 PATIENCE_S = 120.0
-"""So long a provider may be silent, or report an error after the beginning, before that counts."""
+"""How long a provider may be unreachable, or report an error after a cloudspace's creation, before that counts."""
 LEFT_S = 600.0
-"""So long after its time a notice that a server is taken back still counts."""
+"""How long after its announced time a reclaim notice still counts."""
 ERRORS = 3
-"""So many answers in a row must say that a cloudspace failed."""
+"""How many consecutive responses must report an error before the cloudspace counts as unhealthy."""
 SAID_AT_MOST = 3
 
 
@@ -35,19 +35,19 @@ class Reading:
     service_failure: Failure | None = None
     known: Known = field(default_factory=Known)
     was_complete: bool = False
-    """An earlier run saw all nodes ready."""
+    """Whether an earlier run saw all nodes ready."""
     build_s: float = 1800.0
-    """How long it may take until a new cloudspace or a won server is there."""
+    """How long provisioning a new cloudspace or server may take."""
     warn_before_expiry_s: float = 43200.0
 
     @property
     def phase(self) -> Phase:
-        """What the provider says; one that is silent for long says nothing."""
+        """The phase that the provider reports, or SILENT if it has been unreachable for too long."""
         provider = self.facts.provider
         return Phase.SILENT if provider is None or self.known.silent_s > PATIENCE_S else provider.state
 
     def age_s(self, created_wall_s: float | None) -> float | None:
-        """How old something is by the clock of whoever made it."""
+        """Return the age of an object by the provider's clock, or else by the cluster's."""
         provider = self.facts.provider
         cluster = self.facts.cluster
         now_wall_s = provider.now_wall_s if provider is not None else None
@@ -56,7 +56,7 @@ class Reading:
 
 
 def judge(reading: Reading) -> Result:
-    """The result of a run: a finding that decides alone, or else all problems, the worst first."""
+    """Return the result of a run: one decisive finding, or else all problems with the worst first."""
     name = reading.facts.name
     if (decided := _by_provider(reading) or _by_failure(reading)) is not None:
         return decided.result(reading.facts)
@@ -70,11 +70,11 @@ def judge(reading: Reading) -> Result:
     return healthy(f"{name} is ready: {reading.facts.ready} of {reading.facts.wanted} {kind}nodes{enough}").result(reading.facts)
 
 
-# ------------------------------------------------------------ what decides alone
+# ------------------------------------------------------------ decisive findings
 
 
 def _by_provider(reading: Reading) -> Finding | None:
-    """Why there is no cluster that could be asked, or soon none."""
+    """Return the provider's explanation of why there is no cluster, or soon will be none, if it has one."""
     facts = reading.facts
     provider = reading.facts.provider
     phase = reading.phase
@@ -130,7 +130,7 @@ def _reason(provider: ProviderFacts) -> str:
 
 
 def _by_failure(reading: Reading) -> Finding | None:
-    """What it means that the cluster could not be asked."""
+    """Return the finding for a cluster API that could not be queried, or None if it could."""
     failure = reading.api_failure
     facts = reading.facts
     if failure is None:
@@ -154,7 +154,7 @@ def _by_failure(reading: Reading) -> Finding | None:
     return unhealthy(Cause.CLUSTER_API_DOWN, f"{facts.name} is down: neither its cluster API nor the service responds")
 
 
-# ------------------------------------------------------------ what else is not well
+# ------------------------------------------------------------ other findings
 
 
 def _findings(reading: Reading) -> Iterator[Finding]:
@@ -202,7 +202,7 @@ def _too_few(reading: Reading, cluster: Cluster) -> str:
 
 
 def _astray(reading: Reading, cluster: Cluster) -> str:
-    """A pool without a node, while nodes belong to others that nobody configured: a name is misspelt, or it is another cluster."""
+    """Describe a pool that has no nodes while nodes belong to unknown pools. A name is then misspelt, or it is the wrong cluster."""
     known = {pool.label or pool.name: pool.name for pool in _pools(reading)}
     there = {node.pool for node in cluster.nodes if node.pool}
     missing = [name for label, name in known.items() if label not in there]
@@ -241,7 +241,7 @@ def _pools(reading: Reading) -> tuple[ProviderPool, ...]:
 
 
 def _stopped(cluster: Cluster) -> str:
-    """The node that stopped last; empty: none did."""
+    """Describe the node that most recently stopped being ready, or return "" if all are ready."""
     gone = sorted((node for node in cluster.nodes if not node.is_ready), key=lambda node: node.since_wall_s or 0.0)
     if not gone:
         return ""
@@ -257,7 +257,7 @@ def _stopped(cluster: Cluster) -> str:
 
 
 def _of_pods(facts: CloudspaceFacts, cluster: Cluster) -> Iterator[Finding]:
-    """Looks ready, and starts nothing: what people miss most."""
+    """Yield findings for a cluster that looks ready but starts no pods, which is easy to overlook."""
     ready = [node for node in cluster.nodes if node.is_ready]
     looks = f"{facts.name} has ready nodes but cannot start new pods"
     if cluster.unseen.count:
@@ -301,7 +301,7 @@ def _of_provider(reading: Reading) -> Iterator[Finding]:
 
 
 def _still_leaving(reading: Reading) -> Iterator[Leaving]:
-    """What was to go long ago is gone, or stayed: the nodes say which."""
+    """Yield the reclaim notices that are not outdated. For older ones, the list of nodes shows whether the server is gone."""
     provider = reading.facts.provider
     for leaving in provider.leaving if provider is not None else ():
         late_s = reading.age_s(leaving.at_wall_s)
@@ -350,7 +350,7 @@ def _deep(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
 
 
 def lasting(duration_s: float) -> str:
-    """A duration for a person: seconds below two minutes, minutes below two hours and a half."""
+    """Format a duration for a message: in seconds below 2 minutes, minutes below 2.5 hours, hours below 2 days, and otherwise days."""
     for unit_s, unit, below_s in ((1, "s", 120), (60, "min", 9000), (3600, "h", 172800)):
         if duration_s < below_s:
             return f"{duration_s / unit_s:.0f} {unit}"

@@ -117,7 +117,7 @@ SectionT = TypeVar("SectionT", bound=_Section)
 
 
 def read_kubeconfig(path: Path, context: str | None = None) -> Access:
-    """The access of the named context, or of the current one. Raises ProbeFailed(LOCAL)."""
+    """Return the access of the named context, or of the current one. Raises ProbeFailed(LOCAL)."""
     try:
         with open_regular(path) as file:
             text = file.read(SIZE_LIMIT_BYTES + 1)
@@ -127,7 +127,7 @@ def read_kubeconfig(path: Path, context: str | None = None) -> Access:
 
 
 def parse_kubeconfig(text: bytes, path: Path, context: str | None = None) -> Access:
-    """The same for the contents of the file at `path`."""
+    """Like `read_kubeconfig`, for the contents of the file at `path`."""
     try:
         return _access(path.parent, *_select(text, context))
     except InvalidKubeconfigError as error:
@@ -225,7 +225,7 @@ def _tls(directory: Path, cluster: _Cluster, user: _User) -> Tls:
 
 
 def _pem(directory: Path, key: str, file: str, data: str) -> Pem | None:
-    """Inline data takes precedence over a file."""
+    """Return the inline data, or else the path of the file, or None if there is neither."""
     if not data:
         return directory / file if file else None
     if data in {"DATA+OMITTED", "REDACTED"}:

@@ -19,7 +19,7 @@ class InvalidKubeconfigError(Exception):
 
 
 def _integer(loader: Any, node: yaml.Node) -> int | str:
-    """Other spellings stay text. Converting one such as 1:1:1:... would take quadratic time."""
+    """Construct a plain decimal integer. Other spellings stay text, because converting 1:1:1:... would take quadratic time."""
     text: str = loader.construct_scalar(node)
     return int(text) if _INTEGER.fullmatch(text) else text
 
@@ -43,7 +43,7 @@ class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mi
 
 
 def load_document(text: bytes) -> object:
-    """The first document, or None if there is none. Raises InvalidKubeconfigError."""
+    """Return the first document, or None if there is none. Raises InvalidKubeconfigError."""
     try:
         _refuse_oversized(text)
         return next(iter(yaml.load_all(text, _Loader)), None)
@@ -57,7 +57,7 @@ def load_document(text: bytes) -> object:
 
 
 def _place_and_cause(text: bytes, error: yaml.MarkedYAMLError) -> str:
-    """PyYAML's own description is not used, because it may quote a secret."""
+    """Return the line and the likely cause of an error. PyYAML's own description is not used, because it may quote a secret."""
     mark = error.problem_mark
     if mark is None:
         return ""

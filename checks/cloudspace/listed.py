@@ -25,7 +25,7 @@ class Metadata:
 
 @parsed(frozen=True)
 class Page:
-    """The metadata of a list. `following` is the continue token for the next page, or empty on the last page."""
+    """The metadata of a list. `continue_token` requests the next page, and is empty on the last one."""
 
     following: str = Field(default="", alias="continue")
 

@@ -31,7 +31,7 @@ class ProviderOptions(CheckOptions):
     """The options common to all providers."""
 
     pool_labels: ClassVar[tuple[str, ...]] = ()
-    """Labels of a node that name its pool; the first that it has counts."""
+    """The node labels that name a pool. The first one that a node has counts."""
 
     type: str
     """The provider of the cluster."""
@@ -40,7 +40,7 @@ class ProviderOptions(CheckOptions):
 
     @property
     def labels(self) -> tuple[str, ...]:
-        """The labels of this configuration."""
+        """The pool labels to use with these options."""
         return self.pool_labels
 
     def connect(self, cloudspace: str) -> Provider:
@@ -53,15 +53,15 @@ class Known:
     """The last known provider state after a run."""
 
     facts: ProviderFacts | None = None
-    """Its last answer; None: there never was one."""
+    """The last response, or None if there has been none."""
     failure: Failure | None = None
-    """Why the last question had no answer."""
+    """Why the last query failed."""
     silent_s: float = 0.0
-    """For how long it has not answered."""
+    """How long the provider has been unreachable."""
     errors: int = 0
-    """How many answers in a row said that the cloudspace failed."""
+    """How many consecutive responses reported that the cloudspace has failed."""
     failing_s: float = 0.0
-    """Since the first of them."""
+    """The time since the first of those responses."""
 
 
 class LastKnown:
@@ -81,7 +81,7 @@ class LastKnown:
         self._errors = 0
 
     async def look(self, timeout_s: float, progress: Progress) -> Known:
-        """What it says, or said last. Never raises but when it is cancelled."""
+        """Query the provider if that is due, and return its last known state. Raises nothing except on cancellation."""
         now_s = progress.started
         if self._asked_s is None or now_s - self._asked_s >= self._every_s:
             answer = await attempt(self._provider.target, timeout_s, progress, self._provider.ask(progress))

@@ -40,7 +40,7 @@ class ExecOptions(ProviderOptions):
 
 
 class _Command(Provider):
-    """Runs it for one cloudspace, whose name it finds in QUORATE_CLOUDSPACE."""
+    """Runs the command for one cloudspace, whose name is passed in QUORATE_CLOUDSPACE."""
 
     def __init__(self, cloudspace: str, options: ExecOptions) -> None:
         self._options = options

@@ -59,7 +59,7 @@ class KubernetesOptions(ProviderOptions):
 
 
 class _Configured(Provider):
-    """Says what the configuration says."""
+    """Reports the pools from the configuration."""
 
     def __init__(self, cloudspace: str, pools: Mapping[str, PoolOptions]) -> None:
         self.target = cloudspace

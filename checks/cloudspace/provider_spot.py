@@ -26,11 +26,11 @@ from checks.tls_trust import TlsCheckOptions
 
 PAGES = 20
 NOTICE_S = 360.0
-"""So long before it takes a server back the provider says so."""
+"""How long before it reclaims a server the provider sends a notice."""
 FORGOTTEN_S = 1800.0
-"""A notice that is older speaks of a server that is gone, or that stayed."""
+"""An older notice is about a server that is gone by now, or that was not reclaimed after all."""
 NOTICES_BYTES = 64 << 10
-"""So much of the end of the file with notices is read."""
+"""How much of the end of the notices file is read."""
 _NAMESPACED = "/apis/ngpc.rxt.io/v1/namespaces"
 
 
@@ -68,7 +68,7 @@ class SpotOptions(TlsCheckOptions, ProviderOptions):
         return Spot(cloudspace, self)
 
 
-# ------------------------------------------------------------ its objects
+# ------------------------------------------------------------ API objects
 
 
 @parsed(frozen=True)
@@ -158,7 +158,7 @@ class _Organisations:
 
 @parsed(frozen=True)
 class _Notice:
-    """What its webhook sends."""
+    """A preemption notice, as the provider's webhook sends it."""
 
     cloudspace: str
     server: str = Field(alias="Server")
@@ -173,7 +173,7 @@ _CLOUDSPACE = TypeAdapter(_Cloudspace)
 _POOLS = TypeAdapter(Listed[_Pool])
 
 
-# ------------------------------------------------------------ asking
+# ------------------------------------------------------------ queries
 
 
 class Spot(Provider):
@@ -187,7 +187,7 @@ class Spot(Provider):
         self._api = HttpClient(self.target, options.api_url, options.client_tls)
         self._login = HttpClient("the provider's login service", options.login_url, options.client_tls)
         self._exchanged: tuple[str, str] | None = None
-        """The refresh token, and what it was exchanged for."""
+        """The refresh token, and the ID token that it was exchanged for."""
         self._namespace = ""
 
     async def ask(self, progress: Progress) -> ProviderFacts:
@@ -197,7 +197,7 @@ class Spot(Provider):
         except _EndedError:
             if not had_one:
                 raise
-        return await self._ask(progress)  # the one that was kept is over
+        return await self._ask(progress)  # the cached ID token has expired
 
     async def _ask(self, progress: Progress) -> ProviderFacts:
         token = await self._id_token(progress)
@@ -242,7 +242,7 @@ class Spot(Provider):
         raise ProbeFailed(Reason.LOCAL, f"the Spot token does not belong to an organisation {wanted}; it belongs to {names}")
 
     async def _pools(self, session: HttpSession, kind: str) -> list[_Pool]:
-        """Those of this cloudspace: the API's own filter needs a label that not every pool has."""
+        """Return this cloudspace's pools of one kind. The API's own filter needs a label that not every pool has."""
         kept: list[_Pool] = []
         following = ""
         for _ in range(PAGES):
@@ -264,7 +264,7 @@ class Spot(Provider):
             raise ProbeFailed(Reason.LOGIN, f"the Spot token has no access to organisation {self._options.organisation}")
         raise ProbeFailed(Reason.FAILED, f"{self.target} returned HTTP {answer.code}")
 
-    # ------------------------------------------------------------ putting together
+    # ------------------------------------------------------------ building the facts
 
     def _facts(self, found: _Cloudspace, pools: tuple[ProviderPool, ...], now_wall_s: float) -> ProviderFacts:
         status = found.status
@@ -305,7 +305,7 @@ class Spot(Provider):
         )
 
     def _leaving(self, servers: Mapping[str, _Server], now_wall_s: float) -> Iterator[Leaving]:
-        """Nodes that it still has, and has told that it takes back."""
+        """Yield the nodes that the cloudspace still has, and for which the provider has sent a preemption notice."""
         for notice in read_notices(self._options.notices_file):
             sent_wall_s = notice.time.timestamp()
             if notice.cloudspace != self._cloudspace or abs(now_wall_s - sent_wall_s) > FORGOTTEN_S:
@@ -316,11 +316,11 @@ class Spot(Provider):
 
 
 class _EndedError(ProbeFailed):
-    """The token that was exchanged is not accepted any more."""
+    """The ID token is no longer accepted."""
 
 
 def read_notices(path: Path | None) -> tuple[_Notice, ...]:
-    """Those at the end of the file, the last of each server; what is none is passed over, for anybody may call a webhook."""
+    """Return the last notice for each server from the end of the file. Invalid lines are skipped, because anyone may call a webhook."""
     if path is None:
         return ()
     try:

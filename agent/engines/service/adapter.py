@@ -101,8 +101,7 @@ class ServiceAdapter:
         """Record the status of a check. Return whether the check concerns this service."""
         return self._health.hear(check, status, sentence)
 
-    async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nobody is asked
-        """the service is not queried"""
+    async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - the service is not queried
         if self._container is not None:
             await self._container.look()
         runs = self._runs()
@@ -214,8 +213,7 @@ class ServiceAdapter:
             return None
         return NOWHERE
 
-    async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - always permitted, and no step is noted
-        """always permitted, and no step is journaled"""
+    async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - always permitted, and no step is journaled
         self._forget()
         if not self._is_everywhere:
             await self._kill(self._section.stop_timeout)

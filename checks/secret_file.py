@@ -12,7 +12,10 @@ from checks.network import ProbeFailed, Reason
 
 
 def secret_of(key: str, value: SecretStr | None, path: Path | None) -> SecretStr | None:
-    """The secret in the file, or else `value`. `key` is the option that names the file. Raises ProbeFailed if it has never held one."""
+    """Return the secret in the file, or else `value`. Raises ProbeFailed if the file has never held one.
+
+    `key` is the option that names the file.
+    """
     try:
         return value if path is None else SecretStr(current_secret(path))
     except ConfigurationError as error:
@@ -20,6 +23,6 @@ def secret_of(key: str, value: SecretStr | None, path: Path | None) -> SecretStr
 
 
 def at_most_one(key: str, value: SecretStr | None, path: Path | None) -> None:
-    """ValueError when an options model has both the secret called `key` and its file."""
+    """Raise ValueError if both the secret option `key` and its file option are set."""
     if value is not None and path is not None:
         raise ValueError(f"expected {key} or {key}_file, not both")

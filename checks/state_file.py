@@ -22,12 +22,12 @@ class StateFile:
     is_read_only: bool = False
 
     def read(self) -> bytes:
-        """Raises OSError."""
+        """Return the file's content, up to MAX_BYTES. Raises OSError."""
         with open_regular(self.path) as file:
             return file.read(MAX_BYTES)
 
     def write(self, content: bytes) -> None:
-        """Raises StorageError."""
+        """Replace the file durably, unless it is read-only. Raises StorageError."""
         if not self.is_read_only:
             private_folder(self.path.parent)
             replace_file(self.path, content, durable=True)

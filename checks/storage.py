@@ -30,11 +30,11 @@ _CHECK_NUMBERS = count(1)
 PROGRAM = """\
 import json, os, sys
 path, test_file = sys.argv[1:]
-said = {}
+result = {}
 try:
-    found = os.statvfs(path)
-    said = {"mounted": os.path.ismount(path), "blocks": [found.f_bavail, found.f_blocks, found.f_frsize]}
-    said["inodes"] = [found.f_favail, found.f_files]
+    stats = os.statvfs(path)
+    result = {"mounted": os.path.ismount(path), "blocks": [stats.f_bavail, stats.f_blocks, stats.f_frsize]}
+    result["inodes"] = [stats.f_favail, stats.f_files]
     if test_file:
         file = os.path.join(path, test_file)
         if os.path.lexists(file):
@@ -47,8 +47,8 @@ try:
             os.close(handle)
             os.unlink(file)
 except OSError as error:
-    said |= {"error": error.strerror, "errno": error.errno}
-print(json.dumps(said))
+    result |= {"error": error.strerror, "errno": error.errno}
+print(json.dumps(result))
 """
 
 
@@ -151,7 +151,7 @@ shared-files:
         finally:
             if process.returncode is None:
                 with suppress(ProcessLookupError):
-                    os.kill(process.pid, signal.SIGKILL)  # it ends once the kernel lets it; nobody waits
+                    os.kill(process.pid, signal.SIGKILL)  # it exits when the kernel lets it; do not wait
         facts = _facts(said)
         return self._judge(said, facts).result(facts)
 
@@ -184,7 +184,7 @@ shared-files:
 
 
 def _facts(said: dict[str, object]) -> StorageFacts | None:
-    """None if the file system could not be accessed."""
+    """Return the facts in the helper process's output, or None if the file system could not be accessed."""
     blocks = said.get("blocks")
     inodes = said.get("inodes")
     if not isinstance(blocks, list) or not isinstance(inodes, list):
@@ -194,5 +194,5 @@ def _facts(said: dict[str, object]) -> StorageFacts | None:
 
 
 def _percent(left: int, whole: int) -> float:
-    """Some file systems make inodes as they need them, and say 0 of 0."""
+    """Return the free share in percent. A file system that creates inodes on demand reports 0 of 0, which counts as 100."""
     return 100.0 * left / whole if whole else 100.0

@@ -106,7 +106,7 @@ async def _systemctl(progress: Progress, *arguments: str) -> str:
 
 
 async def _show(progress: Progress, properties: tuple[str, ...], *units: str) -> list[dict[str, str]]:
-    """The properties of each unit."""
+    """Return the properties of each unit."""
     output = await _systemctl(progress, "show", f"--property={','.join(properties)}", "--", *units)
     return [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in output.split("\n\n")]
 
@@ -122,7 +122,7 @@ def _of_instances(unit: str, instances: list[dict[str, str]]) -> Finding:
 
 
 def judge(unit: str, level: Level, found: Mapping[str, str], restarted: int) -> Finding:
-    """What its state means. `restarted`: how often it was since the last look. Pure."""
+    """Return the finding for a unit's state. `new_restarts` is the number of restarts since the last run. Pure."""
     load, active, sub = (found.get(key, "") for key in ("LoadState", "ActiveState", "SubState"))
     if load != "loaded":
         report = alert_only if active in {"inactive", "failed"} else unknown

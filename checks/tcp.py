@@ -36,15 +36,15 @@ class TcpCheck(TargetCheck[TcpOptions]):
         super().__init__(level, options, options.address)
 
     async def _ask(self, progress: Progress) -> Result:
-        """Connect once; of several addresses one that answers is enough."""
+        """Connect once. If the host has several addresses, one that accepts the connection is enough."""
         address = await reach(*split_address(self.options.address), progress.timeout_s, progress)
         return Result(Status.HEALTHY, f"{self.options.address} accepts connections", facts=TcpFacts(address=address))
 
 
 async def reach(host: str, port: int, timeout_s: float, progress: Progress, resolver: Resolver = RESOLVER) -> str:
-    """Connect and hang up; which of the host's addresses answered. Each has its share of the time.
+    """Connect and disconnect, and return the host's address that accepted the connection. Each address gets a share of the time.
 
-    Raises ProbeFailed for a name that cannot be resolved, and the last address's OSError; the caller keeps the deadline.
+    Raises ProbeFailed if the name cannot be resolved, and otherwise the last address's OSError. The caller enforces the deadline.
     """
     progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
     *others, last = await resolver.resolve(host)
@@ -63,7 +63,7 @@ async def reach(host: str, port: int, timeout_s: float, progress: Progress, reso
 
 
 async def _connect(address: str, port: int, timeout_s: float | None) -> None:
-    """Connect and hang up; None: the caller keeps the deadline."""
+    """Connect and disconnect. If `timeout_s` is None, the caller enforces the deadline."""
     async with asyncio.timeout(timeout_s):
         transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, address, port)
     transport.abort()

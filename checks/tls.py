@@ -23,7 +23,7 @@ from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, Ta
 from checks.tls_trust import DAY_S, EXPIRED, OTHER_NAMES, TlsCheckOptions, context_for, time_left
 
 WANTS_TLS = struct.pack("!ii", 8, 80877103)
-"""What a client of Postgres says first."""
+"""The SSLRequest message, which a Postgres client sends first."""
 
 
 class TlsOptions(TlsCheckOptions):
@@ -101,7 +101,7 @@ certificate:
         self._context: ssl.SSLContext | None = None
 
     async def _ask(self, progress: Progress) -> Result:
-        """One handshake for each name."""
+        """Make one handshake for each name, and report the first expiry."""
         if self._context is None:
             progress.enter("loading the CA certificates", ours=Reason.LOCAL)
             self._context = await asyncio.to_thread(context_for, replace(self.options.client_tls, server_name=None))
@@ -112,7 +112,7 @@ certificate:
         return judge(self.options, first.name, first.wall_s - time(), first.ca).result(TlsFacts(first.name, first.wall_s))
 
     async def _expiry_of(self, name: str, address: str, context: ssl.SSLContext, progress: Progress) -> Expiry:
-        """When the chain for this name stops being valid. ProbeFailed says why clients would refuse it now."""
+        """Return when the chain for this name stops being valid. Raises ProbeFailed if clients would reject it now."""
         progress.enter(f"connecting to {address} port {self._port} for the certificate of {name}")
         try:
             chain = await self._verified_chain(name, address, context)
@@ -149,7 +149,7 @@ def _not_after(certificate: dict[str, Any]) -> float:
 
 
 def judge(options: TlsOptions, name: str, left_s: float, ca: str = "") -> Finding:
-    """The status for a certificate that expires in `left_s`. Pure."""
+    """Return the finding for a certificate that expires in `remaining_s`. Pure."""
     subject = f"the CA certificate {ca} in the chain of {name}" if ca else f"the certificate of {name}"
     sentence = f"{subject} expires in {time_left(left_s)}"
     if left_s < options.unhealthy_before_expiry:

@@ -15,7 +15,7 @@ from checks.network import Failure, ProbeFailed, Reason
 
 EXPIRED = 10
 OTHER_NAMES = 62
-"""OpenSSL's numbers: the certificate is over; it is good, but not for this name."""
+"""OpenSSL's verification codes for an expired certificate, and for one that is not valid for the requested name."""
 DAY_S = 86400.0
 _CLIENT_REJECTED = re.compile(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED)")
 
@@ -27,7 +27,7 @@ class TlsCheckOptions(TlsOptions, CheckOptions):
 
 
 def context_for(tls: Tls) -> ssl.SSLContext:
-    """The shared context for these settings. Raises ProbeFailed(TLS_CLIENT) if its files have never been usable."""
+    """Return the shared context for these settings. Raises ProbeFailed(TLS_CLIENT) if its files have never been usable."""
     try:
         return tls.context()
     except TlsError as error:
@@ -35,12 +35,12 @@ def context_for(tls: Tls) -> ssl.SSLContext:
 
 
 def time_left(left_s: float) -> str:
-    """Of a certificate, for a person."""
+    """Format a certificate's remaining lifetime for a message."""
     return f"{left_s / 3600:.0f} h" if left_s < 3 * DAY_S else f"{left_s / DAY_S:.0f} days"
 
 
 def explain_certificate(error: Exception, name: str) -> Failure:
-    """What a certificate that is not accepted means."""
+    """Classify a failed certificate verification."""
     words = clean(getattr(error, "verify_message", "") or "it is not trusted")
     if getattr(error, "verify_code", None) == EXPIRED:
         return Failure(Reason.FAILED, f"the certificate of {name} has expired", Cause.CERTIFICATE_EXPIRED)
@@ -48,6 +48,6 @@ def explain_certificate(error: Exception, name: str) -> Failure:
 
 
 def explain_handshake(reason: str | None, name: str) -> Failure:
-    """What a handshake that broke off means; `reason`: the library's words."""
+    """Classify a failed handshake. `reason` is OpenSSL's reason string."""
     fault = Reason.TLS_CLIENT if _CLIENT_REJECTED.search(reason or "") else Reason.TLS
     return Failure(fault, f"the TLS handshake with {name} failed: {clean((reason or '').replace('_', ' ').lower())}")

@@ -31,9 +31,9 @@ from checks.secret_file import at_most_one, secret_of
 
 _READY = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transaction_read_only') = 'on',
     (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= {PLACES}]"""  # noqa: S608 (made of constants)
-"""In recovery; read only; full for ordinary roles, as far as this one may see."""
+"""Whether the server is in recovery, is read-only, and has no non-reserved connection left (as far as this role can see)."""
 LINK_SILENT_AT = 0.75
-"""Share of wal_receiver_timeout without a message: a live link speaks at half of it at the latest."""
+"""The share of wal_receiver_timeout without a message that counts as silence. A working link has a message by half of it."""
 SIZES_EVERY_S = 60.0
 
 
@@ -124,8 +124,10 @@ pg-lag:
 
     def _judge_role(self, name: str, *, in_recovery: bool, read_only: bool) -> Finding:
         role = self.options.role
-        found = "a standby" if in_recovery else "a read-only primary" if read_only else "a primary"
-        fits = role is Role.ANY or (role is Role.STANDBY and in_recovery) or (role is Role.PRIMARY and not in_recovery and not read_only)
+        primary = "a read-only primary" if read_only else "a primary"
+        found = "a standby" if in_recovery else primary
+        is_writable_primary = not in_recovery and not read_only
+        fits = role is Role.ANY or (role is Role.STANDBY and in_recovery) or (role is Role.PRIMARY and is_writable_primary)
         return healthy(f"{name} is {found}") if fits else unhealthy(Cause.WRONG_ROLE, f"{name} is {found} (expected role: {role})")
 
     async def _deep(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:

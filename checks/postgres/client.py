@@ -49,7 +49,7 @@ _PLAIN_QUESTION_S = 1.0
 _PROTOCOL_3 = (196608).to_bytes(4, "big")
 _GSS_REQUEST = (8).to_bytes(4, "big") + (80877104).to_bytes(4, "big")
 _KNOWS_GSS = 120000
-"""From this version of the server on."""
+"""The first server version that understands GSSENCRequest."""
 _LET_IN = (0).to_bytes(4, "big")
 """AuthenticationOk: a login without a password."""
 
@@ -60,12 +60,12 @@ class Target:
 
     conninfo: str
     name: str
-    """`host:port` or the socket's folder, for sentences."""
+    """The server's name in messages, with its `host:port` or socket directory."""
     host: str
     port: int
     password: SecretStr | None = None
     startup_packet: bytes = b""
-    """What a newcomer says first, in the plain protocol."""
+    """The StartupMessage that a client sends first, without TLS."""
 
     @property
     def is_socket(self) -> bool:
@@ -73,7 +73,7 @@ class Target:
 
 
 def parse_target(dsn: str, password: SecretStr | None = None) -> Target:
-    """The target of a libpq connection string that names one host. ValueError says what is wrong without repeating the string."""
+    """Parse a libpq connection string that names one host. The ValueError for an invalid one does not repeat the string."""
     try:
         parameters = {key: str(value) for key, value in conninfo_to_dict(dsn).items() if value is not None}
     except psycopg.Error as error:
@@ -106,7 +106,7 @@ def _startup_packet(parameters: Mapping[str, str]) -> bytes:
 
 
 async def connect(target: Target, progress: Progress, resolver: Resolver = RESOLVER) -> Connection:
-    """A new connection in autocommit. Raises ProbeFailed; the caller keeps the deadline and may cancel at any moment."""
+    """Open a connection in autocommit mode. Raises ProbeFailed. The caller enforces the deadline and may cancel at any time."""
     if target.is_socket:
         return await _connect_once(target, None, progress)
     addresses = [target.host]
@@ -114,7 +114,7 @@ async def connect(target: Target, progress: Progress, resolver: Resolver = RESOL
         progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
         addresses = await resolver.resolve(target.host)
     for address in addresses[:-1]:
-        # A name with several addresses (localhost): the next one is worth a try only when nobody listens at this one.
+        # A name may have several addresses, as localhost does. Try the next one only if no server was reached at this one.
         try:
             return await _connect_once(target, address, progress)
         except ProbeFailed as failed:
@@ -125,7 +125,7 @@ async def connect(target: Target, progress: Progress, resolver: Resolver = RESOL
 
 async def _connect_once(target: Target, address: str | None, progress: Progress) -> Connection:
     progress.enter(f"connecting to {address or target.host} port {target.port}")
-    extra = {"client_encoding": "UTF8"}  # else a database in SQL_ASCII, the default with the C locale, returns bytes
+    extra = {"client_encoding": "UTF8"}  # otherwise a SQL_ASCII database (the C locale's default) returns bytes
     if address is not None:
         extra["hostaddr"] = address
     if target.password is not None:
@@ -137,7 +137,7 @@ async def _connect_once(target: Target, address: str | None, progress: Progress)
 
 
 async def run_bounded(connection: Connection, question: Coroutine[Any, Any, T]) -> T:
-    """Await `question` on `connection`; when cancelled, shut the socket: nothing waits, the connection is dead."""
+    """Await `operation` on `connection`. On cancellation the socket is shut down, so nothing waits and the connection is unusable."""
     task = asyncio.ensure_future(question)
     try:
         return await shielded(task)
@@ -148,13 +148,13 @@ async def run_bounded(connection: Connection, question: Coroutine[Any, Any, T]) 
 
 
 def cut(connection: Connection) -> None:
-    """End whatever goes on in `connection` at once, without a word to the server."""
+    """Abort whatever is in progress on `connection` at once, without notifying the server."""
     with contextlib.suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(connection.pgconn.socket)) as handle:
         handle.shutdown(socket.SHUT_RDWR)
 
 
 async def ask(connection: Connection, sql: str, target_name: str) -> Any:
-    """The first column of the only row of `sql` (one round trip). Raises ProbeFailed; cancellation leaves nothing behind."""
+    """Run `sql` in one round trip, and return the first column of its only row. Raises ProbeFailed, and is safe to cancel."""
     try:
         row = await run_bounded(connection, _fetch(connection, sql))
     except psycopg.Error as error:
@@ -167,27 +167,27 @@ async def ask(connection: Connection, sql: str, target_name: str) -> Any:
 async def _fetch(connection: Connection, sql: str) -> tuple[Any, ...] | None:
     async with connection.cursor() as cursor:
         await cursor.execute(sql.encode())
-        while cursor.nextset():  # a SET may stand before the question, in the same round trip
+        while cursor.nextset():  # a SET may precede the query in the same round trip
             pass
         return await cursor.fetchone()
 
 
-# ------------------------------------------------------------------ what failures mean
+# ------------------------------------------------------------------ failure classification
 
 _GARBAGE = "did not send a valid Postgres response"
 _CLOSED = "closed the connection unexpectedly"
 _STARTING = "is starting up and does not accept connections yet"
-_TLS_FAILED = "failed the TLS handshake or certificate verification: {words}"
+_TLS_FAILED = "failed the TLS handshake or certificate verification: {detail}"
 _TEXTS: tuple[tuple[str, Reason, str], ...] = (
     (r"database system is (starting up|in recovery mode|not yet accepting)", Reason.STARTING, _STARTING),
     (r"database system is not accepting", Reason.STARTING, "is in recovery and does not accept connections"),
     (r"database system is shutting down|terminating connection due to", Reason.STOPPING, "is shutting down"),
     (r"too many clients|remaining connection slots|too many connections", Reason.FULL, "has no free connection slots"),
     (r"password authentication failed|no password supplied", Reason.LOGIN, "rejected the login: wrong or missing password"),
-    (r"authentication failed|no pg_hba.conf entry|pg_hba.conf rejects", Reason.LOGIN, "rejected the login: {words}"),
-    (r'role ".*" (does not exist|is not permitted)', Reason.LOGIN, "rejected the login: {words}"),
-    (r'database ".*" (does not exist|is not currently)', Reason.NO_DATABASE, "denied access to the database: {words}"),
-    (r'for database ".*"', Reason.LOGIN, "denied access to the database: {words}"),
+    (r"authentication failed|no pg_hba.conf entry|pg_hba.conf rejects", Reason.LOGIN, "rejected the login: {detail}"),
+    (r'role ".*" (does not exist|is not permitted)', Reason.LOGIN, "rejected the login: {detail}"),
+    (r'database ".*" (does not exist|is not currently)', Reason.NO_DATABASE, "denied access to the database: {detail}"),
+    (r'for database ".*"', Reason.LOGIN, "denied access to the database: {detail}"),
     (r"closed the connection|connection reset|broken pipe|\bEOF\b|could not (receive|send) data", Reason.CLOSED, _CLOSED),
     (r"invalid response to SSL|expected authentication request|error response during SSL", Reason.GARBAGE, _GARBAGE),
     (r"unexpected message|lost synchronization|invalid message|unexpected response|insufficient data", Reason.GARBAGE, _GARBAGE),
@@ -201,9 +201,9 @@ _TEXTS: tuple[tuple[str, Reason, str], ...] = (
     (r"timeout expired|timed out", Reason.TIMEOUT, "is not responding: the connection timed out"),
     (r"resource temporarily unavailable", Reason.TIMEOUT, "is not accepting connections: its listen queue is full"),
     (r"network is (unreachable|down)", Reason.NO_ROUTE, "is unreachable: this host has no route to it"),
-    (r"permission denied|too many open files|cannot assign", Reason.LOCAL, "cannot be probed from this host: {words}"),
+    (r"permission denied|too many open files|cannot assign", Reason.LOCAL, "cannot be probed from this host: {detail}"),
 )
-"""libpq's own words and the server's English ones, first match wins. `{words}`: what was said."""
+"""Patterns for libpq's messages and the server's English ones. The first match wins, and `{detail}` is the original message."""
 
 _CODES: dict[str, tuple[Reason, str]] = {
     "57P03": (Reason.STARTING, "is not accepting connections at present"),
@@ -215,38 +215,38 @@ _CODES: dict[str, tuple[Reason, str]] = {
     "3D000": (Reason.NO_DATABASE, "has no such database"),
     "28P01": (Reason.LOGIN, "rejected the login: wrong or missing password"),
     "28000": (Reason.LOGIN, "rejected the login"),
-    "42501": (Reason.LOGIN, "denied the query ({words}); grant pg_monitor to the role"),
+    "42501": (Reason.LOGIN, "denied the query ({detail}); grant pg_monitor to the role"),
 }
 
 
 def explain_text(text: str, name: str) -> Failure | None:
-    """The failure that libpq's words mean; None: not known (the server may speak another language)."""
+    """Classify a libpq error message. Return None if it is not recognised; the server may use another language."""
     said = _said(text)
     for pattern, reason, sentence in _TEXTS:
         if re.search(pattern, said, re.IGNORECASE):
-            return Failure(reason, f"{name} {sentence.format(words=said)}")
+            return Failure(reason, f"{name} {sentence.format(detail=said)}")
     return None
 
 
 def _said(text: str) -> str:
-    """What was said, without the names of host and port before it (they are anything) and without the severity."""
+    """Return the error message without its severity and its host and port prefix, which could match any pattern."""
     first = re.sub(r'connection to server (at|on socket) ".*?".*? failed: ', "", text.removeprefix("connection failed: "))
     return clean(re.sub(r"^(connection is bad: )?\s*((FATAL|ERROR):\s+)?", "", first))
 
 
 def explain_query(error: psycopg.Error, name: str) -> Failure:
-    """The failure that an error of a running question means."""
+    """Classify the error of a running query."""
     known = _CODES.get(error.sqlstate or "")
     words = _said(str(error))
     if known is not None:
-        return Failure(known[0], f"{name} {known[1].format(words=words)}", Cause.PERMISSION_DENIED if error.sqlstate == "42501" else None)
+        return Failure(known[0], f"{name} {known[1].format(detail=words)}", Cause.PERMISSION_DENIED if error.sqlstate == "42501" else None)
     if error.sqlstate is None:
         return explain_text(str(error), name) or Failure(Reason.CLOSED, f"{name} closed the connection: {words}")
     return Failure(Reason.FAILED, f"{name} returned an error: {words}")
 
 
 async def _explain_connect(error: psycopg.Error, target: Target, address: str | None) -> Failure:
-    """By libpq's words, else by the code that the server gives in the plain protocol, else in the server's own words, as our fault."""
+    """Classify a connection error by libpq's message, or else by the SQLSTATE of a raw start-up, or else as a rejected login."""
     text = str(error)
     known = explain_text(text, target.name)
     if known is not None:
@@ -261,7 +261,7 @@ async def _explain_connect(error: psycopg.Error, target: Target, address: str | 
 
 
 async def _plain_sqlstate(target: Target, address: str | None) -> str | Failure:
-    """The code with which the server refuses a plain start-up, empty if it does not refuse, or how that question failed."""
+    """Return the SQLSTATE with which the server rejects a raw start-up, "" if it does not, or the failure of that attempt."""
     garbage = Failure(Reason.GARBAGE, f"{target.name} {_GARBAGE}")
     try:
         async with asyncio.timeout(_PLAIN_QUESTION_S):
@@ -277,13 +277,13 @@ async def _plain_sqlstate(target: Target, address: str | None) -> str | Failure:
 
 
 async def _plain_startup(target: Target, address: str | None) -> tuple[bytes, bytes]:
-    """Type and body of the server's first message."""
+    """Send a raw start-up packet, and return the type and body of the server's first message."""
     said = await _exchange(target, address, target.startup_packet, _first_message_bytes)
     return said[:1], said[5:]
 
 
 def _first_message_bytes(said: bytes) -> int:
-    """How long the first message is, as far as that is known. ValueError: it is none of a server's to a newcomer."""
+    """Return the length of the first message, as far as it is known yet. Raises ValueError if it is not a start-up response."""
     if len(said) < 5:
         return 5
     size = int.from_bytes(said[1:5], "big") - 4
@@ -293,9 +293,14 @@ def _first_message_bytes(said: bytes) -> int:
 
 
 async def _exchange(target: Target, address: str | None, packet: bytes, wanted_bytes: Callable[[bytes], int]) -> bytes:
-    """What the server says first to `packet`, over a connection of its own. By hand: this runs for every reused connection."""
+    """Send `packet` on a new connection, and return the server's first response.
+
+    This uses a plain socket, which is cheap, because it runs each time that a pooled connection is reused.
+    """
     loop = asyncio.get_running_loop()
-    family = socket.AF_UNIX if address is None else socket.AF_INET6 if ":" in address else socket.AF_INET
+    family = socket.AF_UNIX
+    if address is not None:
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as handle:
         handle.settimeout(0)
         await loop.sock_connect(handle, f"{target.host}/.s.PGSQL.{target.port}" if address is None else (address, target.port))
@@ -310,11 +315,13 @@ async def _exchange(target: Target, address: str | None, packet: bytes, wanted_b
 
 
 async def takes_newcomers(connection: Connection, target: Target) -> bool:
-    """Whether the server of `connection` takes a new connection up to the login; False: connect, to see why not. The caller has a deadline.
+    """Return whether the server of `connection` accepts a new connection up to the login. The caller enforces the deadline.
 
-    It has to fork, find a free slot and ask for the password, which it does not get: it logs nothing of that. Where TLS is used it may
-    refuse what is plain, so there the question is only whether it answers: whether it talks GSSAPI, for of that it logs nothing either.
-    A login without a password is no work that could be saved: then the answer is False.
+    If this returns False, the caller should connect normally to find out why.
+
+    The server has to fork, find a free slot and request the password. It does not get one, and logs nothing about that. With TLS it may
+    reject an unencrypted start-up, so the test is then only whether it responds to a GSSENCRequest, which it does not log either. A login
+    without a password is so cheap that this test would save nothing, so the result is then False.
     """
     pgconn = connection.pgconn
     if not pgconn.used_password:
@@ -329,7 +336,7 @@ async def takes_newcomers(connection: Connection, target: Target) -> bool:
     return kind == b"R" and body[:4] != _LET_IN
 
 
-# ------------------------------------------------------------------ for observers
+# ------------------------------------------------------------------ probing another member
 
 
 @dataclass(frozen=True, slots=True)
@@ -338,7 +345,7 @@ class Writable:
 
     writable: bool | None
     reason: Reason | None
-    """Why not, or why nobody can tell; None: it takes writes."""
+    """Why the server does not accept writes or the result is unknown. None if it accepts writes."""
     sentence: str
     latency_s: float = 0.0
 
@@ -347,11 +354,11 @@ _IN_RECOVERY = "SELECT pg_is_in_recovery()"
 
 
 async def is_writable(target: Target, timeout_s: float) -> Writable:
-    """Ask one server over a fresh connection whether it takes writes. Never raises (but cancellation); ends within about `timeout_s`.
+    """Test on a new connection whether a server accepts writes. This ends within about `timeout_s`, and raises only on cancellation.
 
-    False also where nothing usable answers (refused, timeout, no route, starting, garbage): from here it cannot be written to. A full
-    server may well take the writes of others, so that is None. One whose name is gone is asked where it was last; who takes writes
-    there may be a stranger, so that is None, too.
+    The result is also False without a usable response (refused, timed out, no route, starting up, invalid), because the server cannot be
+    written to from here. A server without free connections may still accept other clients' writes, so that gives None. If its name no
+    longer resolves, the last known address is probed. A writable server there may be a different one, so that gives None too.
     """
     progress = Progress(RunLog())
     look = LastKnownResolver()
@@ -378,7 +385,7 @@ async def _ask_recovery(target: Target, timeout_s: float, progress: Progress, lo
 
 
 def bounded_sql(sql: str, timeout_s: float) -> str:
-    """`sql` with a limit of the server's own before it, so that no backend stays behind when we have gone.
+    """Prefix `sql` with a statement_timeout, so that no backend keeps running after the client has gone.
 
     The limit ends with the query's transaction, because a pooler may pass the session on to another client.
     """
@@ -391,7 +398,7 @@ def _not_seen(failure: Failure, progress: Progress) -> Writable:
 
 
 async def log_in(conninfo: str, progress: Progress) -> psycopg.AsyncConnection[tuple[Any, ...]]:
-    """A new connection in autocommit. `conninfo` names one address, as a number. Raises psycopg.Error; leaves nothing behind then."""
+    """Open a connection in autocommit mode. `conninfo` must name one numeric address. Raises psycopg.Error, after cleaning up."""
     server = pq.PGconn.connect_start(conninfo.encode())
     try:
         await _finish_login(server, progress)
@@ -406,9 +413,9 @@ async def log_in(conninfo: str, progress: Progress) -> psycopg.AsyncConnection[t
 
 
 async def _finish_login(server: PGconn, progress: Progress) -> None:
-    """Step by step, so that it is known whether the server took the connection, and whether it ever said a word.
+    """Drive libpq's login step by step, to record whether the server accepted the connection and whether it ever responded.
 
-    To have something to wait for is to have a connection that stands: until then libpq waits to write.
+    libpq waits to write until the connection is established, so a wait to read means that it is.
     """
     has_spoken = False
     while (status := server.connect_poll()) != pq.PollingStatus.OK:
@@ -422,7 +429,7 @@ async def _finish_login(server: PGconn, progress: Progress) -> None:
 
 
 async def _ready(handle: int, *, is_reading: bool) -> None:
-    """Wait until the socket can be read, or written to."""
+    """Wait until the socket is readable, or writable."""
     loop = asyncio.get_running_loop()
     woken = asyncio.Event()
     add, remove = (loop.add_reader, loop.remove_reader) if is_reading else (loop.add_writer, loop.remove_writer)

@@ -35,7 +35,7 @@ class ReceiverFacts:
     timeline: int | None
     flushed_lsn: int | None
     upstream_lsn: int | None
-    """How far the upstream had written, as it last said."""
+    """The upstream's WAL position, as it last reported it."""
     last_message_age_s: float | None
 
     @property
@@ -54,15 +54,15 @@ class ReplicaFacts:
     flushed_lsn: int | None
     replayed_lsn: int | None
     lag_bytes: int | None
-    """From what this server has written to what the other has replayed."""
+    """The distance from this server's WAL position to the standby's replay position."""
     last_reply_age_s: float | None
-    """By two machines' clocks: for people."""
+    """This compares the clocks of two machines, so it is only for display."""
     pid: int
-    """Of the process that serves it, here."""
+    """The pid of its WAL sender on this server."""
     reply_time: str | None
     """When the standby sent its last reply, by its own clock."""
     address: str | None = None
-    """Where it connects from; None: over the local socket."""
+    """The address that it connects from, or None for the local socket."""
 
     @property
     def is_streaming(self) -> bool:
@@ -78,43 +78,43 @@ class PostgresFacts(Facts):
     in_recovery: bool
     timeline: int
     lsn: int
-    """Primary: flushed. Standby: the greater of flushed-received and replayed."""
+    """On a primary, the flushed LSN. On a standby, the greater of the received and the replayed LSN."""
     received_lsn: int | None
     replayed_lsn: int | None
     replay_age_s: float | None
-    """Since the commit that was replayed last was made; None on a primary, or before the first one."""
+    """The age of the last replayed commit, or None on a primary and before the first commit."""
     receiver: ReceiverFacts | None
     replicas: tuple[ReplicaFacts, ...]
     primary_conninfo: str | None
-    """The setting without its password; empty: not set; None: this role may not see it."""
+    """The setting without its password. It is empty if it is not set, and None if this role may not see it."""
     synchronous_standby_names: str
     default_read_only: bool
     sees_all: bool
     """Whether this role may see replication and the activity of others (pg_monitor)."""
     is_replay_paused: bool = False
     replays_late: bool = False
-    """A standby that replays late on purpose (recovery_min_apply_delay)."""
+    """Whether this is a deliberately delayed standby (recovery_min_apply_delay)."""
     awaits_wal: bool = False
-    """Primary: whether a process of it waits for the WAL to be written to disk, as far as this role may see."""
+    """On a primary, whether a process is waiting for WAL to be written to disk, as far as this role can see."""
     waiting_commit: str | None = None
-    """Primary: when the oldest statement began whose commit waits for a synchronous standby; None if there is none."""
+    """On a primary, the start time of the oldest statement whose commit waits for a synchronous standby, if there is one."""
     is_read_only_for_all: bool = False
     """default_transaction_read_only is on for the whole server, not only for this role or database."""
     replayed_commit_wall_s: float | None = None
     """The Unix time of the commit that `replay_age_s` refers to, by the primary's clock."""
     min_recovery_lsn: int = 0
-    """Standby: its data files may contain changes up to here."""
+    """On a standby, the LSN up to which its data files may contain changes."""
 
     @property
     def upstream(self) -> tuple[str, int] | None:
-        """Host and port that primary_conninfo names; None: none, or not to be seen."""
+        """The host and port in primary_conninfo, or None if it is not set or not visible."""
         if not self.primary_conninfo:
             return None
         return _place_in(self.primary_conninfo)
 
     @property
     def behind_bytes(self) -> int | None:
-        """A standby's distance from what its upstream last said it had written; None: no link, or a primary."""
+        """A standby's replay lag behind the position that its upstream last reported. None on a primary or without a WAL receiver."""
         if self.receiver is None or self.receiver.upstream_lsn is None or self.replayed_lsn is None:
             return None
         return max(0, self.receiver.upstream_lsn - self.replayed_lsn)
@@ -125,8 +125,8 @@ _AGE = "extract(epoch FROM clock_timestamp() - {})::float8"
 _LSN = """CASE WHEN server.in_recovery
     THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn(), '0/0') ELSE pg_current_wal_flush_lsn() END"""
 
-# in_recovery is read once and every branch hangs on it: a promotion in the middle of the statement cannot mix two roles, because a server
-# never goes back into recovery, and the functions of a standby answer on a primary, too.
+# in_recovery is read once and every branch depends on it. A promotion during the statement cannot mix two roles, because a server never
+# goes back into recovery, and a standby's functions also work on a primary.
 _FACTS = f"""
 SELECT json_build_object(
   'server_version', current_setting('server_version_num')::int,
@@ -187,17 +187,17 @@ LEFT JOIN pg_stat_wal_receiver AS receiver ON true
 
 PLACES = """current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
     - coalesce(current_setting('reserved_connections', true)::int, 0)"""
-"""How many connections there are for ordinary roles."""
+"""The number of connections that are available to ordinary roles."""
 
 _FACTS_TYPE = TypeAdapter(PostgresFacts)
 _SETTINGS_TYPE = TypeAdapter(dict[str, str])
 
 
 async def read_facts(connection: Connection, timeout_s: float, name: str = "Postgres", *, bounded: bool = False) -> PostgresFacts:
-    """The facts that a failover needs, in one round trip on an open connection in autocommit.
+    """Read the facts that a failover needs, in one round trip on an open connection in autocommit mode.
 
-    `bounded`: the server also cancels the query after `timeout_s`.
-    Raises ProbeFailed, also when `timeout_s` passes; after a deadline or a cancellation the connection is dead and wants to be closed.
+    With `bounded`, the server also cancels the query after `timeout_s`. Raises ProbeFailed, also on a timeout. After a timeout or a
+    cancellation the connection is unusable and must be closed.
     """
     answer = await _ask_in_time(connection, bounded_sql(_FACTS, timeout_s) if bounded else _FACTS, timeout_s, name)
     facts = _parse(_FACTS_TYPE, answer, name)
@@ -205,19 +205,19 @@ async def read_facts(connection: Connection, timeout_s: float, name: str = "Post
 
 
 async def read_numbers(connection: Connection, settings: tuple[str, ...], timeout_s: float) -> Mapping[str, int]:
-    """What the server uses of these settings, which are whole numbers. Raises as `read_facts` does."""
+    """Return the current values of these integer settings. Raises as `read_facts` does."""
     return {name: int(value) for name, value in (await read_settings(connection, settings, timeout_s)).items()}
 
 
 async def read_settings(connection: Connection, settings: tuple[str, ...], timeout_s: float) -> Mapping[str, str]:
-    """What the server uses of these settings, wherever it stands; without those that it does not know. Raises as `read_facts` does."""
+    """Return the current values of these settings, leaving out those that the server does not know. Raises as `read_facts` does."""
     names = ", ".join(f"'{name}'" for name in settings) or "''"
     sql = f"SELECT coalesce(json_object_agg(name, setting), '{{}}')::text FROM pg_settings WHERE name IN ({names})"  # noqa: S608 (our names)
     return await read_answer(connection, sql, timeout_s, "Postgres", _SETTINGS_TYPE)
 
 
 async def read_answer(connection: Connection, sql: str, timeout_s: float, name: str, kind: TypeAdapter[F]) -> F:
-    """The facts in the one JSON value that `sql` answers. Raises as `read_facts` does."""
+    """Run `sql`, which returns one JSON value, and parse the result. Raises as `read_facts` does."""
     return _parse(kind, await _ask_in_time(connection, sql, timeout_s, name), name)
 
 
@@ -238,14 +238,14 @@ def _parse(adapter: TypeAdapter[F], answer: str, name: str) -> F:
 
 @lru_cache(16)
 def _place_in(conninfo: str) -> tuple[str, int]:
-    """Read once: a setting is asked for several times a second and hardly ever changes."""
+    """Return the host and port in a connection string. This is cached, because it is needed several times a second."""
     parameters = conninfo_to_dict(conninfo)
     return str(parameters.get("host") or ""), int(parameters.get("port") or 5432)
 
 
 @lru_cache(16)
 def without_password(conninfo: str) -> str:
-    """A connection string without its password; empty when it cannot be read."""
+    """Return the connection string without its passwords, or "" if it cannot be parsed."""
     try:
         parameters = {key: value for key, value in conninfo_to_dict(conninfo).items() if key not in {"password", "sslpassword"}}
     except psycopg.Error:

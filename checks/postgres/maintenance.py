@@ -16,11 +16,11 @@ from checks.postgres.client import Connection, bounded_sql
 from checks.postgres.facts import PLACES, read_answer
 
 ARCHIVE_LATE_S = 30.0
-"""A WAL file that waits longer for the archive is late."""
+"""A WAL file that has waited longer than this to be archived is late."""
 HELD_BYTES = 128 << 20
-"""So much WAL may be held by a slot that nobody uses: whoever uses it may just be starting anew."""
+"""How much WAL an inactive slot may retain without a warning. Its consumer may only be restarting."""
 TRANSACTIONS = 2_146_483_647
-"""So many may be open at once from the oldest to the newest; beyond them Postgres takes no writes."""
+"""The transaction ID age at which Postgres stops accepting writes to prevent wraparound."""
 FEW_TRANSACTIONS = 500_000_000
 FULL_AT = 0.9
 
@@ -40,13 +40,13 @@ class MaintenanceFacts:
 
     archive_fails: bool
     archive_waits_s: float
-    """How long the oldest WAL file has been waiting for the archive; 0: none is."""
+    """How long the oldest WAL file has been waiting to be archived, or 0 if none is waiting."""
     idle_slots: tuple[IdleSlot, ...]
     oldest_transaction: int
-    """How many transactions ago the oldest row was written that was not frozen since."""
+    """The age of the oldest unfrozen transaction ID."""
     connections: int
     places: int
-    """Of ordinary roles: in use, and all."""
+    """The number of connections that are available to ordinary roles. `connections` is the number in use."""
 
 
 _STANDING = f"""
@@ -71,17 +71,17 @@ _TYPE = TypeAdapter(MaintenanceFacts)
 
 
 async def read_maintenance_facts(connection: Connection, timeout_s: float, name: str = "Postgres") -> MaintenanceFacts:
-    """The facts that change slowly, in one round trip. Raises ProbeFailed; after a deadline the connection wants to be closed."""
+    """Read the facts that change slowly, in one round trip. Raises ProbeFailed; after a timeout the connection must be closed."""
     return await read_answer(connection, bounded_sql(_STANDING, timeout_s), timeout_s, name, _TYPE)
 
 
 def complaints(facts: MaintenanceFacts) -> Iterator[str]:
-    """The messages of `maintenance_findings`."""
+    """Yield the messages of `maintenance_findings`."""
     return (finding.sentence for finding in maintenance_findings(facts))
 
 
 def maintenance_findings(facts: MaintenanceFacts) -> Iterator[Finding]:
-    """The problems in these facts, each with what to do."""
+    """Yield the problems in these facts, each with its remedy."""
     if facts.archive_fails:
         words = "archive_command is failing, so WAL accumulates on this server. See the server log for the cause"
         yield degraded(Cause.ARCHIVING_FAILED, words)

@@ -18,9 +18,9 @@ from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, Target, connect, takes_newcomers
 
 RENEW_AFTER_RUNS = 24
-"""Two minutes of runs at the usual interval: logins then cost little."""
+"""Two minutes of runs at the usual interval, which makes the cost of logins negligible."""
 IDLE_LIMIT = 2
-"""Kept for one server and user; two, because two checks may ask at the same time."""
+"""The number of idle connections kept for one server and user. It is two because two checks may run at the same time."""
 T = TypeVar("T")
 Question = Callable[[Connection], Awaitable[T]]
 _BROKEN = frozenset({Reason.CLOSED, Reason.STOPPING})
@@ -29,14 +29,14 @@ _Key = tuple[int, Target]
 
 @dataclass(slots=True)
 class _IdleConnections:
-    """What is kept for one server and user, the newest last, and who may use it."""
+    """The idle connections to one server as one user, with the newest last, and the checks that use them."""
 
     users: set[PooledConnection] = field(default_factory=set)
     idle: list[Connection] = field(default_factory=list)
 
 
 class _ConnectionPool:
-    """The process's own. A target's password is part of its key: another one means another login."""
+    """The process-wide pool. A target's password is part of its key, so a different password means a new login."""
 
     def __init__(self) -> None:
         self._by_target: dict[_Key, _IdleConnections] = {}
@@ -46,7 +46,7 @@ class _ConnectionPool:
         return shelf.idle.pop() if shelf is not None and shelf.idle else None
 
     async def put(self, user: PooledConnection, target: Target, connection: Connection) -> None:
-        """Keep it for the next run of any check of this target; the oldest makes room."""
+        """Keep the connection for the next run of any check of this target. The oldest one is closed if there are too many."""
         shelf = self._by_target.setdefault(_key(target), _IdleConnections())
         shelf.users.add(user)
         shelf.idle.append(connection)
@@ -54,7 +54,7 @@ class _ConnectionPool:
             await shelf.idle.pop(0).close()
 
     async def leave(self, user: PooledConnection, but: Target | None = None) -> None:
-        """`user` asks here no more (but at this target); with the last user goes what is kept."""
+        """Unregister `user` from every target except `keep`. A target's idle connections are closed when its last user leaves."""
         spared = None if but is None else _key(but)
         for key, shelf in tuple(self._by_target.items()):
             if key == spared or user not in shelf.users:
@@ -67,7 +67,7 @@ class _ConnectionPool:
 
 
 def _key(target: Target) -> _Key:
-    """A connection belongs to the loop that made it."""
+    """Return the pool key. It includes the event loop, because a connection belongs to the loop that opened it."""
     return id(asyncio.get_running_loop()), target
 
 
@@ -79,14 +79,14 @@ class PooledConnection:
 
     def __init__(self, *, knocks: bool) -> None:
         self._knocks = knocks
-        """Whether a run that reuses a connection asks if new ones are taken."""
+        """Whether a run that reuses a connection first tests that the server accepts new ones."""
         self._runs = RENEW_AFTER_RUNS
-        """Since the own last login; a failure makes the next one due."""
+        """The number of runs since this check last logged in. A failure makes the next login due."""
         self._target: Target | None = None
         self._closed = False
 
     async def ask(self, target: Target, progress: Progress, question: Question[T]) -> T:
-        """`question`'s answer, over a kept connection or a new one. Raises ProbeFailed; the caller keeps the deadline."""
+        """Run `query` on a pooled or a new connection, and return its result. Raises ProbeFailed; the caller enforces the deadline."""
         runs = self._runs
         self._runs = RENEW_AFTER_RUNS
         if target != self._target:
@@ -109,12 +109,12 @@ class PooledConnection:
         return answer
 
     async def close(self) -> None:
-        """Give up what is kept, unless another check still uses it; later runs work, but keep nothing."""
+        """Close the idle connections, unless another check still uses them. Later runs still work, but keep no connection."""
         self._closed = True
         await _POOL.leave(self)
 
     async def _take(self, target: Target, progress: Progress) -> Connection | None:
-        """A kept connection that may be reused: a new one would be taken, as far as can be told without a login."""
+        """Return a pooled connection, or None if there is none or the test of a new connection fails."""
         kept = _POOL.take(target)
         if kept is None or not self._knocks:
             return kept
@@ -126,7 +126,7 @@ class PooledConnection:
             raise
         if is_fit:
             return kept
-        # Not closed: that would make room on a full server for ourselves only, and this run would find it well.
+        # Do not close it. On a full server that would free a slot just for this run, which would then report it as healthy.
         await _POOL.put(self, target, kept)
         return None
 

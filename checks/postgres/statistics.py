@@ -30,7 +30,7 @@ class ActivityFacts:
     longest_query_s: float
     connections: int
     max_connections: int
-    """Without the reserved connections."""
+    """max_connections without the reserved connections."""
     receiver_timeout_s: float
     standbys: int = 0
     """Streaming physical standbys, so neither logical subscribers nor pg_receivewal."""
@@ -79,7 +79,7 @@ class Statistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeepFacts(PostgresFacts):
-    """All that one run of the deep check has read."""
+    """Everything that one run of the deep check has read."""
 
     activity: ActivityFacts
     maintenance: MaintenanceFacts
@@ -144,29 +144,32 @@ SELECT json_build_object(
 )::text
 FROM pg_stat_archiver
 """  # noqa: S608 (made of constants)
-_SIZES = f"SELECT coalesce(json_object_agg(datname, pg_database_size(oid)), '{{}}')::text FROM {_DATABASES}"  # noqa: S608 (the same)
+_SIZES = f"SELECT coalesce(json_object_agg(datname, pg_database_size(oid)), '{{}}')::text FROM {_DATABASES}"  # noqa: S608 (made of constants)
 
 
 @cache
 def _adapter(kind: type[T]) -> TypeAdapter[T]:
-    """Built on first use, because an agent with a check worker imports this module but runs none of its queries."""
+    """Return a cached adapter. It is built on first use, because an agent with a check worker imports this module but runs no query."""
     return TypeAdapter(kind)
 
 
 async def read_activity(connection: Connection, name: str, progress: Progress) -> ActivityFacts:
-    """Raises ProbeFailed."""
+    """Read the sessions from pg_stat_activity. Raises ProbeFailed."""
     progress.enter("reading pg_stat_activity")
     return await read_answer(connection, bounded_sql(_ACTIVITY, progress.timeout_s), progress.timeout_s, name, _adapter(ActivityFacts))
 
 
 async def read_statistics(connection: Connection, name: str, progress: Progress) -> Statistics | None:
-    """None if the server rejects the query or is too slow."""
+    """Read the cumulative statistics. Return None if the server rejects the query or is too slow."""
     progress.enter("reading the statistics")
     return await _read_optional(connection, _STATISTICS, name, progress, _adapter(Statistics))
 
 
 async def read_database_sizes(connection: Connection, name: str, progress: Progress) -> Mapping[str, int | None] | None:
-    """None if the server rejects the query or is too slow. The server looks at every data file, so do not call this on every run."""
+    """Read the size of each database. Return None if the server rejects the query or is too slow.
+
+    The server examines every data file, so do not call this on every run.
+    """
     progress.enter("reading the database sizes")
     return await _read_optional(connection, _SIZES, name, progress, _adapter(dict[str, int | None]))
 
@@ -187,14 +190,16 @@ def _sessions(facts: DeepFacts) -> Mapping[str, int]:
 
 
 def _standby_lag_bytes(facts: DeepFacts) -> Mapping[str, int | None]:
-    """Of several standbys with the same name, the one with the largest lag."""
+    """Return the lag of each standby. If several have the same name, the largest lag counts."""
     replaying = sorted((each for each in facts.replicas if each.replayed_lsn is not None), key=lambda each: each.lag_bytes or 0)
     return {replica.application_name: replica.lag_bytes for replica in replaying}
 
 
 def _replication_lag_s(facts: DeepFacts) -> float | None:
     is_current = facts.receiver is not None and facts.receiver.is_streaming and facts.behind_bytes == 0
-    return 0.0 if is_current else None if facts.replay_age_s is None else max(0.0, facts.replay_age_s)
+    if is_current:
+        return 0.0
+    return None if facts.replay_age_s is None else max(0.0, facts.replay_age_s)
 
 
 def _optional(read: Callable[[Statistics], T]) -> Callable[[DeepFacts], T | None]:

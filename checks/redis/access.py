@@ -38,7 +38,7 @@ AccessT = TypeVar("AccessT", bound=AccessOptions)
 
 
 class AccessCheck(TargetCheck[AccessT]):
-    """A check that opens a new connection to one server on every run. Subclasses implement `_ask`."""
+    """A check that opens a new connection to one server on every run. Subclasses implement `_probe_target`."""
 
     def __init__(self, level: Level, options: AccessT, target: Target) -> None:
         super().__init__(level, options, target.name)
@@ -46,7 +46,7 @@ class AccessCheck(TargetCheck[AccessT]):
         self._context: ssl.SSLContext | None = None
 
     def _session(self, progress: Progress) -> AbstractAsyncContextManager[Session]:
-        """Logged in. Raises ProbeFailed."""
+        """Return a context manager for an authenticated session. Raises ProbeFailed."""
         options = self.options
         if self._target.tls and self._context is None:
             self._context = context_for(options.client_tls)

@@ -17,7 +17,7 @@ from checks.network import MAY_SERVE, RESOLVER, LastKnownResolver, ProbeFailed, 
 from checks.redis.client import Login, Refused, Session, Target, connected
 
 PROBE_KEY = "quorate:probe"
-"""It never exists: nothing is written into it at its beginning. The user needs the right to SETRANGE it."""
+"""This key never exists, because the probe writes an empty string at offset 0. The user needs permission to SETRANGE it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class Server:
 
 
 async def ask(server: Server, timeout_s: float, *command: str | int, resolver: Resolver = RESOLVER) -> str:
-    """The answer to one command over a fresh connection. Raises ProbeFailed, for a deadline that passed, too."""
+    """Execute one command on a new connection, and return the reply. Raises ProbeFailed, also on a timeout."""
     async with (
         _in_time(server, timeout_s) as progress,
         connected(server.target, server.login, server.context, progress, resolver) as session,
@@ -40,7 +40,7 @@ async def ask(server: Server, timeout_s: float, *command: str | int, resolver: R
 
 @asynccontextmanager
 async def _in_time(server: Server, timeout_s: float) -> AsyncIterator[Progress]:
-    """Whatever keeps the answer away becomes a ProbeFailed."""
+    """Enforce the deadline, and convert a timeout or a socket error into ProbeFailed."""
     progress = Progress(RunLog())
     try:
         async with asyncio.timeout(timeout_s):
@@ -55,13 +55,13 @@ class PooledConnection:
     """A persistent connection to one server, so that clients that exhaust `maxclients` cannot lock the agent out."""
 
     def __init__(self, server: Callable[[], Server]) -> None:
-        """`server`: asked for each new connection, for the password may be another one by then."""
+        """`server` is called for each new connection, because the password may have changed by then."""
         self._server = server
         self._kept: tuple[Session, AsyncExitStack] | None = None
-        """Nobody asks over it right now. Whoever asks takes it away, so that no two answers are mixed up."""
+        """The connection while it is not in use. A caller removes it from here, so that two replies cannot be mixed up."""
 
     async def ask(self, timeout_s: float, *command: str | int) -> str:
-        """The answer to one command. Raises ProbeFailed, for a deadline that passed, too."""
+        """Execute one command and return the reply. Raises ProbeFailed, also on a timeout."""
         server = self._server()
         async with _in_time(server, timeout_s) as progress:
             kept = self._kept
@@ -77,7 +77,7 @@ class PooledConnection:
                 return await self._ask_over(session, stack.pop_all(), *command)
 
     async def _ask_over(self, session: Session, stack: AsyncExitStack, *command: str | int) -> str:
-        """Keep the connection afterwards, unless an answer is still to come or another one is kept by now."""
+        """Execute a command on `session`, and keep the connection unless the command fails or another one is idle by now."""
         async with AsyncExitStack() as ending:
             ending.push_async_exit(stack)
             answer = await session.ask(*command)
@@ -93,10 +93,11 @@ class PooledConnection:
 
 
 async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, str]:
-    """Whether it takes writes, and a sentence. Never raises (but cancellation). None: the fault is ours, or it has no place for us.
+    """Return whether the server accepts writes, and a message. This raises only on cancellation.
 
-    A full memory is no reason to lead elsewhere: the others hold the same data. One whose name is gone is asked where it was last; who
-    takes writes there may be a stranger, so that is None, too.
+    The result is None if the failure may be local, or the server has no free connection. A server that is out of memory counts as writable:
+    a failover would not help, because the others hold the same data. If its name no longer resolves, the last known address is probed. A
+    writable server there may be a different one, so that gives None too.
     """
     look = LastKnownResolver()
     sentence = f"{server.target.name} accepts writes"

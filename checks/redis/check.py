@@ -26,7 +26,7 @@ FULL_AT = 0.9
 """The share of maxclients in use that counts as degraded, and of maxmemory unless any key may be evicted."""
 WRITTEN_KEY_TTL_S = 60
 _ALIVE_ALL_THE_SAME = frozenset({"MISCONF", "MASTERDOWN", "NOREPLICAS"})
-"""Refusals of PING by a server that is alive but does not do all its work."""
+"""The errors with which a server that is alive, but impaired, may reply to PING."""
 
 
 class RedisOptions(AccessOptions):
@@ -112,7 +112,7 @@ cache:
         return refusal._replace(status=Status.DEGRADED).result()
 
     def _judge(self, facts: RedisFacts) -> Finding:
-        """Whether it is ready to serve in the expected role."""
+        """Return the finding on whether the server is ready to serve in the expected role."""
         name = self._target.name
         role = self.options.role
         if facts.is_loading:
@@ -186,7 +186,7 @@ def _target_of(options: RedisOptions) -> Target:
 
 
 async def _ping(session: Session, progress: Progress) -> tuple[float, Finding | None]:
-    """How long the reply took, and the refusal that a live server sent instead of PONG."""
+    """Send PING. Return how long the reply took, and a finding if a live server sent an error instead of PONG."""
     progress.enter("sending PING")
     began_s = progress.elapsed_s
     refusal = None

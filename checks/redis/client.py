@@ -23,7 +23,7 @@ from checks.tls_trust import explain_certificate, explain_handshake
 
 DEFAULT_PORT = 6379
 SCHEMES = {"redis": False, "valkey": False, "rediss": True, "valkeys": True}
-"""Of addresses, and whether they mean TLS."""
+"""The URL schemes, and whether each means TLS."""
 _WRONG_URL = "expected a URL such as redis://127.0.0.1:6379/0, rediss://redis.example.test or unix:///run/redis/redis.sock"
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -49,7 +49,7 @@ class Login:
 
 
 def parse_url(url: str) -> Target:
-    """The target of a `redis://`, `rediss://` or `unix://` address. ValueError says what is wrong without repeating it."""
+    """Parse a `redis://`, `rediss://` or `unix://` URL. The ValueError for an invalid one does not repeat the URL."""
     try:
         parts = urlsplit(url)
         port = parts.port or DEFAULT_PORT
@@ -70,7 +70,7 @@ def parse_url(url: str) -> Target:
 
 
 def network_target(host: str, port: int, *, tls: bool, db: int) -> Target:
-    """The target at a host and a port."""
+    """Return the target for a host and a port."""
     return Target(f"Redis at [{host}]:{port}" if ":" in host else f"Redis at {host}:{port}", host, port, None, tls, db)
 
 
@@ -81,11 +81,11 @@ _CAUSES = {
     "NOREPLICAS": Cause.TOO_FEW_STANDBYS,
     "OOM": Cause.OUT_OF_MEMORY,
 }
-"""By the first word of an error reply."""
+"""The cause for each error code, which is the first word of an error reply."""
 
 
 class Refused(ProbeFailed):
-    """The server replied with an error. `code` is its first word, such as MISCONF or ERR; `words` is its text."""
+    """The server replied with an error. `code` is its first word, such as MISCONF or ERR; `text` is its text."""
 
     def __init__(self, failure: Failure, code: str, words: str = "") -> None:
         super().__init__(failure.reason, failure.sentence, _CAUSES.get(code))
@@ -164,7 +164,8 @@ async def connected(
     hint = " (it may require a client certificate)" if context is not None else ""
     session = Session(RespConnection(reader, writer), target.name, progress, hint)
     try:
-        progress.enter("logging in" if login.password is not None else "selecting the database" if target.db else "connected")
+        first_step = "selecting the database" if target.db else "connected"
+        progress.enter("logging in" if login.password is not None else first_step)
         await session.log_in(login)
         if target.db:
             await session.select(target.db)
@@ -180,7 +181,7 @@ async def _open(target: Target, context: ssl.SSLContext | None, progress: Progre
     progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
     addresses = await resolver.resolve(target.host)
     for address in addresses[:-1]:
-        # A name with several addresses (localhost): the next one is worth a try only when nobody listens at this one.
+        # A name may have several addresses, as localhost does. Try the next one only if no server was reached at this one.
         try:
             return await _open_at(address, target, context, progress)
         except OSError as error:
@@ -200,7 +201,7 @@ async def _open_at(address: str, target: Target, context: ssl.SSLContext | None,
         raise explain_handshake(error.reason, target.name).error from None
 
 
-# ------------------------------------------------------------------ what failures mean
+# ------------------------------------------------------------------ failure classification
 
 _GARBAGE = "did not send a valid Redis response"
 _TEXTS: tuple[tuple[str, Reason, str], ...] = (
@@ -212,7 +213,7 @@ _TEXTS: tuple[tuple[str, Reason, str], ...] = (
         Reason.LOGIN,
         "rejected the login: the server has no password, but one is configured in quorate",
     ),
-    (r"^NOPERM", Reason.LOGIN, "denied the command to this user: {words}"),
+    (r"^NOPERM", Reason.LOGIN, "denied the command to this user: {detail}"),
     (r"^DENIED|protected mode", Reason.LOGIN, "rejected the login: it is in protected mode and accepts only local connections"),
     (r"max number of clients", Reason.FULL, "has no free connection slots"),
     (r"^READONLY", Reason.READ_ONLY, "is a replica and does not accept writes"),
@@ -224,7 +225,7 @@ _TEXTS: tuple[tuple[str, Reason, str], ...] = (
     (r"^(MOVED|ASK|CROSSSLOT)\b", Reason.LOCAL, "stores this key on another node of its Redis Cluster"),
     (r"DB index", Reason.NO_DATABASE, "has no database with this number"),
 )
-"""The server's own words, first match wins. `{words}`: what was said."""
+"""Patterns for the server's error replies. The first match wins, and `{detail}` is the original message."""
 
 
 def explain(error: Exception, name: str, hint: str = "") -> ProbeFailed:
@@ -243,7 +244,7 @@ def _explain_error_reply(error: ErrorReply, name: str) -> Refused:
     text = str(error).removeprefix("ERR ").removeprefix("NOPERM ")
     for pattern, reason, sentence in _TEXTS:
         if re.search(pattern, reply, re.IGNORECASE):
-            return Refused(Failure(reason, f"{name} {sentence.format(words=clean(text))}"), error.code, text)
+            return Refused(Failure(reason, f"{name} {sentence.format(detail=clean(text))}"), error.code, text)
     return Refused(Failure(Reason.FAILED, f"{name} returned an error: {reply}"), error.code, text)
 
 

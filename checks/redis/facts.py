@@ -34,13 +34,13 @@ class LinkFacts:
     port: int
     is_up: bool
     down_s: float | None
-    """How long it has been down; None: it is up, or it never was."""
+    """How long it has been down, or None if it is up or has never been up."""
     is_syncing: bool
-    """It is taking a whole copy."""
+    """Whether a full synchronisation is in progress."""
     silent_s: float | None
-    """Since the master spoke last; None: the link is down."""
+    """The time since data was last received from the master, or None while the link is down."""
     unapplied_bytes: int
-    """Read from the link, not yet applied."""
+    """The data that has been read from the link but not applied yet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class ReplicaFacts:
     offset_bytes: int
     lag_bytes: int
     silent_s: float
-    """Since it acknowledged last."""
+    """The time since its last acknowledgement."""
 
     @property
     def is_online(self) -> bool:
@@ -69,7 +69,7 @@ class MemoryFacts:
 
     @property
     def evicts(self) -> bool:
-        """Whether any key may be thrown out at the limit: then a full server is an ordinary cache."""
+        """Whether any key may be evicted at the limit. A full server is then an ordinary cache."""
         return self.policy.startswith("allkeys-")
 
 
@@ -87,23 +87,23 @@ class RedisFacts(Facts):
     replicas: tuple[ReplicaFacts, ...]
     memory: MemoryFacts
     failed_saves: tuple[str, ...]
-    """Which of its ways to disk failed last time: snapshot, append-only file, its rewrite."""
+    """The files whose last write failed: the RDB snapshot, the append-only file, or its rewrite."""
     history_bytes: int = 0
-    """How far its data has come in the stream of `replication_id`: what a new master would go on from."""
+    """The offset that its data has reached in the stream of `replication_id`. After a promotion it would continue from here."""
     earlier_id: str = ""
-    """The stream that its data followed before this one, where it went on without a whole copy; empty: none."""
+    """The previous replication ID, if it continued from that one with a partial resync. Otherwise empty."""
     has_keys: bool = False
     """Whether there is any data."""
     unappended_bytes: int | None = None
-    """What its append-only file still lacks of that data; None: there is no such file, or it is being written anew."""
+    """The data that the append-only file still lacks, or None if there is no such file or it is being rewritten."""
     aof_buffer_bytes: int | None = None
-    """Writes that are not in the append-only file yet, also during a rewrite; None: appendonly is off."""
+    """The writes that are not in the append-only file yet, also during a rewrite. None if appendonly is off."""
     needs_replicas: bool = False
-    """Whether min-replicas-to-write is in force."""
+    """Whether min-replicas-to-write is in effect."""
 
 
 def parse_info(text: str) -> RedisFacts:
-    """The facts of an answer to INFO. ValueError or KeyError when it is none."""
+    """Parse a reply to INFO. Raises ValueError or KeyError if it is not one."""
     info = info_fields(text)
     role = Role(_ROLES[info["role"]])
     offset_bytes = int(info["slave_repl_offset"] if role is Role.REPLICA else info["master_repl_offset"])
@@ -142,7 +142,7 @@ def _link(info: Mapping[str, str]) -> LinkFacts:
 
 
 def _replica(text: str, offset_bytes: int) -> ReplicaFacts:
-    """`ip=…,port=…,state=online,offset=…,lag=0`."""
+    """Parse a replica's line of INFO, such as `ip=…,port=…,state=online,offset=…,lag=0`."""
     said = info_subfields(text)
     host = f"[{said['ip']}]" if ":" in said["ip"] else said["ip"]
     acknowledged = int(said["offset"])
@@ -159,11 +159,11 @@ def _failed_saves(info: Mapping[str, str]) -> list[str]:
 
 
 def _unappended_bytes(info: Mapping[str, str]) -> int | None:
-    """While it is written anew after a whole copy, the file that is there has the data of before."""
+    """Return how much the append-only file lacks, or None during a rewrite. After a full sync the old file has the previous data."""
     is_whole = (info.get("aof_enabled"), info.get("aof_rewrite_in_progress"), info.get("aof_rewrite_scheduled")) == ("1", "0", "0")
     return int(info.get("aof_buffer_length", 0)) if is_whole else None
 
 
 def _seconds(text: str | None) -> float | None:
-    """Redis says -1 for never."""
+    """Parse a number of seconds. Redis reports -1 for never, which becomes None."""
     return None if text is None or float(text) < 0 else float(text)

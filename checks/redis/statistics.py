@@ -39,11 +39,11 @@ class Statistics:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MeasuredFacts(RedisFacts):
-    """All that one run of the check has read."""
+    """Everything that one run of the check has read."""
 
     statistics: Statistics
     keys: Mapping[str, int]
-    """By database number."""
+    """The number of keys, by database number."""
     expiring_keys: int
 
     @property
@@ -66,7 +66,7 @@ class MeasuredFacts(RedisFacts):
 
 
 def parse_measured(text: str) -> MeasuredFacts:
-    """The facts in a reply to INFO. Raises ValueError or KeyError if it is not one."""
+    """Parse a reply to INFO, including its statistics. Raises ValueError or KeyError if it is not one."""
     status = parse_info(text)
     numbers = dict(_NUMBER.findall(text))
     keyspace = _KEYSPACE.findall(text)

@@ -15,12 +15,15 @@ UNKNOWN_MASTER = "no such master"
 
 
 def target_at(host: str, port: int, *, tls: bool) -> Target:
-    """The Sentinel at a host and a port."""
+    """Return the target for the Sentinel at a host and a port."""
     return Target(f"Sentinel at {address_of(host, port)}", host, port, tls=tls)
 
 
 async def read_facts(session: Session, master: str) -> SentinelFacts:
-    """What it says of `master` now. Raises ProbeFailed: it does not know this master, or is no Sentinel. The caller keeps the deadline."""
+    """Read the Sentinel's current view of `master`. The caller enforces the deadline.
+
+    Raises ProbeFailed if it does not know this master, or is not a Sentinel.
+    """
     address, said, replicas, info, able = await session.ask_together(
         ("SENTINEL", "GET-MASTER-ADDR-BY-NAME", master),
         ("SENTINEL", "MASTER", master),

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from checks.base import Facts
 
 STALE_AFTER = 10
-"""Times down-after-milliseconds."""
+"""Sentinel never promotes a replica whose link has been down for this multiple of down-after-milliseconds."""
 SILENT = frozenset({"s_down", "o_down", "disconnected"})
-"""Flags of an instance that this Sentinel does not reach."""
+"""The flags of an instance that this Sentinel cannot reach."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,12 +25,12 @@ class InstanceFacts:
     address: str
     is_down: bool
     is_linked: bool
-    """A replica's link to its master is up; True for a master."""
+    """Whether a replica's link to its master is up. True for a master."""
     priority: int
-    """Of a replica: the lowest goes first, 0 is never chosen."""
+    """A replica's replica-priority. The lowest is promoted first, and 0 never."""
     offset_bytes: int
     heard_s: float
-    """Since its last good answer to this Sentinel."""
+    """The time since its last valid reply to this Sentinel."""
     is_stale: bool = False
     """Its link has been down for so long that Sentinel would not choose it."""
 
@@ -42,24 +42,24 @@ class SentinelFacts(Facts):
     master: str
     """The address that it sends clients to."""
     epoch: int
-    """The config epoch of that choice: one more with each failover."""
+    """The config epoch of that master, which increases with each failover."""
     is_down: bool
-    """A quorum agreed that the master is down (o_down)."""
+    """Whether a quorum has agreed that the master is down (o_down)."""
     is_failing_over: bool
     is_tilted: bool
-    """It saw time jump: for 30 s it only watches, and takes no part in failovers."""
+    """Whether it is in TILT mode after a clock jump. For 30 s it then only monitors, and takes no part in failovers."""
     others: int
-    """Other Sentinels of this master that it knows of, dead ones too."""
+    """The number of other Sentinels of this master that it knows of, including dead ones."""
     quorum: int
-    """How many must call the master down."""
+    """The number of Sentinels that must agree that the master is down."""
     refusal: str
-    """Why there could be no failover, in its own words (CKQUORUM); empty: there could."""
+    """The error from SENTINEL CKQUORUM if a failover could not be authorised. Otherwise empty."""
     instances: tuple[InstanceFacts, ...]
-    """The master as it was monitored last, then its replicas."""
+    """The master that it last monitored, followed by its replicas."""
 
     @property
     def sentinels(self) -> int:
-        """All that it knows of, itself among them."""
+        """The number of Sentinels that it knows of, including itself."""
         return self.others + 1
 
     @property
@@ -69,19 +69,19 @@ class SentinelFacts(Facts):
 
 
 def address_of(host: str, port: str | int) -> str:
-    """HOST:PORT as it is written everywhere."""
+    """Return HOST:PORT, with an IPv6 host in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def named(answer: object) -> dict[str, str]:
-    """A flat list of names and values. ValueError when it is none."""
+    """Convert a flat list of names and values into a dictionary. Raises ValueError if the reply is not such a list."""
     if not isinstance(answer, list) or len(answer) % 2 or not all(isinstance(each, str) for each in answer):
         raise ValueError("no list of names and values")
     return dict(zip(answer[::2], answer[1::2], strict=True))
 
 
 def facts_of(address: object, master: object, replicas: object, info: object, refusal: str) -> SentinelFacts:
-    """The facts in the answers to get-master-addr-by-name, master, replicas and INFO. ValueError or KeyError when they are none."""
+    """Parse the replies to get-master-addr-by-name, master, replicas and INFO. Raises ValueError or KeyError if they are invalid."""
     if not isinstance(address, list) or len(address) != 2 or not isinstance(replicas, list) or not isinstance(info, str):
         raise ValueError("no answers of a Sentinel")
     said = named(master)
@@ -100,7 +100,7 @@ def facts_of(address: object, master: object, replicas: object, info: object, re
 
 
 def _longest_without_a_link_ms(master: Mapping[str, str]) -> float:
-    """A replica that lost its master for longer is never chosen. While the master is down nobody has a link to it."""
+    """Return how long a replica's link may be down before it is ineligible. The time that the master itself has been down is added."""
     return STALE_AFTER * int(master["down-after-milliseconds"]) + int(master.get("s-down-time", 0))
 
 

@@ -14,12 +14,12 @@ from checks.network import ProbeFailed, Reason, some
 from checks.traefik.facts import Router, Service, State
 
 PAGES_LIMIT = 50
-"""Lists come in pages of a hundred; what is beyond is not read, and said."""
+"""Lists come in pages of 100 entries. A longer list than this is reported as too long to read."""
 T = TypeVar("T")
 
 
 async def listed(session: HttpSession, path: str, adapter: TypeAdapter[tuple[T, ...]]) -> tuple[T, ...]:
-    """All pages of a list."""
+    """Return the entries of all pages of a list."""
     entries: list[T] = []
     page = 1
     for _ in range(PAGES_LIMIT):
@@ -34,7 +34,7 @@ async def listed(session: HttpSession, path: str, adapter: TypeAdapter[tuple[T, 
 
 
 def parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
-    """An answer as a typed value. ProbeFailed says why there is none."""
+    """Return the response as a typed value. Raises ProbeFailed for an error status or an invalid body."""
     if answer.code in {401, 403}:
         raise refused(answer, name)
     if answer.code == 404:
@@ -49,13 +49,13 @@ def parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
 
 
 def refused(answer: HttpResponse, name: str) -> ProbeFailed:
-    """To be raised for 401 and 403."""
+    """Return the failure for HTTP 401 or 403."""
     words = "wrong or missing password" if answer.code == 401 else "forbidden"
     return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {words}", None if answer.code == 401 else Cause.PERMISSION_DENIED)
 
 
 def of_named(kind: str, name: str, entries: Sequence[Router | Service]) -> Iterator[Finding]:
-    """Routers or services that must be there and be enabled."""
+    """Yield the findings for a required router or service, which must exist and be enabled."""
     if not entries:
         yield unhealthy(Cause.NOT_FOUND, f"{kind} {name} does not exist")
     for entry in entries:
@@ -67,7 +67,7 @@ def of_named(kind: str, name: str, entries: Sequence[Router | Service]) -> Itera
 
 
 def of_servers(service: Service, *, must_serve: bool) -> Iterator[Finding]:
-    """Servers that Traefik sends nothing to."""
+    """Yield a finding if the service has no servers, or servers that are down."""
     if service.servers is None:
         return
     if service.servers == 0:

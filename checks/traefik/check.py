@@ -102,7 +102,7 @@ class TraefikOptions(TlsCheckOptions, DefaultLevelOptions, StatefulOptions):
 
     @property
     def server_names(self) -> tuple[tuple[str, int], ...]:
-        """Name and port of each certificate that is looked at."""
+        """The name and port of each certificate to check."""
         asked = [URL(request.url) for request in self.requests if self.verify]
         implied = [(url.host or "", url.port or 443) for url in asked if url.scheme == "https"]
         return tuple(dict.fromkeys([*map(server_name, self.certificates), *implied]))
@@ -186,7 +186,8 @@ edge:
             overview = parse(_OVERVIEW, answer, session.name)
             entry_points = await self._entry_points(session)
             facts = TraefikFacts(overview, await self._routers(session), await self._services(session))
-        findings = [*self._findings(facts, entry_points), *[each async for each in self._unanswered(progress)]]
+        findings = list(self._findings(facts, entry_points))
+        findings += [finding async for finding in self._unanswered(progress)]
         if self.level is Level.DEEP and (self.options.server_names or self.options.metrics_url):
             now_wall_s = time_of(answer, self._client.name)
             facts, of_certificates = await self._lasting(facts, now_wall_s, progress)
@@ -220,14 +221,14 @@ edge:
                 yield finding
 
     async def _lasting(self, facts: TraefikFacts, now_wall_s: float, progress: Progress) -> Judged:
-        """Whether the certificates that clients are shown last."""
+        """Check the expiry of the certificates that clients are served."""
         options = self.options
         certificates, findings = await all_served(options.server_names, self._entry, progress)
         findings += expiring(certificates, now_wall_s, options.degraded_before_expiry, options.unhealthy_before_expiry)
         return replace(facts, certificates=certificates), findings
 
     async def _metered(self, facts: TraefikFacts, now_wall_s: float, headers: Mapping[str, str], progress: Progress) -> Judged:
-        """The same of all others that it has loaded, and whether it took the newest configuration."""
+        """Check in the metrics the expiry of all other loaded certificates, and that the newest configuration was loaded."""
         if self.options.metrics_url is None:
             return facts, []
         try:
@@ -237,12 +238,12 @@ edge:
             return facts, [failed.failure.finding]
         shown = {each.serial for each in facts.certificates}
         others = tuple(each for each in metrics.certificates if each.serial not in shown)
-        # At most degraded: one may be left over from a name that is no more.
+        # At most degraded, because such a certificate may be left over from a name that is no longer in use.
         findings = [*expiring(others, now_wall_s, self.options.degraded_before_expiry)]
         findings += not_taken(self.options.config_files, metrics.reloaded_wall_s, now_wall_s, self.options.reload_within)
         return replace(facts, certificates=(*facts.certificates, *others), reloaded_wall_s=metrics.reloaded_wall_s), findings
 
-    # ------------------------------------------------------------ judging
+    # ------------------------------------------------------------ evaluation
 
     def _alive(self, ping: HttpResponse, *, drains: bool) -> Result:
         name = self._client.name
@@ -251,7 +252,7 @@ edge:
             return report(Cause.SHUTTING_DOWN, f"{name} is draining connections before it shuts down").result()
         if ping.code == 200 and ping.text.strip() == "OK":
             return Result(Status.HEALTHY, f"{name} is responding")
-        if ping.code == 404:  # so it answers, too, until it has read its first configuration
+        if ping.code == 404:  # Traefik also returns 404 until it has read its first configuration
             raise ProbeFailed(
                 Reason.LOCAL,
                 f"{name} does not serve /ping at this URL, or is still starting. Enable it (`ping: {{}}`) or use the URL of its "
@@ -291,12 +292,12 @@ edge:
 
 
 def _drains(ping: HttpResponse, terminating_status: int) -> bool:
-    """Traefik says the code's own words and no more; a proxy before it that does not reach it says others."""
+    """Return whether Traefik is draining. It then sends only the status code's reason phrase, unlike a proxy that cannot reach it."""
     return ping.code == terminating_status and ping.text.strip() in {"", responses.get(ping.code, "")}
 
 
 def _conclude(name: str, facts: TraefikFacts, findings: Sequence[Finding]) -> Result:
-    """The worst finding is the status; all are said, the worst first."""
+    """Return a result with the worst status of the findings, and a message that lists them with the worst first."""
     if findings:
         return conclude(findings, f"{name}: {some((each.sentence for each in worst_first(findings)), '; ')}", facts)
     unchecked = [service.name for service in facts.services if service.servers and not service.is_checked]

@@ -21,18 +21,21 @@ from checks.tls_trust import OTHER_NAMES, explain_certificate, explain_handshake
 from checks.traefik.facts import Certificate
 
 DEFAULT_NAME = b"TRAEFIK DEFAULT CERT"
-"""Whom the certificate is for that Traefik signs itself and serves where it has none for a name."""
+"""The subject of the self-signed certificate that Traefik serves when it has none for a name."""
 _NAME_REFUSED = "TLSV1_UNRECOGNIZED_NAME"
-"""That the certificate is for other names, by Traefik's `sniStrict`."""
+"""The TLS alert with which Traefik's `sniStrict` rejects a name that it has no certificate for."""
 
 
 def server_name(written: str) -> tuple[str, int]:
-    """Name and port of NAME or NAME:PORT. ValueError says what was expected."""
+    """Return the name and port of NAME or NAME:PORT. Raises ValueError with the expected format."""
     return split_address(written if ":" in written else f"{written}:443")
 
 
 async def served(name: str, port: int, client: HttpClient, progress: Progress) -> Certificate:
-    """What an entry point serves for `name`, asked where `client` asks. ProbeFailed says why those who trust as it does refuse it."""
+    """Return the certificate that the entry point serves for `name`, using the address and the trusted CAs of `client`.
+
+    Raises ProbeFailed with the reason if a client that trusts the same CAs would reject it.
+    """
     at = client.at or name
     progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
     address = (await RESOLVER.resolve(at))[0]
@@ -63,7 +66,7 @@ async def served(name: str, port: int, client: HttpClient, progress: Progress) -
 async def all_served(
     names: Iterable[tuple[str, int]], client: HttpClient, progress: Progress
 ) -> tuple[tuple[Certificate, ...], list[Finding]]:
-    """The certificates for these names and ports, and what is wrong with the others."""
+    """Return the valid certificates for these names and ports, and a finding for each of the others."""
     certificates = []
     findings = []
     for name, port in names:
@@ -75,7 +78,7 @@ async def all_served(
 
 
 async def _shown(address: str, name: str, port: int, context: ssl.SSLContext) -> tuple[dict[str, object], bytes]:
-    """The certificate of one handshake: its fields (only where it was verified), and its bytes."""
+    """Make one handshake, and return the certificate's fields (only if it was verified) and its DER bytes."""
     _, writer = await asyncio.open_connection(address, port, ssl=context, server_hostname=name)
     try:
         tls: ssl.SSLObject = writer.get_extra_info("ssl_object")
@@ -87,14 +90,15 @@ async def _shown(address: str, name: str, port: int, context: ssl.SSLContext) ->
 def expiring(
     certificates: Iterable[Certificate], now_wall_s: float, degraded_before_s: float, unhealthy_before_s: float = -math.inf
 ) -> Iterator[Finding]:
-    """What is over soon, or is over already."""
+    """Yield a finding for each certificate that has expired or expires soon."""
     for certificate in certificates:
         left_s = certificate.expires_wall_s - now_wall_s
         if left_s < degraded_before_s:
             is_urgent = left_s < unhealthy_before_s
             report = unhealthy if is_urgent else degraded
             subject = f"the certificate for {certificate.names}"
-            key, limit_s = ("unhealthy_before_expiry", unhealthy_before_s) if is_urgent else ("degraded_before_expiry", degraded_before_s)
+            key = "unhealthy_before_expiry" if is_urgent else "degraded_before_expiry"
+            limit_s = unhealthy_before_s if is_urgent else degraded_before_s
             if left_s <= 0:
                 yield report(Cause.CERTIFICATE_EXPIRED, f"{subject} has expired")
             else:
@@ -107,7 +111,7 @@ OWN_ANSWERS = {
     (503, "no available server"): "no server of the service is up",
     (504, "Gateway Timeout"): "the service's servers timed out",
 }
-"""What Traefik says when no service does, by code and body."""
+"""The meaning of the responses that Traefik itself sends when no service responds, by status code and body."""
 _OWN_ANSWER_BYTES = 64
 _TEXT_LIMIT_BYTES = 1 << 20
 
@@ -124,7 +128,7 @@ class RequestOptions(CheckOptions):
 
 
 async def ask(request: RequestOptions, client: HttpClient, progress: Progress) -> Finding | None:
-    """What is wrong with the answer, or why there is none; None: nothing."""
+    """Send one client request. Return a finding if it fails or the response is wrong, and otherwise None."""
     try:
         async with client.open(progress) as session:
             progress.enter(f"requesting {request.url}")
@@ -135,13 +139,13 @@ async def ask(request: RequestOptions, client: HttpClient, progress: Progress) -
     if failure.reason is Reason.TLS:
         try:
             await served(URL(request.url).host or "", URL(request.url).port or 443, client, progress)
-        except ProbeFailed as failed:  # it knows Traefik's ways better
+        except ProbeFailed as failed:  # this explains Traefik's certificate problems more precisely
             return failed.failure.finding
     return failure.finding._replace(sentence=f"{request.url}: {failure.sentence}")
 
 
 def judge(request: RequestOptions, answer: HttpResponse) -> Finding | None:
-    """What is wrong with an answer. A service that says word for word what Traefik says is taken for Traefik."""
+    """Return a finding if the response is wrong. One that is identical to Traefik's own error response is attributed to Traefik."""
     own = OWN_ANSWERS.get((answer.code, answer.text.strip()))
     if own is not None:
         cause = Cause.NOT_FOUND if answer.code == 404 else Cause.BACKEND_DOWN

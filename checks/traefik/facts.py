@@ -104,17 +104,17 @@ class Service:
 
     @property
     def servers(self) -> int | None:
-        """How many servers it has; None: it passes on to other services, or is Traefik's own."""
+        """The number of its servers, or None if it forwards to other services or is internal to Traefik."""
         return None if self.load_balancer is None else max(len(self.load_balancer.servers), len(self.server_status or {}))
 
     @property
     def down(self) -> tuple[str, ...]:
-        """The servers that Traefik sends nothing to."""
+        """The servers that Traefik sends no requests to."""
         return tuple(sorted(address for address, status in (self.server_status or {}).items() if status != UP))
 
     @property
     def is_checked(self) -> bool:
-        """Whether UP was found out, not assumed."""
+        """Whether it has a health check. Without one, UP is only assumed."""
         return self.load_balancer is not None and self.load_balancer.health_check is not None
 
 
@@ -136,11 +136,11 @@ class TraefikFacts(Facts):
     services: tuple[Service, ...] = ()
     certificates: tuple[Certificate, ...] = ()
     reloaded_wall_s: float | None = None
-    """When it last took a configuration, in whole seconds."""
+    """When it last loaded a configuration, in whole seconds."""
 
 
 def _balanced(facts: TraefikFacts) -> list[Service]:
-    """The services that have servers. Those with a server that is down come first, so that the limit on series omits others."""
+    """Return the services that have servers. Those with a server that is down come first, so that the limit on series omits others."""
     return sorted((service for service in facts.services if service.servers is not None), key=lambda service: not service.down)
 
 
@@ -177,5 +177,5 @@ MEASUREMENTS: tuple[Measurement[TraefikFacts], ...] = (
 
 
 def found(entries: Iterable[Router] | Iterable[Service], name: str) -> tuple[Router | Service, ...]:
-    """The entries called `name`; a name without `@provider` is that of any provider."""
+    """Return the entries called `name`. A name without `@provider` matches any provider."""
     return tuple(entry for entry in entries if entry.name == name or entry.name.partition("@")[0] == name)

@@ -33,13 +33,13 @@ class KnownRouter:
 
 
 _STORED = TypeAdapter(dict[str, dict[str, KnownRouter]])
-"""By Traefik's URL, so that a check starts afresh with another target, and then by name."""
+"""The file's format: by Traefik's URL, so that a check with another target starts empty, and then by router name."""
 
 
 def updated(
     known: Mapping[str, KnownRouter], routers: Sequence[Router], now_wall_s: float, forget_after_s: float
 ) -> dict[str, KnownRouter]:
-    """The enabled routers and the lost ones. A router is not lost if another has taken over its rule and entry points. Pure."""
+    """Return the enabled routers and the lost ones. A router is not lost if another has taken over its rule and entry points. Pure."""
     result = {router.name: KnownRouter(router.rule, router.entry_points) for router in routers if router.status is not State.DISABLED}
     served = set(result.values())
     for name, router in known.items():
@@ -71,7 +71,7 @@ class KnownRouters:
         self._disk = Worker("traefik routers")
         self._known: dict[str, KnownRouter] = {}
         self._stored: dict[str, KnownRouter] | None = None
-        """The content of the file; None until it has been read."""
+        """The content of the file, or None until it has been read."""
 
     async def compare(self, routers: Sequence[Router], now_wall_s: float, progress: Progress) -> list[Finding]:
         """Record the current routers, and report those that were lost."""
@@ -111,5 +111,5 @@ class KnownRouters:
 
 
 def _disk_timeout_s(progress: Progress) -> float:
-    """A slow disk must not make the probe time out."""
+    """Return the deadline for a file operation. It is short, because a slow disk must not make the probe time out."""
     return min(DISK_TIMEOUT_S, (progress.timeout_s - progress.elapsed_s) / 3)

@@ -22,7 +22,7 @@ from checks.traefik.facts import Certificate
 RELOADED = "traefik_config_last_reload_success"
 NOT_AFTER = "traefik_tls_certs_not_after"
 _FILE_TYPES = frozenset({".yaml", ".yml", ".toml"})
-"""What Traefik reads of a folder."""
+"""The file types that Traefik reads from a directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,12 +30,12 @@ class Metrics:
     """The values of one scrape."""
 
     reloaded_wall_s: float
-    """In whole seconds."""
+    """The time of the last reload, in whole seconds."""
     certificates: tuple[Certificate, ...]
 
 
 async def read_metrics(session: HttpSession) -> Metrics:
-    """Raises ProbeFailed with what to do where there are none."""
+    """Scrape the metrics. Raises ProbeFailed, with advice if they are not enabled."""
     answer = await session.get_lines("", RELOADED.encode(), NOT_AFTER.encode())
     if answer.code == 404:
         raise ProbeFailed(
@@ -48,7 +48,7 @@ async def read_metrics(session: HttpSession) -> Metrics:
 
 
 def parse(text: str, name: str) -> Metrics:
-    """The lines of RELOADED and NOT_AFTER. ProbeFailed when they are none."""
+    """Parse the RELOADED and NOT_AFTER metrics. Raises ProbeFailed if the text is invalid or has no reload time."""
     try:
         samples = [sample for family in text_string_to_metric_families(text) for sample in family.samples]
     except (ValueError, KeyError, IndexError):
@@ -60,7 +60,7 @@ def parse(text: str, name: str) -> Metrics:
 
 
 def _newest(samples: Iterable[Sample]) -> Iterable[Certificate]:
-    """One for each set of names: Traefik goes on showing a certificate that was renewed until it is started anew."""
+    """Return the newest certificate for each set of names. Traefik keeps listing a replaced certificate until it is restarted."""
     newest: dict[str, Certificate] = {}
     for sample in samples:
         names = sample.labels.get("sans") or sample.labels.get("cn", "")
@@ -70,7 +70,10 @@ def _newest(samples: Iterable[Sample]) -> Iterable[Certificate]:
 
 
 def not_taken(paths: Iterable[Path], reloaded_wall_s: float, now_wall_s: float, patience_s: float) -> Iterator[Finding]:
-    """Files, and files in folders and in those below, that were changed after the last reload and more than `patience_s` ago."""
+    """Yield a finding for each file that changed after the last reload and more than `reload_within_s` ago.
+
+    Directories are searched recursively.
+    """
     for path in paths:
         try:
             files = [each for each in path.rglob("*") if each.suffix in _FILE_TYPES and each.is_file()] if path.is_dir() else [path]

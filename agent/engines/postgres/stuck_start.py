@@ -29,5 +29,6 @@ class StuckStart:
         elif self._checked is None:
             self._checked = now
         elif observer_elapsed_s(self._checked, now) >= STUCK_S:
-            self._checked, self._reason = now, await why_restart(self._instance, group)
+            self._reason = await why_restart(self._instance, group)
+            self._checked = now
         return self._reason

@@ -188,7 +188,7 @@ checks:                                # health checks by name; each has a type,
     slow_after: 500ms                  # deep: degraded if PING takes longer
     #write_key: quorate:check          # deep: a dedicated key for a test write on a primary; without it, nothing is written
   cache-sentinel:
-    type: sentinel                     # needs the Python package redis, too
+    type: sentinel
     level: deep
     host: 127.0.0.1                    # define one check for each Sentinel
     port: 26379

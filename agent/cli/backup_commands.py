@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from actions.base import ActionError
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NO, NobodyAnswered, Refused
 from agent.cli.job_progress import JobCommand, client_for
@@ -28,13 +29,14 @@ from agent.cli.options import (
     say,
     say_json,
 )
+from agent.configuration.model import Configuration
 from agent.reporting.backup_status import RepositoryStatus, utc_text
 from agent.reporting.job_status import JobList
+from agent.reporting.status import from_json
 from agent.toolkit.errors import ConfigurationError, QuorateError, UsageError
 from agent.toolkit.words import size_text
 
 if TYPE_CHECKING:
-    from agent.configuration.model import Configuration
     from agent.engines.backup_tool import BackupTool
 
 app = typer.Typer(help="Set up, take and list backups.", no_args_is_help=True)
@@ -57,8 +59,6 @@ def setup(group: GroupArgument, config: ConfigOption = DEFAULT_FILE, node: NodeO
 
     Example: quorate backup setup pg-main
     """
-    from actions.base import ActionError  # noqa: PLC0415 - only when the command runs
-
     configuration = load_configuration(config)
     _refuse_unconfigured(configuration, group)
     here = own_node(configuration, node)
@@ -166,7 +166,6 @@ def _show_last_drill(asked: Asked, configuration: Configuration, group: str) -> 
 
 async def _read(tool: BackupTool, only: int | None, output: Output) -> list[RepositoryStatus]:
     """Each repository is printed as soon as it and those before it have been read."""
-    from actions.base import ActionError  # noqa: PLC0415 - only when the command runs
 
     async def read(number: int) -> RepositoryStatus:
         try:
@@ -189,8 +188,6 @@ async def _read(tool: BackupTool, only: int | None, output: Output) -> list[Repo
 
 
 def _reported(asked: Asked, configuration: Configuration, group: str, only: int | None) -> list[RepositoryStatus]:
-    from agent.reporting.status import from_json  # noqa: PLC0415 - slow; only when the command runs
-
     document = from_json(client_for(asked, configuration, group).get("/api/v1/status").body)
     status = next((each for each in document.backups if each.group == group), None)
     if status is None or not status.repositories:
@@ -241,8 +238,8 @@ def _refuse_unconfigured(configuration: Configuration, group: str) -> None:
 
 
 def _tool(configuration: Configuration, group: str, node: str) -> BackupTool:
-    from agent.configuration.this_host import refuse_strange_users  # noqa: PLC0415 - slow; only when a command runs
-    from agent.engines.backup_tool import backup_tool_of  # noqa: PLC0415 - the same
+    from agent.configuration.this_host import refuse_strange_users  # noqa: PLC0415 - slow, and not always needed
+    from agent.engines.backup_tool import backup_tool_of  # noqa: PLC0415 - slow, and not always needed
 
     refuse_strange_users(configuration, node)
     return backup_tool_of(configuration, group, node)

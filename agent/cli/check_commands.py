@@ -5,20 +5,22 @@ from __future__ import annotations
 import asyncio
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, NodeOption, console, load_configuration, note, own_node, say, say_json
+from agent.configuration.model import Configuration
+from agent.configuration.wording import nearest
+from agent.monitoring.catalogue import catalogue_of
+from agent.monitoring.probing import Prober
+from agent.monitoring.scheduler import ScheduledCheck
 from agent.toolkit.errors import UsageError
+from agent.toolkit.secrets import hide_secrets
 from agent.toolkit.words import size_text, without_controls
-
-if TYPE_CHECKING:
-    from agent.configuration.model import Configuration
-    from agent.monitoring.scheduler import ScheduledCheck
-    from checks.base import Result, Unit
-    from checks.measuring import Measured
+from checks.base import Check, Result, Status, Unit
+from checks.measuring import Measured
 
 MAX_AT_ONCE = 32
 GRACE_S = 1.0
@@ -50,8 +52,6 @@ def check(
 
     Example: quorate check pg-alive --output nagios
     """
-    from agent.monitoring.catalogue import catalogue_of  # noqa: PLC0415 - imports the clients of the configured kinds
-
     configuration = load_configuration(config)
     here = own_node(configuration, node)
     only = _known(configuration, here, names or [])
@@ -66,8 +66,6 @@ Ran = list[tuple["ScheduledCheck", "Result", "Measured"]]
 
 
 def _known(configuration: Configuration, node: str, names: list[str]) -> frozenset[str] | None:
-    from agent.configuration.wording import nearest  # noqa: PLC0415 - slow; only when a command runs
-
     for name in names:
         entry = configuration.checks.get(name)
         if entry is None:
@@ -90,10 +88,6 @@ async def _run_all(checks: tuple[ScheduledCheck, ...]) -> Ran:
 
 
 async def _run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
-    from agent.monitoring.probing import Prober  # noqa: PLC0415 - slow; only when a command runs
-    from agent.toolkit.secrets import hide_secrets  # noqa: PLC0415 - the same
-    from checks.base import Check, Result, Status  # noqa: PLC0415 - the same
-
     assert isinstance(scheduled.check, Check)
     try:
         outcome = await Prober(scheduled.check, GRACE_S).run(scheduled.timeout_s)
@@ -122,7 +116,7 @@ def _worst_status(ran: Ran) -> str:
 
 def _show_table(ran: Ran) -> None:
     from rich.table import Table  # noqa: PLC0415 - slow; only for tables
-    from rich.text import Text  # noqa: PLC0415 - the same
+    from rich.text import Text  # noqa: PLC0415 - slow, and not always needed
 
     from agent.cli.status_view import COLOURS  # noqa: PLC0415 - it imports the above
 

@@ -24,6 +24,7 @@ from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, has_sites
 from agent.configuration.loader import load, read
 from agent.configuration.model import Configuration
+from agent.configuration.notification_files import missing_package, unreadable
 from agent.configuration.schema import schema as schema_of_file
 from agent.configuration.shown import shown
 from agent.configuration.this_host import lacking, unready
@@ -72,8 +73,6 @@ def check(
 
     Example: quorate config check --node pg1 /etc/quorate/quorate.yaml
     """
-    from agent.configuration.notification_files import missing_package, unreadable  # noqa: PLC0415 - with a client library
-
     file = _chosen(file, config)
     configuration, document = read(file, os.environ)
     own = None if node is None else own_node(configuration, node)
@@ -108,7 +107,7 @@ def _report_sites(file: Path, configuration: Configuration, *, asks_consul: bool
 async def _consul_servers(configuration: Configuration) -> tuple[str, ...]:
     """None if Consul does not answer, which `_ask_consul` reports."""
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - only where Consul is configured
-    from agent.wiring import open_coordinator  # noqa: PLC0415 - the same
+    from agent.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     with contextlib.suppress(CoordinationError, ConfigurationError):
         coordinator = await open_coordinator(configuration, SystemClock())
@@ -144,7 +143,7 @@ async def _ask_consul(configuration: Configuration, node: str, site: str | None 
     if configuration.coordination.consul is None:
         return Findings()
     from agent.coordination.consul.permissions import check_permissions  # noqa: PLC0415 - only where Consul is configured
-    from agent.wiring import open_coordinator  # noqa: PLC0415 - the same
+    from agent.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
     key = "coordination.consul" if site is None else f"coordination.consul.sites.{site}"
     only = configuration.coordination.model_copy(update={"consul": configuration.coordination.consul.in_site(site)})

@@ -8,19 +8,19 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from agent.cli.api_client import ApiClient
 from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.options import Asked, Output, asking, note, refuse_unknown, say, say_json
+from agent.reporting.gate_status import health_text
+from agent.reporting.status import GateStatus, lasting
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
-
-if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
-    from agent.reporting.status import GateStatus
+from agent.toolkit.units import parse_duration_s
 
 POLL_S = 1.0
 STILL_S = 60.0
@@ -64,8 +64,6 @@ def gate(
 
 
 def _seconds(wait: str | None) -> float | None:
-    from agent.toolkit.units import parse_duration_s  # noqa: PLC0415 - beside its one use
-
     try:
         return None if wait is None else parse_duration_s(wait)
     except ValueError as error:
@@ -73,8 +71,6 @@ def _seconds(wait: str | None) -> float | None:
 
 
 def _ask(client: ApiClient, name: str) -> GateStatus:
-    from agent.reporting.status import GateStatus  # noqa: PLC0415 - slow; only when a command runs
-
     try:
         return client.read(GateStatus, f"/gates/{name}", also=CLOSED)
     except Refused as error:  # whoever may not ask, or asks an agent with an older file, does not know that it is closed
@@ -83,8 +79,6 @@ def _ask(client: ApiClient, name: str) -> GateStatus:
 
 def _wait(client: ApiClient, name: str, wait_s: float) -> GateStatus:
     """Poll until the gate is open or the time is up, and print one line per change. Raises NobodyAnswered if the last poll failed."""
-    from agent.reporting.status import lasting  # noqa: PLC0415 - slow; only when a command runs
-
     clock = SystemClock()
     began = printed = clock.now()
     end = began.after(wait_s)
@@ -111,8 +105,6 @@ def _wait(client: ApiClient, name: str, wait_s: float) -> GateStatus:
 
 def _changes(found: GateStatus, states: dict[str, str]) -> Iterator[str]:
     """One line for the gate and for each need whose state differs from that in `states`, which is updated."""
-    from agent.reporting.gate_status import health_text  # noqa: PLC0415 - slow; only when a command runs
-
     if states.get(GATE) != found.state:
         states[GATE] = found.state
         yield f"gate {found.name} is {found.state}: {found.sentence}"
@@ -125,9 +117,6 @@ def _changes(found: GateStatus, states: dict[str, str]) -> Iterator[str]:
 
 def gate_lines(found: GateStatus, wall_s: float) -> Iterator[str]:
     """The gate as a person reads it: what it is, then each thing that blocks it, since when, and what to do."""
-    from agent.reporting.gate_status import health_text  # noqa: PLC0415 - slow; only when a command runs
-    from agent.reporting.status import lasting  # noqa: PLC0415 - the same
-
     yield f"gate {found.name} has been {found.state} for {lasting(wall_s - found.since_wall_s)}: {found.sentence}"
     blocking = [need for need in found.needs if need.blocks]
     for need in blocking:

@@ -15,6 +15,8 @@ import typer
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, GroupArgument, NodeOption, load_configuration, note, own_node, refuse_unknown, say
 from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
+from agent.configuration.engine_section import seen_from
+from agent.configuration.loader import parse
 from agent.toolkit.errors import ConfigurationError, UsageError
 from agent.toolkit.words import clean
 
@@ -68,8 +70,8 @@ def init(
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
     from agent.setup import assembly, here  # noqa: PLC0415 - pydantic and a client library; --help does without
-    from agent.setup.reading import name_of  # noqa: PLC0415 - the same
-    from agent.setup.whole_files import put_file  # noqa: PLC0415 - the same
+    from agent.setup.reading import name_of  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.whole_files import put_file  # noqa: PLC0415 - slow, and not always needed
 
     wishes = assembly.InitOptions(
         node=node or name_of(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
@@ -129,8 +131,7 @@ def create(
     """
     import asyncio  # noqa: PLC0415 - slow; --help does without
 
-    from agent.configuration.engine_section import seen_from  # noqa: PLC0415 - the same
-    from agent.setup import first_postgres  # noqa: PLC0415 - the same
+    from agent.setup import first_postgres  # noqa: PLC0415 - slow, and not always needed
 
     if not from_backup and (is_copy or any(option is not None for option in (to, repo, timeline, backup))):
         raise UsageError("--copy, --to, --repo, --timeline and --backup apply only with --from-backup")
@@ -140,12 +141,12 @@ def create(
     if not from_backup:
         say(asyncio.run(first_postgres.create(seen_from(configuration, name), group, name, note)))
         return
-    from agent.setup.from_backup import Request  # noqa: PLC0415 - the same
+    from agent.setup.from_backup import Request  # noqa: PLC0415 - slow, and not always needed
 
     if configuration.groups[group].engine == "redis":
-        from agent.setup.redis_from_backup import create  # noqa: PLC0415 - the same
+        from agent.setup.redis_from_backup import create  # noqa: PLC0415 - slow, and not always needed
     else:
-        from agent.setup.from_backup import create  # noqa: PLC0415 - the same
+        from agent.setup.from_backup import create  # noqa: PLC0415 - slow, and not always needed
 
     request = Request(target_of(to, configuration.groups[group].engine), repo, timeline, backup, is_copy)
     for line in asyncio.run(create(seen_from(configuration, name), group, name, request, note)).splitlines():
@@ -196,9 +197,8 @@ def _agents_user(draft: Draft, server: Server | None) -> int | None:
 
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     """Write the secrets, then the file that refers to them. Return whether the configuration is complete."""
-    from agent.configuration.loader import parse  # noqa: PLC0415 - pydantic
-    from agent.setup.page import page  # noqa: PLC0415 - the same
-    from agent.setup.whole_files import owned_by, put_file, put_whole  # noqa: PLC0415 - the same
+    from agent.setup.page import page  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.whole_files import owned_by, put_file, put_whole  # noqa: PLC0415 - slow, and not always needed
 
     text = page(draft.keys)
     folder = output.absolute().parent

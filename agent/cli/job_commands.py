@@ -5,20 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 from urllib.parse import urlencode
 
 import typer
 
+from agent.cli.api_client import ApiClient
 from agent.cli.errors import Refused
 from agent.cli.job_progress import ask_operator, client_for, follow, report, result_lines, split_client
 from agent.cli.operator_requests import DetachOption, ReasonOption, who
 from agent.cli.options import Asked, Output, asking, say, say_json
 from agent.reporting.job_status import JobList, JobOutcome, JobStatus
 from agent.toolkit.errors import UsageError
-
-if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
 
 app = typer.Typer(help="List, follow and abort backups, restores, drills, restarts and rollouts.", no_args_is_help=True)
 

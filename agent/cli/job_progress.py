@@ -9,20 +9,19 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 
 import typer
 
+from agent.cli.api_client import ApiClient
 from agent.cli.errors import CANNOT_TELL, INTERRUPTED, NO, NobodyAnswered, Refused
 from agent.cli.operator_requests import prompt, who
 from agent.cli.options import Asked, Output, note, refuse_unknown, say, say_json
+from agent.configuration.group_spec import nodes_sharing_coordinator
+from agent.configuration.model import Configuration
+from agent.configuration.traffic_references import proxy_nodes
 from agent.reporting.job_status import JobOutcome, JobPlanStatus, JobStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import observer_elapsed_s
-
-if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
-    from agent.configuration.model import Configuration
 
 POLL_S = 0.25
 QUIET_S = 2.0
@@ -41,9 +40,6 @@ def client_for(asked: Asked, configuration: Configuration, group: str) -> ApiCli
 
 def split_client(asked: Asked, configuration: Configuration, split: str) -> ApiClient:
     """A client for the nodes that share a coordinator with the split's proxies. Raises UsageError if it is unknown."""
-    from agent.configuration.group_spec import nodes_sharing_coordinator  # noqa: PLC0415 - slow; only when a command runs
-    from agent.configuration.traffic_references import proxy_nodes  # noqa: PLC0415 - the same
-
     refuse_unknown("traffic split", split, configuration.traffic)
     return asked.client(configuration).among(nodes_sharing_coordinator(configuration, proxy_nodes(configuration, split)[0]))
 

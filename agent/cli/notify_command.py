@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import Refused
 from agent.cli.options import ConfigOption, NodeOption, load_configuration, own_node, refuse_unknown, say
+from agent.configuration.notifications import Channel
+from agent.notifications.notices import Notice, Stage, message_of
+from agent.notifications.transports import DeliveryResult, way_of
+from agent.reporting.status import Level
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
-
-if TYPE_CHECKING:
-    from agent.configuration.notifications import Channel
-    from agent.notifications.transports import DeliveryResult
 
 app = typer.Typer(help="Test notification channels.", no_args_is_help=True)
 
@@ -54,10 +54,6 @@ def send_test(
 
 async def _try(channels: dict[str, Channel], node: str) -> list[tuple[str, DeliveryResult]]:
     """By channel, what each address said."""
-    from agent.notifications.notices import Notice, Stage, message_of  # noqa: PLC0415 - it imports the configuration
-    from agent.notifications.transports import way_of  # noqa: PLC0415 - with a client library
-    from agent.reporting.status import Level  # noqa: PLC0415 - the same
-
     wall_s = SystemClock().wall_s()
     notice = Notice(
         "notify.test", node, Stage.HAPPENED, Level.GOOD, f"This is a test notification from quorate on {node}. No action is needed.", wall_s

@@ -12,11 +12,14 @@ import asyncio
 import contextlib
 import sys
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from actions.base import ActionError
+from agent.cli.api_client import ApiClient, client_of
 from agent.cli.errors import NobodyAnswered, Refused
+from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.operator_requests import (
     DetachOption,
     ReasonOption,
@@ -43,15 +46,15 @@ from agent.cli.options import (
     say,
     say_json,
 )
+from agent.cli.orders import Confirmation
+from agent.cli.site_move import SiteRequest, move_to_site
+from agent.configuration.group_spec import group_spec_of
+from agent.configuration.model import Configuration
+from agent.coordination.intents import StoredIntent
+from agent.decision.command import IntentOutcome
+from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 from agent.toolkit.files import is_locked
-
-if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
-    from agent.configuration.model import Configuration
-    from agent.coordination.intents import StoredIntent
-    from agent.reporting.status import GroupStatus
-
 
 app = typer.Typer()
 
@@ -94,9 +97,6 @@ def switchover(
     Example: quorate switchover pg-main --to pg2 --reason "kernel update of pg1"
     """
     if site is not None:
-        from agent.cli.orders import Confirmation  # noqa: PLC0415 - slow; only when a command runs
-        from agent.cli.site_move import SiteRequest, move_to_site  # noqa: PLC0415 - the same
-
         refuse_with_site({"--to": to, "--no-wait": no_wait})
         move_to_site(SiteRequest("switchover", site, group), Confirmation(reason, dry_run, yes, accepts_loss=False), asked)
         return
@@ -160,8 +160,6 @@ def _verified(
     ended: StoredIntent, client: ApiClient, order: IntentRequest, before: GroupStatus | None, configuration: Configuration
 ) -> StoredIntent:
     """The leader's steps are done. The command has succeeded only once clients can use the group."""
-    from agent.decision.command import IntentOutcome  # noqa: PLC0415 - slow; only when a command runs
-
     has_routing = bool(configuration.groups[order.group].follows_leader)
     try:
         status, problem = await_clients(client, order.group, before, order.node, has_routing=has_routing)
@@ -203,8 +201,6 @@ def restart(
 
     Example: quorate restart pg-main pg2 --reason "max_connections"
     """
-    from agent.cli.job_progress import JobCommand, client_for  # noqa: PLC0415 - slow; only when a command runs
-
     configuration = asked.configuration()
     client = client_for(asked, configuration, group)
     name = member or own_node(configuration, asked.node)
@@ -227,11 +223,8 @@ def leave(group: GroupArgument, *, asked: Asked) -> None:
 
     Example: quorate leave pg-main
     """
-    from actions.base import ActionError  # noqa: PLC0415 - slow; only when a command runs
-    from agent.cli.api_client import client_of  # noqa: PLC0415 - the same
-    from agent.configuration.group_spec import group_spec_of  # noqa: PLC0415 - the same
-    from agent.engines.parts import parts_of  # noqa: PLC0415 - the same
-    from agent.group.fences.kernel_lease import take_away  # noqa: PLC0415 - the same
+    from agent.engines.parts import parts_of  # noqa: PLC0415 - slow, and not always needed
+    from agent.group.fences.kernel_lease import take_away  # noqa: PLC0415 - slow, and not always needed
 
     configuration = asked.configuration()
     refuse_unknown("group", group, configuration.groups)

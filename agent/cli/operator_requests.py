@@ -13,18 +13,19 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from agent.cli.api_client import ApiClient
 from agent.cli.errors import NobodyAnswered
 from agent.cli.options import note
+from agent.coordination.intents import StoredIntent
+from agent.reporting.client_access import VERIFY_S, client_problem, needs_operator
+from agent.reporting.status import GroupStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed
 from agent.toolkit.words import without_controls
 
 if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
     from agent.configuration.model import Configuration
-    from agent.coordination.intents import StoredIntent
-    from agent.reporting.status import GroupStatus
 
 POLL_S = 0.25
 WAIT_S = 120.0
@@ -58,7 +59,7 @@ def prompt(question: str) -> str:
 
 def refuse_stranger(configuration: Configuration, group: str, node: str, option: str) -> None:
     """Raise UsageError, with the nearest name, unless the node is a member. The message begins with `option`."""
-    from agent.configuration.wording import nearest  # noqa: PLC0415 - slow; only when a command runs
+    from agent.configuration.wording import nearest  # noqa: PLC0415 - slow, and not always needed
 
     members = configuration.groups[group].members
     if node not in members:
@@ -78,8 +79,6 @@ def follow_intent(
     client: ApiClient, group: str, identity: str, interrupted: Callable[[], bool] = lambda: False, label: str = ""
 ) -> StoredIntent | None:
     """Poll until the request has ended, and print each change after `label`. None after an interrupt. Raises NobodyAnswered."""
-    from agent.coordination.intents import StoredIntent  # noqa: PLC0415 - slow; only when a command runs
-
     shown = ""
     silence = ""
     clock = SystemClock()
@@ -116,8 +115,6 @@ def await_clients(
 
     `before` is the status before a switchover, after which another member must lead. `has_routing` matters only for Sentinel.
     """
-    from agent.reporting.client_access import VERIFY_S, client_problem, needs_operator  # noqa: PLC0415 - slow; only when a command runs
-
     clock = SystemClock()
     end = clock.now().after(VERIFY_S)
     shown = ""
@@ -155,6 +152,4 @@ def warn_of_switchover(status: GroupStatus) -> bool:
 
 
 def group_status(client: ApiClient, group: str) -> GroupStatus:
-    from agent.reporting.status import GroupStatus  # noqa: PLC0415 - slow; only when a command runs
-
     return client.read(GroupStatus, f"/api/v1/groups/{group}")

@@ -5,17 +5,14 @@ from __future__ import annotations
 import sys
 from dataclasses import asdict, dataclass
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
+from agent.cli.api_client import ApiClient
 from agent.cli.errors import Refused
 from agent.cli.operator_requests import agrees, prompt, who
 from agent.cli.options import Output, note, say
+from agent.reporting.orders import PlanStatus, loss_text
+from agent.reporting.status import OrderStatus
 from agent.toolkit.errors import UsageError
-
-if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
-    from agent.reporting.orders import PlanStatus
-    from agent.reporting.status import OrderStatus
 
 MAX_REASON = 300
 
@@ -47,8 +44,6 @@ class Confirmation:
 
 def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | None = None) -> tuple[str, PlanStatus]:
     """The node that made the plan, and the plan. With `site`, the agent chooses the member."""
-    from agent.reporting.orders import PlanStatus  # noqa: PLC0415 - slow; only when a command runs
-
     unknown_route = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
     body = asdict(arguments) | ({} if site is None else {"site": site})
     answer = client.post(f"/api/v1/groups/{group}/orders/plan", body, also=unknown_route, is_repeatable=True)
@@ -61,8 +56,6 @@ def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | 
 
 def submit_order(client: ApiClient, group: str, arguments: Arguments, plan: PlanStatus, reason: str) -> OrderStatus:
     """`client` must be that of the node that made the plan."""
-    from agent.reporting.status import OrderStatus  # noqa: PLC0415 - slow; only when a command runs
-
     body = asdict(arguments) | {"token": plan.token, "accept_data_loss": plan.needs_acceptance, "who": who(), "why": reason}
     answer = client.post(f"/api/v1/groups/{group}/orders", body)
     order = answer.parsed(OrderStatus)
@@ -71,8 +64,6 @@ def submit_order(client: ApiClient, group: str, arguments: Arguments, plan: Plan
 
 
 def print_plan(plan: PlanStatus, output: Output) -> None:
-    from agent.reporting.orders import loss_text  # noqa: PLC0415 - slow; only when a command runs
-
     show = note if output is Output.JSON else say
     show(f"Plan for {plan.command}:")
     for number, step in enumerate(plan.steps, start=1):

@@ -6,7 +6,7 @@ Exit codes: 0 done, 1 refused or failed, 3 unknown, 130 interrupted.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -25,13 +25,11 @@ from agent.cli.options import (
     say_json,
 )
 from agent.cli.orders import Arguments, Confirmation, plan_order, print_plan, submit_order, unconfirmed
+from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts
+from agent.cli.site_move import SiteRequest, move_to_site
+from agent.configuration.model import Configuration
+from agent.reporting.orders import PlanStatus
 from agent.toolkit.errors import UsageError
-
-if TYPE_CHECKING:
-    from agent.cli.override_progress import Result
-    from agent.configuration.model import Configuration
-    from agent.reporting.orders import PlanStatus
-
 
 app = typer.Typer()
 
@@ -119,8 +117,6 @@ def reinit(
 
 def _promote(group: str | None, site: str | None, arguments: Arguments, given: Confirmation, asked: Asked) -> None:
     if site is not None:
-        from agent.cli.site_move import SiteRequest, move_to_site  # noqa: PLC0415 - slow; only when a command runs
-
         refuse_with_site({"--to": arguments.node, "--restored": arguments.restored})
         move_to_site(SiteRequest(arguments.kind, site, group, arguments.assume_down), given, asked)
     elif group is None or arguments.node is None:
@@ -130,8 +126,6 @@ def _promote(group: str | None, site: str | None, arguments: Arguments, given: C
 
 
 def _override(group: str, arguments: Arguments, given: Confirmation, asked: Asked) -> None:
-    from agent.cli.override_progress import OrderWatch, Result, deferred_interrupts  # noqa: PLC0415 - slow; only when a command runs
-
     configuration = asked.configuration()
     _validate(configuration, group, arguments)
     client = asked.client(configuration).among({*configuration.groups[group].members, *configuration.groups[group].witnesses})

@@ -5,22 +5,23 @@ from __future__ import annotations
 import sys
 from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from agent.cli.api_client import ApiClient
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.operator_requests import ReasonOption, who
 from agent.cli.options import Asked, ConfigOption, Output, asking, load_configuration, say, say_json
+from agent.configuration.group_spec import nodes_sharing_coordinator
+from agent.configuration.model import Configuration
+from agent.configuration.remediation_references import action_of, places_of, remediation_specs
+from agent.policies.alert_message import MAX_BYTES, TRUNCATED, AlertMessage, BadMessage, parse_message
+from agent.reporting.status import RemediationStatus, StatusDocument, lasting, state_label
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
-
-if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
-    from agent.configuration.model import Configuration
-    from agent.policies.alert_message import AlertMessage
-    from agent.reporting.status import RemediationStatus
+from agent.toolkit.secrets import hide_secrets
 
 app = typer.Typer(help="Manage automatic remediation of alerts.", no_args_is_help=True)
 
@@ -47,16 +48,11 @@ def list_runs(*, asked: Asked) -> None:
 
 
 def _runs(client: ApiClient) -> tuple[RemediationStatus, ...]:
-    from agent.reporting.status import RemediationStatus  # noqa: PLC0415 - slow; only when a command runs
-
     return client.read(tuple[RemediationStatus, ...], "/api/v1/remediations")
 
 
 def _say_steps(configuration: Configuration, run: RemediationStatus) -> None:
     """Print the remaining steps with their arguments, which the agents do not publish. One approval covers all of them."""
-    from agent.configuration.remediation_references import action_of  # noqa: PLC0415 - slow; only when a command runs
-    from agent.toolkit.secrets import hide_secrets  # noqa: PLC0415 - the same
-
     remediation = configuration.remediations.get(run.remediation)
     for number, step in enumerate(() if remediation is None else remediation.steps, 1):
         if number > run.steps_taken:
@@ -65,8 +61,6 @@ def _say_steps(configuration: Configuration, run: RemediationStatus) -> None:
 
 def line_of(run: RemediationStatus, wall_s: float) -> str:
     """One run as a person reads it."""
-    from agent.reporting.status import lasting, state_label  # noqa: PLC0415 - slow; only when a command runs
-
     todo = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
     why = f": {run.sentence}" if run.sentence else ""
     alert = f"alert {run.alert}, {lasting(wall_s - run.arrived_wall_s)} ago"
@@ -140,16 +134,12 @@ def _pause(word: str, reason: str, asked: Asked) -> None:
 
 
 def _is_paused(client: ApiClient) -> bool:
-    from agent.reporting.status import StatusDocument  # noqa: PLC0415 - slow; only when a command runs
-
     remediations = client.read(StatusDocument, "/api/v1/status").remediations
     return remediations is not None and bool(remediations.paused)
 
 
 def _nodes_by_coordinator(configuration: Configuration) -> list[tuple[str, ...]]:
     """A local coordinator is a file on each host, and a site may have its own Consul."""
-    from agent.configuration.group_spec import nodes_sharing_coordinator  # noqa: PLC0415 - slow; only when a command runs
-
     if configuration.coordination.local is None:
         return sorted({nodes_sharing_coordinator(configuration, name) for name in configuration.nodes})
     hosts = {name: node.api.rpartition(":")[0] for name, node in configuration.nodes.items()}
@@ -169,10 +159,7 @@ def try_message(
     """
     import asyncio  # noqa: PLC0415 - only this command needs these
 
-    from agent.configuration.remediation_references import places_of, remediation_specs  # noqa: PLC0415
-    from agent.policies.alert_message import TRUNCATED  # noqa: PLC0415
-    from agent.remediation.intake import calls_in_turns  # noqa: PLC0415
-    from agent.toolkit.clock import SystemClock  # noqa: PLC0415
+    from agent.remediation.intake import calls_in_turns  # noqa: PLC0415 - slow, and not always needed
 
     configuration = load_configuration(config)
     message = _message(file)
@@ -189,8 +176,6 @@ def try_message(
 
 
 def _message(file: Path) -> AlertMessage:
-    from agent.policies.alert_message import MAX_BYTES, BadMessage, parse_message  # noqa: PLC0415 - beside its one use
-
     try:
         if str(file) == "-":
             text = sys.stdin.buffer.read(MAX_BYTES + 1)

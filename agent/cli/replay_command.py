@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+from rich.table import Table
+from rich.text import Text
 
 from agent.cli.options import Output, OutputOption, console, note, say, say_json
+from agent.group.disk.decision_record import load_record
+from agent.group.disk.replay import Replayed, command_names
+from agent.group.disk.replay import replay as decide_again
+from agent.toolkit.codec import to_json
 from agent.toolkit.errors import UsageError
-
-if TYPE_CHECKING:
-    from agent.group.disk.replay import Replayed
 
 DIFFERENT = 1
 UNREADABLE = 64
@@ -60,9 +63,6 @@ def _files(given: list[Path]) -> list[Path]:
 
 
 def _replayed(file: Path) -> Replayed:
-    from agent.group.disk.decision_record import load_record  # noqa: PLC0415 - slow; only when a command runs
-    from agent.group.disk.replay import replay as decide_again  # noqa: PLC0415 - the same
-
     record = load_record(file)
     try:
         return decide_again(record)
@@ -74,11 +74,6 @@ def _replayed(file: Path) -> Replayed:
 
 
 def _show_table(replayed: dict[str, Replayed]) -> None:
-    from rich.table import Table  # noqa: PLC0415 - slow; only for tables
-    from rich.text import Text  # noqa: PLC0415 - the same
-
-    from agent.group.disk.replay import command_names  # noqa: PLC0415 - the same
-
     table = Table("Record", "Time (UTC)", "Node", "State", "Rule", "Commands", "Replay", "Reason", box=None, pad_edge=False)
     for file, each in replayed.items():
         record = each.record
@@ -115,8 +110,6 @@ def _different(replayed: dict[str, Replayed]) -> int:
 
 
 def _as_json(file: str, replayed: Replayed) -> dict[str, object]:
-    from agent.toolkit.codec import to_json  # noqa: PLC0415 - slow; only when a command runs
-
     record = replayed.record
     decision = replayed.decision
     return {

@@ -10,9 +10,11 @@ from typing import Annotated
 import typer
 
 from agent.cli.errors import Refused
+from agent.cli.job_progress import JobCommand, client_for
 from agent.cli.operator_requests import DetachOption, ReasonOption, YesOption
 from agent.cli.options import Asked, GroupArgument, asking
 from agent.cli.override_commands import AcceptOption, AssumeDownOption, DryRunOption
+from agent.cli.restore_dump import run_dump
 from agent.cli.restore_options import BackupOption, RepoOption, TargetOption, TimelineOption, target_of
 from agent.toolkit.errors import UsageError
 
@@ -52,9 +54,6 @@ def restore(
 
     Example: quorate restore pg-main --to "2027-01-05 14:29:00+01" --dry-run
     """
-    from agent.cli.job_progress import JobCommand, client_for  # noqa: PLC0415 - slow; only when a command runs
-    from agent.cli.restore_dump import run_dump  # noqa: PLC0415 - the same
-
     configuration = asked.configuration()
     client = client_for(asked, configuration, group)
     engine = configuration.groups[group].engine

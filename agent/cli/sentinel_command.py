@@ -11,6 +11,7 @@ from typing import Annotated
 
 import typer
 
+from agent.cli.api_client import client_of
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.options import load_configuration, note, own_node, say
@@ -61,8 +62,6 @@ def sentinel_event(
 
     Example: quorate sentinel-event +switch-master "mymaster 192.0.2.21 6379 192.0.2.22 6379"
     """
-    from agent.cli.api_client import client_of  # noqa: PLC0415 - it imports the configuration
-
     master, sentence = told(words)
     configuration = load_configuration(config)
     own = own_node(configuration, node)

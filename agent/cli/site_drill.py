@@ -13,6 +13,7 @@ from agent.cli.errors import CANNOT_TELL, NO, NobodyAnswered, Refused
 from agent.cli.job_progress import JobCommand, client_for, follow, result_lines
 from agent.cli.operator_requests import agrees
 from agent.cli.options import Asked, Output, note, say, say_json
+from agent.configuration.site_choice import groups_for_site
 from agent.reporting.job_status import JobOutcome, JobStatus
 
 
@@ -27,8 +28,6 @@ class SiteDrill:
     @classmethod
     def of(cls, asked: Asked, site: str, group: str | None, parameters: Mapping[str, object]) -> Self:
         """For the groups that `quorate switchover --site` would move. Raises UsageError."""
-        from agent.configuration.site_choice import groups_for_site  # noqa: PLC0415 - slow; only when a command runs
-
         configuration = asked.configuration()
         parameters = {**parameters, "site": site}
         names = groups_for_site(configuration, site, group)

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from agent.cli.api_client import ApiClient, agents_in, client_at
 from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.options import Asked, GroupArgument, Output, asking, console, note, refuse_unknown, say, say_json
-
-if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
-    from agent.coordination.history import HistoryEntry
-    from agent.reporting.explanation import Explanation
-    from agent.reporting.status import StatusDocument
+from agent.coordination.history import HistoryEntry
+from agent.decision.explain import NO_CANDIDATE, Blocker
+from agent.decision.situation import Situation
+from agent.reporting.check_verdicts import backup_verdict
+from agent.reporting.explanation import Explanation
+from agent.reporting.history_check import contradictions
+from agent.reporting.status import EXIT_CODES, StatusDocument, from_json, worst_of
 
 WATCH_S = 1.0
 
@@ -57,9 +59,6 @@ def status(
 
 def _check(document: StatusDocument, group: str | None, output: Output) -> int:
     """For a script or a monitoring system: the exit codes that their plugins have."""
-    from agent.reporting.check_verdicts import backup_verdict  # noqa: PLC0415 - slow; only when a command runs
-    from agent.reporting.status import EXIT_CODES, worst_of  # noqa: PLC0415 - the same
-
     of_group = tuple(each.verdict for each in document.groups if each.name == group and each.verdict is not None)
     of_backups = tuple(filter(None, (backup_verdict(each) for each in document.backups if each.group == group)))
     verdicts = document.verdicts if group is None else (*of_group, *of_backups)
@@ -90,8 +89,6 @@ def _histories_of_paused(client: ApiClient, document: StatusDocument, only: str 
     paused = [group.name for group in document.groups if group.paused and only in (None, group.name)]
     if not paused or not document.coordination.up:
         return {}
-    from agent.coordination.history import HistoryEntry  # noqa: PLC0415 - slow; only for a paused group
-
     try:
         return {name: client.read(tuple[HistoryEntry, ...], f"/api/v1/history/{name}") for name in paused}
     except (NobodyAnswered, Refused):
@@ -100,8 +97,6 @@ def _histories_of_paused(client: ApiClient, document: StatusDocument, only: str 
 
 def _document(client: ApiClient, group: str | None) -> StatusDocument:
     """The status of the first node that answers; with a group, of the first that knows it."""
-    from agent.reporting.status import from_json  # noqa: PLC0415 - slow; only when a command runs
-
     if group is not None:
         client = client.only(client.get(f"/api/v1/groups/{group}").node)
     return from_json(client.get("/api/v1/status").body)
@@ -115,8 +110,6 @@ def explain(group: GroupArgument, *, asked: Asked) -> None:
 
     Example: quorate explain pg-main
     """
-    from agent.reporting.explanation import Explanation  # noqa: PLC0415 - slow; only when a command runs
-
     client, _ = _client(asked, group)
     explanation = client.read(Explanation, f"/api/v1/explain/{group}")
     if asked.output is Output.JSON:
@@ -128,9 +121,6 @@ def explain(group: GroupArgument, *, asked: Asked) -> None:
 
 def explain_lines(explanation: Explanation) -> list[str]:
     """The explanation as a person reads it."""
-    from agent.decision.explain import NO_CANDIDATE, Blocker  # noqa: PLC0415 - slow; only when a command runs
-    from agent.decision.situation import Situation  # noqa: PLC0415 - the same
-
     meaning = next((f" ({each.sentence})" for each in Situation if each.value == explanation.situation), "")
     lines = [f"{explanation.group} as seen by {explanation.node}", f"State: {explanation.situation}{meaning}"]
     if explanation.waiting:
@@ -170,8 +160,6 @@ def history(
 
     Example: quorate history pg-main --verify
     """
-    from agent.coordination.history import HistoryEntry  # noqa: PLC0415 - slow; only when a command runs
-
     client, groups = _client(asked, group)
     names = groups if group is None else (group,)
     entries = {name: client.read(tuple[HistoryEntry, ...], f"/api/v1/history/{name}") for name in names}
@@ -190,8 +178,6 @@ def history(
 
 
 def _contradictions(entries: dict[str, tuple[HistoryEntry, ...]]) -> list[str]:
-    from agent.reporting.history_check import contradictions  # noqa: PLC0415 - slow; only when asked for
-
     return [f"{name}: {sentence}" for name, of_group in entries.items() for sentence in contradictions(of_group)]
 
 
@@ -200,8 +186,6 @@ def _contradictions(entries: dict[str, tuple[HistoryEntry, ...]]) -> list[str]:
 
 def _client(asked: Asked, group: str | None) -> tuple[ApiClient, tuple[str, ...]]:
     """Whom to ask, and the names of all groups."""
-    from agent.cli.api_client import agents_in, client_at  # noqa: PLC0415 - slow; only when a command runs
-
     known = agents_in(asked.config)
     if known is not None and (group is None or group in known.groups) and (asked.node is None or asked.node in known.api):
         return client_at(known.api, known.first(asked.node), asked.shown_token_file), known.groups

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import re
 import time
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
+from agent.cli.api_client import ApiClient, agents_in, client_at
 from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.job_progress import JobCommand, split_client
 from agent.cli.operator_requests import DetachOption, ReasonOption, who
 from agent.cli.options import Asked, Output, asking, say, say_json
 from agent.cli.traffic_view import traffic_lines
+from agent.configuration.traffic import rising_to_all
 from agent.reporting.traffic_status import CONFIRM_S, SETTLE_S, TrafficStatus, WeightsAccepted
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed
-
-if TYPE_CHECKING:
-    from agent.cli.api_client import ApiClient
+from agent.toolkit.units import parse_duration_s
 
 POLL_S = 0.2
 
@@ -57,8 +57,6 @@ def rollout(
 
 
 def _steps(written: str) -> tuple[int, ...]:
-    from agent.configuration.traffic import rising_to_all  # noqa: PLC0415 - slow; only when a command runs
-
     words = written.replace("%", "").replace(",", " ").split()
     try:
         return rising_to_all(tuple(int(word) if re.fullmatch(r"[0-9]{1,3}", word) else 0 for word in words))
@@ -67,8 +65,6 @@ def _steps(written: str) -> tuple[int, ...]:
 
 
 def _duration(written: str) -> str:
-    from agent.toolkit.units import parse_duration_s  # noqa: PLC0415 - beside its one use
-
     try:
         parse_duration_s(written)
     except ValueError as error:
@@ -136,8 +132,6 @@ def _verify(client: ApiClient, before: TrafficStatus, serial: int, output: Outpu
 
 def _client(asked: Asked, name: str) -> ApiClient:
     """Like `status`, this needs only the agents' addresses, so a mistake elsewhere in the file does not stop it in an emergency."""
-    from agent.cli.api_client import agents_in, client_at  # noqa: PLC0415 - slow; only when a command runs
-
     known = agents_in(asked.config)
     if known is not None and name in known.splits and (asked.node is None or asked.node in known.api):
         return client_at(known.api, known.first(asked.node), asked.shown_token_file)

@@ -51,7 +51,7 @@ class SentinelCheck(AccessCheck[SentinelOptions]):
     asks: ClassVar[str] = "a Redis Sentinel: the state of its master, and whether a failover is possible"
     example: ClassVar[str] = """\
 cache-sentinel:
-  type: sentinel                     # needs the Python package redis, too
+  type: sentinel
   level: deep
   host: 127.0.0.1                    # define one check for each Sentinel
   port: 26379

@@ -9,7 +9,7 @@ from agent.toolkit.hosts import is_host
 
 
 def host_and_port(address: str) -> tuple[str, int]:
-    """Host and port of `HOST:PORT` or `[IPV6]:PORT`; raises ValueError with a sentence."""
+    """Split `HOST:PORT` or `[IPV6]:PORT` into host and port. Raises ValueError if the address is invalid."""
     matched = re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([^\s:\[\]/@]+)):([0-9]{1,5})", address, re.ASCII)
     if matched is None or not (matched[2] == "*" or is_host(matched[1] or matched[2])) or not 1 <= int(matched[3]) <= 65535:
         raise ValueError("expected HOST:PORT, such as 192.0.2.11:8480 or [2001:db8::1]:8480")
@@ -17,14 +17,14 @@ def host_and_port(address: str) -> tuple[str, int]:
 
 
 def docker_address(text: str) -> str:
-    """The address of a Docker Engine, in Docker's own words; raises ValueError with a sentence."""
+    """Return `text` if it is the address of a Docker Engine in Docker's own syntax. Raises ValueError otherwise."""
     if re.fullmatch(r"unix:///\S+|tcp://(\[[0-9A-Fa-f:.]+\]|[^\s:/]+):[0-9]{1,5}", text, re.ASCII) is None:
         raise ValueError("expected unix:///path/of/the/socket or tcp://HOST:PORT")
     return text
 
 
 def is_number(host: str) -> bool:
-    """Whether a host is given by its IP address, not by a name."""
+    """Return whether `host` is an IP address rather than a host name."""
     try:
         ip_address(host)
     except ValueError:
@@ -33,5 +33,7 @@ def is_number(host: str) -> bool:
 
 
 def is_only_here(host: str) -> bool:
-    """Whether an address means this very host to everybody who uses it."""
-    return host.lower() == "localhost" if not is_number(host) else ip_address(host).is_loopback or ip_address(host).is_unspecified
+    """Return whether `host` is localhost, a loopback address or an unspecified address, none of which another host can reach."""
+    if not is_number(host):
+        return host.lower() == "localhost"
+    return ip_address(host).is_loopback or ip_address(host).is_unspecified

@@ -17,7 +17,7 @@ from agent.toolkit.units import format_duration
 
 
 def cautions(configuration: Configuration) -> tuple[str, ...]:
-    """All of them."""
+    """Return all warnings about the configuration."""
     return (
         *device_cautions(configuration),
         *failsafe_cautions(configuration),
@@ -32,7 +32,7 @@ def cautions(configuration: Configuration) -> tuple[str, ...]:
 
 
 def cautions_of_words(document: Document) -> Iterator[str]:
-    """What was written and may not be what was meant."""
+    """Yield a warning for each secret that contains `$$`, which the loader reads as a single dollar sign."""
     for path, spot in document.spots.items():
         if "$$" in (spot.written or "") and any(isinstance(step, str) and is_secret_key(step) for step in path):
             yield f"line {spot.line}: {dotted(path)}: `$$` is read as one dollar sign. Write `$$$$` for two, or put the secret in a file"
@@ -59,14 +59,17 @@ def _no_synchronous_standby(configuration: Configuration) -> Iterator[str]:
 
 
 def _nobody_may(configuration: Configuration) -> Iterator[str]:
-    """Without tokens an agent takes orders over loopback only."""
+    """Warn if no API tokens are configured, because an agent without tokens accepts operator requests only over loopback."""
     on_network = [name for name, node in configuration.nodes.items() if not is_only_here(host_and_port(node.api)[0])]
     if configuration.api.tokens_file is None and configuration.groups and on_network:
         yield "api.tokens_file is not set, so agents that listen on the network reject pause, resume and switchover requests"
 
 
 def _lone_addresses(configuration: Configuration) -> Iterator[str]:
-    """Among nodes on several hosts, an address that means "this host" leads each of them to itself. It stands there if none is given."""
+    """Warn about loopback addresses in a group that spans hosts, where they make each node connect to itself.
+
+    This is an easy mistake, because loopback is the default address.
+    """
     nodes = configuration.nodes
     for name, group in configuration.groups.items() if configuration.coordination.consul is not None else ():
         members = {node: nodes[node].address for node in group.members}
@@ -80,7 +83,10 @@ def _lone_addresses(configuration: Configuration) -> Iterator[str]:
 
 
 def _unjudged(configuration: Configuration) -> Iterator[str]:
-    """A check is not asked while one that it requires is unhealthy, and what is not known is no reason to give up."""
+    """Warn if a check in `health` requires a check that is not in `health`.
+
+    While the required check is unhealthy, the dependent one is not run and is unknown, and an unknown check never causes a failover.
+    """
     for name, group in configuration.groups.items():
         health = {check for node in group.members for check in instance_of(group, node).judged_by}
         for check in sorted(health):
@@ -93,7 +99,7 @@ def _unjudged(configuration: Configuration) -> Iterator[str]:
 
 
 def _parts(configuration: Configuration) -> Iterator[str]:
-    """A gate may need a node pool that nobody configured; most often its name is misspelt, and the gate never opens."""
+    """Warn if a gate needs a node pool that is not configured. The name is usually misspelt, and the gate then never opens."""
     for name, gate in configuration.gates.items():
         for check, part in sorted(need.split("/", 1) for need in named(gate) if "/" in need):
             pools = getattr(getattr(configuration.checks[check].options, "provider", None), "pools", {})
@@ -102,7 +108,7 @@ def _parts(configuration: Configuration) -> Iterator[str]:
 
 
 def _one_cluster(configuration: Configuration) -> Iterator[str]:
-    """Two cloudspaces that are asked at one place are one, and nothing stands in for it."""
+    """Warn if both cloudspaces of `ha` are the same Kubernetes cluster, which leaves nothing to fail over to."""
     ha = configuration.ha
     if ha is None or ha.secondary is None:
         return
@@ -114,7 +120,10 @@ def _one_cluster(configuration: Configuration) -> Iterator[str]:
 
 
 def device_cautions(configuration: Configuration) -> Iterator[str]:
-    """Devices that come too late for a lease: as a last resort, when another member may lead already. That is still better than none."""
+    """Warn about watchdog devices that reset the host so late that another member may already be the leader.
+
+    This is not an error, because a late reset is still better than none.
+    """
     for name, node in configuration.nodes.items():
         for group_name, group in configuration.groups.items():
             if (
@@ -133,12 +142,15 @@ def device_cautions(configuration: Configuration) -> Iterator[str]:
 
 
 def longest_s(lease: Lease) -> float:
-    """What is left of lease and fence_budget just before a renewal: a device that was fed then has to be over by their end."""
+    """Return the longest safe timeout of a watchdog device.
+
+    This is what remains of the lease and fence_budget just before a renewal. A device that was last fed then must fire within that time.
+    """
     return round(lease.ttl + lease.fence_budget - lease.renew, 3)
 
 
 def failsafe_cautions(configuration: Configuration) -> Iterator[str]:
-    """Groups that lack it for want of a key, one sentence each."""
+    """Yield a warning for each group that has no failsafe mode only because api.peer_key_file is not set."""
     if configuration.coordination.consul is None:
         return
     for name, group in configuration.groups.items():

@@ -23,7 +23,7 @@ from checks.default_level import DefaultLevelOptions
 from checks.loading import KindUnavailable, is_plugin, known_kinds, load_kind
 
 loaded_kind = functools.cache(load_kind)
-"""Each kind is looked for among the installed packages once, not once for each of its checks."""
+"""Cached, so that the installed packages are searched once for each check type instead of once for each check."""
 
 
 def build_check(entry: CheckEntry) -> AnyCheck:
@@ -33,7 +33,10 @@ def build_check(entry: CheckEntry) -> AnyCheck:
 
 
 def options_of(entry: CheckEntry) -> CheckOptions:
-    """The options of a check, as its kind's own model. Raises ConfigurationError; not for a check of a loaded configuration."""
+    """Return a check's options as an instance of its type's options model.
+
+    Raises ConfigurationError if they are invalid, which cannot happen for a check of a loaded configuration.
+    """
     if entry.options is not None:
         return entry.options
     options, problems = judge_options("", entry, {})
@@ -43,7 +46,7 @@ def options_of(entry: CheckEntry) -> CheckOptions:
 
 
 def judge_options(name: str, entry: CheckEntry, spots: Mapping[Path, Spot]) -> tuple[CheckOptions | None, list[Problem]]:
-    """The options of the check called `name`, and what is wrong with its type, its level and them."""
+    """Return the validated options of check `name`, and the errors in its type, level and options."""
     base: Path = ("checks", name)
     if entry.type not in known_kinds():
         kinds = ", ".join(known_kinds())
@@ -84,7 +87,7 @@ def _takes_default_level(entry: CheckEntry) -> bool:
 
 
 def with_default_levels(configuration: Configuration) -> Configuration:
-    """A valid configuration in which each built-in check without `level` has its type's default.
+    """Return a copy of a valid configuration in which each built-in check without `level` has its type's default level.
 
     A check that can cause an action gets its type's lowest level instead, so that no failover or closed gate depends on a default.
     """
@@ -105,13 +108,14 @@ def _with_level(entry: CheckEntry, *, is_acting: bool) -> CheckEntry:
 
 
 def _acting_checks(configuration: Configuration) -> set[str]:
-    """The checks that a service group, a gate, a traffic split or a remediation uses, and all that these require."""
+    """Return the checks that a service group, a gate, a traffic split or a remediation uses, and all checks that these require."""
     groups = configuration.groups.values()
     pending = [name for group in groups for node in group.members for name in instance_of(group, node).judged_by]
     pending += [*checks_needed(configuration), *checks_asked(configuration)]
     acting: set[str] = set()
     while pending:
-        if (name := pending.pop()) not in acting:
+        name = pending.pop()
+        if name not in acting:
             acting.add(name)
             pending += configuration.checks[name].requires
     return acting

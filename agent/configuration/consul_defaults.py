@@ -18,7 +18,7 @@ Entry = dict[str, Tree]
 
 
 def with_consul_defaults(values: Entry, environment: Mapping[str, str], site: str | None = None) -> Entry:
-    """A copy of the file's values with the defaults for a node of `site`, or else of the first site.
+    """Return a copy of the file's values with the Consul defaults for a node in `site`, or in the first site if none is given.
 
     If `coordination.consul` is invalid, nothing is inherited.
     """
@@ -27,8 +27,9 @@ def with_consul_defaults(values: Entry, environment: Mapping[str, str], site: st
     consul = validated.model
     if "consul" not in coordination or consul is None or validated.problems:
         return values
-    consuls = [consul.in_site(each) for each in sorted(consul.sites or [""], key=lambda each: each != site)]
-    if not all(each.urls for each in consuls):
+    sites = sorted(consul.sites or [""], key=lambda name: name != site)  # the node's own site first
+    consuls = [consul.in_site(name) for name in sites]
+    if not all(connection.urls for connection in consuls):
         return values
     values = copy.deepcopy(values)
     for check in _section(values, "checks").values():
@@ -44,7 +45,7 @@ def with_consul_defaults(values: Entry, environment: Mapping[str, str], site: st
 
 
 def _inherit(entry: Entry, consuls: list[ConsulConnection], url: Tree, *, has_token: bool = False) -> None:
-    """The first of `consuls` is the node's own."""
+    """Add the inherited connection settings to `entry`. The first of `consuls` is that of the node's own site."""
     if "url" not in entry:
         entry["url"] = url
         own = consuls[0]

@@ -24,14 +24,14 @@ from yaml.scanner import Scanner
 from yaml.tokens import ScalarToken
 
 Tree: TypeAlias = dict[str, "Tree"] | list["Tree"] | str | int | bool | None
-"""What a file holds once it is read."""
+"""The parsed content of a file."""
 Path = tuple[str | int, ...]
-"""Where in the tree: keys of mappings and places in lists, from the top."""
+"""A position in the tree: the mapping keys and list indexes that lead to it from the root."""
 
 MAX_DEPTH = 20
 MAX_VALUES = 20_000
 MAX_CHARACTERS = 4 << 20
-"""Of all values together, after anchors and environment variables are followed."""
+"""Limit on the total length of all values, after anchors and environment variables are expanded."""
 
 _WHOLE_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,17})", re.ASCII)
 _EMPTY = frozenset({"", "~", "null", "Null", "NULL"})
@@ -51,7 +51,7 @@ _LOOKALIKES = {
     "\u2019": "a curly quotation mark (U+2019). Replace it with a straight one",
     "\u2013": "an en dash (U+2013). Replace it with a hyphen",
 }
-"""Characters that look like others, or like nothing, and are put there by programs that mean it well."""
+"""Characters that are invisible or resemble others. Word processors and web pages often insert them."""
 _INVISIBLE = re.compile("[\xa0\u202f\u200b\ufeff]")
 _CURLY = re.compile("[\u201c\u201d\u2018].*[\u201c\u201d\u2019]|\u2013 .*", re.DOTALL)
 
@@ -69,7 +69,7 @@ class UnreadableDocument(Exception):
 class Problem:
     """One validation error at `path`.
 
-    `rests_on` lists the paths whose own errors suppress this one (default: `path`). `line` is set only for something that is not in the
+    `depends_on` lists the paths whose own errors suppress this one (default: `path`). `line` is set only for something that is not in the
     tree, such as the second of two duplicate keys.
     """
 
@@ -89,22 +89,22 @@ class Spot:
 
 @dataclass(slots=True)
 class Document:
-    """A parsed file: its values, their positions and the errors so far. An unreadable value is None and is listed in `blanks`."""
+    """A parsed file: its values, their positions and the errors so far. An unreadable value is None and is listed in `invalid_paths`."""
 
     values: dict[str, Tree] = field(default_factory=dict)
     spots: dict[Path, Spot] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)
     blanks: set[Path] = field(default_factory=set)
     unsaid: set[Path] = field(default_factory=set)
-    """Those of `blanks` where nothing was written."""
+    """The subset of `invalid_paths` whose keys have no value at all."""
 
     def names(self, section: str) -> tuple[str, ...]:
-        """All names that a section gives, also to things that have a mistake inside: a reference to such a thing is no mistake."""
+        """Return all names that a section defines, including those of invalid entries, so that a reference to one is not a second error."""
         given = self.values.get(section)
         return tuple(each for each in given if isinstance(each, str)) if isinstance(given, (dict, list)) else ()
 
     def line(self, path: Path) -> int:
-        """The line of the nearest thing on the way to `path` that is in the file."""
+        """Return the line of `path`, or of its nearest ancestor that is in the file."""
         for length in range(len(path), 0, -1):
             if path[:length] in self.spots:
                 return self.spots[path[:length]].line
@@ -112,12 +112,12 @@ class Document:
 
 
 def read_document(text: str, environment: Mapping[str, str]) -> Document:
-    """The document in `text`. Raises UnreadableDocument when it is no YAML mapping; lesser mistakes are in `problems`."""
+    """Parse `text`. Raises UnreadableDocument if it is not a YAML mapping; less severe errors are collected in `problems`."""
     return _built(text, _Builder(environment))
 
 
 def read_foreign_document(text: str) -> dict[str, Tree]:
-    """Another tool's YAML or JSON mapping, within the same limits. Raises UnreadableDocument."""
+    """Parse another tool's YAML or JSON mapping, within the same limits. Raises UnreadableDocument."""
     return _built(text, _ForeignBuilder({})).values
 
 
@@ -136,12 +136,12 @@ def _built(text: str, builder: _Builder) -> Document:
 
 
 class _Bounded(Composer, BaseResolver):
-    """Nodes with their marks. No resolver: each scalar stays the text that was written."""
+    """Composes YAML nodes with their positions, up to MAX_DEPTH. It has no implicit resolvers, so each scalar remains text."""
 
     depth = 0
 
     def compose_node(self, parent: Node | None, index: int) -> Node | None:
-        event = self.peek_event()  # type: ignore[attr-defined]  # the parser's
+        event = self.peek_event()  # type: ignore[attr-defined]  # provided by the parser class
         line = event.start_mark.line + 1
         if getattr(event, "tag", None) is not None:
             raise UnreadableDocument(line, "YAML tags are not supported; put text that begins with `!` in quotes")
@@ -151,12 +151,12 @@ class _Bounded(Composer, BaseResolver):
         node: Node | None = super().compose_node(parent, index)
         self.depth -= 1
         if isinstance(node, ScalarNode):
-            node.style = node.style or None  # libyaml says "" of plain text
+            node.style = node.style or None  # libyaml reports the style of a plain scalar as ""
         return node
 
 
 class _BoundedComposer(_Bounded, Reader, Scanner, Parser):
-    """By PyYAML's own parser, whose complaints are known."""
+    """Composer on PyYAML's pure-Python parser, whose error messages `_syntax_message` recognises."""
 
     def __init__(self, text: str) -> None:
         Reader.__init__(self, text)
@@ -166,7 +166,7 @@ class _BoundedComposer(_Bounded, Reader, Scanner, Parser):
         BaseResolver.__init__(self)
 
     def scan_to_next_token(self) -> None:
-        """As in YAML 1.2 a tab may part what stands on a line; it never indents."""
+        """Also skip tabs that separate tokens within a line, as YAML 1.2 does. A tab is never accepted as indentation."""
         super().scan_to_next_token()
         while self.peek() == "\t" and self._tab_parts():
             while self.peek() in " \t":
@@ -178,7 +178,7 @@ class _BoundedComposer(_Bounded, Reader, Scanner, Parser):
         return self.flow_level > 0 or before[-1:] in (":", "-") or _NOTHING_MORE.match(self.buffer, self.pointer) is not None
 
     def fetch_flow_sequence_start(self) -> None:
-        """`[2001:db8::1]:8480` is text."""
+        """Scan an address such as `[2001:db8::1]:8480` as a scalar instead of the start of a list."""
         found = _ADDRESS.match(self.buffer, self.pointer)
         if found is None:
             super().fetch_flow_sequence_start()
@@ -193,7 +193,7 @@ class _BoundedComposer(_Bounded, Reader, Scanner, Parser):
 if yaml.__with_libyaml__:
 
     class _FastComposer(_Bounded, yaml.CBaseLoader):
-        """By libyaml, six times as fast."""
+        """Composer on libyaml, which is six times as fast."""
 
         def __init__(self, text: str) -> None:
             yaml.CBaseLoader.__init__(self, text)
@@ -202,7 +202,8 @@ if yaml.__with_libyaml__:
 
 def _composed(text: str) -> Node | None:
     if yaml.__with_libyaml__:
-        with contextlib.suppress(yaml.YAMLError, UnreadableDocument, ValueError, OverflowError):  # the other parser says what is wrong
+        # The pure-Python parser below reports the error.
+        with contextlib.suppress(yaml.YAMLError, UnreadableDocument, ValueError, OverflowError):
             return _FastComposer(text).get_single_node()
     try:
         node: Node | None = _BoundedComposer(text).get_single_node()
@@ -215,13 +216,16 @@ def _composed(text: str) -> Node | None:
         line = 1 if mark is None else mark.line + 1
         hint = "; between { } and [ ] put `${…}` in quotes" if "${" in "".join(text.splitlines()[line - 1 : line]) else ""
         raise _lookalike_above(text, line) or UnreadableDocument(line, _syntax_sentence(error) + hint) from None
-    except (ValueError, OverflowError):  # an escape such as "\UFFFFFFFF" names no character
+    except (ValueError, OverflowError):  # an escape such as "\UFFFFFFFF" is not a valid character
         raise UnreadableDocument(1, "the file contains an escape sequence that is not a valid character") from None
     return node
 
 
 def _lookalike_above(text: str, line: int) -> UnreadableDocument | None:
-    """What a reader cannot see in the line where YAML stopped, or in the one above: an unfinished line is told with the next."""
+    """Return an error for a lookalike character in the line where parsing failed or in the line above, or None if there is none.
+
+    The line above is included because YAML reports an unfinished line at the next one.
+    """
     for number in (line, line - 1):
         for character in "".join(text.split("\n")[max(number, 1) - 1 : number]).partition(" #")[0]:
             if character in _LOOKALIKES:
@@ -242,7 +246,7 @@ _SYNTAX = (
     ("expected ',' or ']'", "expected `,` or `]`"),
     ("unexpected end of stream", "a quote is not closed"),
 )
-"""Pieces of PyYAML's problems, and what to say instead. Its own text would quote the file."""
+"""Fragments of PyYAML's error messages, and the message to show instead. PyYAML's own text would quote the file."""
 
 
 def _syntax_sentence(error: yaml.MarkedYAMLError) -> str:
@@ -257,7 +261,7 @@ def _syntax_sentence(error: yaml.MarkedYAMLError) -> str:
 
 
 class _Builder:
-    """Walks the nodes once, following anchors; keeps count so that a small file cannot become a big tree."""
+    """Converts YAML nodes to plain values, following anchors. It limits the size, so that a small file cannot expand to a huge tree."""
 
     allows_duplicates = False
     size_hint = ", or about 3300 checks"
@@ -284,7 +288,7 @@ class _Builder:
         return self.value(node, path)
 
     def _pairs(self, node: MappingNode, path: Path, depth: int) -> dict[str, tuple[int, Node]]:
-        """Line of the key and value node by key: the mapping's own, and below those what `<<` merges into it."""
+        """Return the line and the value node of each key. The mapping's own keys override those that `<<` merges into it."""
         own: dict[str, tuple[int, Node]] = {}
         merged: dict[str, tuple[int, Node]] = {}
         for key, value in node.value:
@@ -323,7 +327,7 @@ class _Builder:
         self.characters += len(text)
         if _CONTROL.search(text):
             return self._blank(path, "the value contains a control character")
-        # Between { } and [ ] YAML wants `${PORT}` in quotes; it may be a number all the same.
+        # Inside { } and [ ], YAML requires quotes around `${PORT}`, so a quoted variable may still be a number.
         return _resolved(text) if node.style is None or _VARIABLE.fullmatch(written) else text
 
     def _count(self, node: Node, depth: int) -> None:
@@ -362,7 +366,7 @@ class _ForeignBuilder(_Builder):
 
 
 def _lookalike(node: ScalarNode) -> str:
-    """What text without quotes holds that nobody can have meant; in quotes it is meant."""
+    """Describe the lookalike character in an unquoted scalar, or return "" if it has none. In quotes it is assumed to be intended."""
     if node.style is not None or node.value.isascii():
         return ""
     found = _INVISIBLE.search(node.value) or _CURLY.fullmatch(node.value)
@@ -379,7 +383,10 @@ def _resolved(text: str) -> Tree:
 
 
 def expand(text: str, environment: Mapping[str, str]) -> str:
-    """`text` with `${NAME}`, `${NAME:-default}` and `$$` replaced, once. Raises ValueError with a sentence that holds no value."""
+    """Return `text` with `${NAME}`, `${NAME:-default}` and `$$` expanded in one pass.
+
+    Raises ValueError with a message that contains no value.
+    """
 
     def replacement(found: re.Match[str]) -> str:
         if found[0] == "$$":
@@ -396,7 +403,7 @@ def expand(text: str, environment: Mapping[str, str]) -> str:
 
 
 def dotted(path: Path) -> str:
-    """The path as people write it: `groups.pg-main.witnesses[0]`. A key that does not look like one is shown as `?`."""
+    """Format a path as in `groups.pg-main.witnesses[0]`. A segment that does not look like a key is shown as `?`."""
     return "".join(_steps(path)).removeprefix(".")
 
 
@@ -409,5 +416,5 @@ def _steps(path: Path) -> Iterator[str]:
 
 
 def looks_like_a_key(text: str) -> bool:
-    """Whether the text may be shown: a value in a key's place can be a secret (`password:abc` without the space)."""
+    """Return whether `text` is safe to show. A mistyped key can contain a secret, as in `password:abc` without the space."""
     return re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,62}", text, re.ASCII) is not None

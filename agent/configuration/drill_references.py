@@ -21,7 +21,7 @@ CLIENT_KEYS: Mapping[str, tuple[str, ...]] = {
 
 
 def judge_drills(configuration: Configuration, document: Document) -> Iterator[Problem]:
-    """The drills that could never run as they are configured."""
+    """Yield an error for each drill that could never run as configured."""
     gates = document.names("gates")
     for name, group in configuration.groups.items():
         drills = group.drills

@@ -19,7 +19,7 @@ ASYNC_RPO_S = 5.0
 
 
 def _dsn(dsn: str) -> str:
-    from actions.workload.postgres import servers_of  # noqa: PLC0415 - psycopg only for a file that has this key
+    from actions.workload.postgres import servers_of  # noqa: PLC0415 - import psycopg only if the file has this key
 
     servers_of(dsn)
     return dsn

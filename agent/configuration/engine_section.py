@@ -16,9 +16,9 @@ InstanceT = TypeVar("InstanceT", bound=Instance)
 
 
 def instance_of(group: Group, node: str) -> Instance:
-    """How to reach and control the instance of member `node`: the group's section, key by key overridden by the member's own keys.
+    """Return the settings of the instance on member `node`: the group's engine section, overridden by the member's own keys.
 
-    Raises ConfigurationError when `node` is no member; the sections of a loaded configuration are right.
+    Raises ConfigurationError if `node` is not a member, or if the section is invalid, which cannot happen in a loaded configuration.
     """
     if node not in group.members:
         raise ConfigurationError((f"{node} is not a member of this group; its members are {', '.join(sorted(group.members))}",))
@@ -29,22 +29,22 @@ def instance_of(group: Group, node: str) -> Instance:
 
 
 def postgres_of(group: Group, node: str) -> Postgres:
-    """The same for a group of engine postgres."""
+    """Return the member's instance settings in a group of engine postgres."""
     return _of_kind(Postgres, group, node)
 
 
 def redis_of(group: Group, node: str) -> Redis:
-    """The same for a group of engine redis."""
+    """Return the member's instance settings in a group of engine redis."""
     return _of_kind(Redis, group, node)
 
 
 def service_of(group: Group, node: str) -> Service:
-    """The same for a group of engine service."""
+    """Return the member's instance settings in a group of engine service."""
     return _of_kind(Service, group, node)
 
 
 def sentinel_of(group: Group, node: str | None = None) -> Sentinel:
-    """The same for a group of engine sentinel; without a node what holds for the whole group."""
+    """Return the member's instance settings in a group of engine sentinel. Omit `node` to read the group-wide settings."""
     return _of_kind(Sentinel, group, node or min(group.members))
 
 
@@ -55,7 +55,7 @@ def _of_kind(kind: type[InstanceT], group: Group, node: str) -> InstanceT:
 
 
 def merged_section(group: Group, node: str, name: str, spots: Mapping[Path, Spot]) -> Validated[Instance]:
-    """The member's whole section, and its problems at the place where the key at fault was written: with the member or for the group."""
+    """Merge and validate a member's engine settings. Each error is reported where its key was written: at the member or the group."""
     section = group.section()
     whole = section.others if section else {}
     own = group.members[node].others
@@ -66,7 +66,8 @@ def merged_section(group: Group, node: str, name: str, spots: Mapping[Path, Spot
 
     def origin(path: Path) -> Path:
         key = path[1] if len(path) > 1 else ""
-        return (*(at_member if key in own or (not whole and own) else at_group), *path[1:])
+        is_from_member = key in own or (not whole and own)
+        return (*(at_member if is_from_member else at_group), *path[1:])
 
     problems = tuple(replace(problem, path=origin(problem.path)) for problem in merged.problems)
     return replace(merged, problems=problems, cut=tuple(origin(path) for path in merged.cut))
@@ -76,10 +77,9 @@ KEY = "published_port"
 
 
 def seen_from(configuration: Configuration, node: str) -> Configuration:
-    """The configuration as this node needs it: the `port` of every other member is the one that it is reached by.
+    """Return the configuration as `node` needs it, with the `port` of every other member set to the port that `node` connects to.
 
-    Another host reaches the ports of containers, and those behind translated addresses, under another number. What inherits its Consul
-    connection has that of the node's site.
+    The two differ for containers and behind NAT. Entries that inherit their Consul connection get that of the node's site.
     """
     configuration = configuration.in_site(configuration.nodes[node].site if node in configuration.nodes else None)
     groups = {name: _seen(group, node) if _publishes(group) else group for name, group in configuration.groups.items()}

@@ -20,7 +20,7 @@ from actions.loading import Folder, known_kinds, load_kind
 ModelT = TypeVar("ModelT", bound=BaseModel)
 
 CHOOSER = "provider"
-"""The key of `dns` that says whose options the others are."""
+"""The key of a `dns` entry that selects the model for its other keys."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,11 +31,11 @@ class OptionsOf:
     kind: str = ""
 
     def models(self) -> tuple[type[BaseModel], ...]:
-        """All that may stand there."""
+        """Return all option models that the value can have."""
         return tuple(load_kind(self.folder, kind).options_model for kind in ((self.kind,) if self.kind else known_kinds(self.folder)))
 
     def leads_by(self) -> str:
-        """What it turns, as a sentence."""
+        """Return a sentence that describes what this type of entry updates."""
         words = load_kind(self.folder, self.kind).leads_by
         return f"{words[:1].upper()}{words[1:]}."
 
@@ -45,12 +45,12 @@ class OptionsOf:
     def __get_pydantic_json_schema__(self, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
         models = self.models()
         if not self.kind:
-            one_of: Any = Annotated[Union[models], Field(discriminator=CHOOSER)]  # noqa: UP007 - they are found, not written here
+            one_of: Any = Annotated[Union[models], Field(discriminator=CHOOSER)]  # noqa: UP007 - the models are known only at run time
             return handler(TypeAdapter(one_of).core_schema)
         return {**handler(_by_name(models[0])), "description": self.leads_by()}
 
     def _read(self, value: object, info: ValidationInfo) -> BaseModel:
-        """What it complains of has the place where it stands: pydantic puts the key in front of it."""
+        """Validate `value` with its option model. Errors get their full path, because pydantic prefixes them with the key."""
         if isinstance(value, BaseModel):
             return value
         model: type[BaseModel] = load_kind(self.folder, self.kind or _provider(value)).options_model
@@ -58,7 +58,7 @@ class OptionsOf:
 
 
 def _by_name(model: type[BaseModel]) -> CoreSchema:
-    """The model as a part that has its name in the schema; pydantic alone would dissolve it where it stands."""
+    """Return the model's schema as a named definition. By default, pydantic would inline it."""
     schema = TypeAdapter(model).core_schema
     name = f"{model.__module__}.{model.__name__}:0"
     if schema["type"] == "definitions":
@@ -67,7 +67,7 @@ def _by_name(model: type[BaseModel]) -> CoreSchema:
 
 
 def _provider(value: object) -> str:
-    """Whom an entry names. Raises what pydantic says of a choice between models."""
+    """Return the DNS provider that an entry names. Raises the same errors as pydantic does for a discriminated union."""
     if not isinstance(value, Mapping):
         raise PydanticKnownError("model_attributes_type")
     if CHOOSER not in value:
@@ -81,11 +81,11 @@ def _provider(value: object) -> str:
 
 
 Dns = Annotated[DnsOptions, OptionsOf(Folder.DNS)]
-"""A DNS name that follows the leader, as its provider takes it."""
+"""A DNS name that follows the leader, with the options of its provider."""
 
 
 def with_kinds(folder: Folder) -> Callable[[type[ModelT]], type[ModelT]]:
-    """A decorator that gives a model one more key for each kind of the folder."""
+    """Return a class decorator that adds one optional key to a model for each type in the given package of actions/."""
 
     def extended(model: type[ModelT]) -> type[ModelT]:
         keys: dict[str, Any] = {kind: (Annotated[BaseModel, OptionsOf(folder, kind)] | None, None) for kind in known_kinds(folder)}

@@ -18,17 +18,17 @@ from agent.configuration.wording import nearest
 from agent.decision.command import HookRole
 
 MOST_VIPS = 16
-"""As many as the watchdog takes off."""
+"""The most addresses that the watchdog can remove."""
 NEEDS_SITES = "routing by site requires a `sites` section in the group; `sites: {}` selects its defaults"
 
 
 def hook_roles(group: Group) -> frozenset[HookRole]:
-    """On which occasions the group wants commands run."""
+    """Return the events for which the group has hook commands."""
     return frozenset(role for follower in group.follows_leader if follower.hook is not None for role, _ in commands_of(follower.hook))
 
 
 def commands_of(hook: Hook) -> tuple[tuple[HookRole, tuple[str, ...]], ...]:
-    """The commands that are there, each with its occasion."""
+    """Return the hook's configured commands, each with the event that triggers it."""
     given = ((HookRole.ELECTED, hook.on_elected), (HookRole.DEFEATED, hook.on_defeated), (HookRole.ERROR, hook.on_error))
     return tuple((role, command) for role, command in given if command)
 
@@ -41,24 +41,24 @@ class OneVip(NamedTuple):
 
 
 def vips_of(group: Group) -> tuple[OneVip, ...]:
-    """Every address that follows its leader."""
+    """Return all VIP addresses of the group."""
     entries = [follower.vip for follower in group.follows_leader if follower.vip is not None]
     return tuple(OneVip(str(address), entry) for entry in entries for address in entry.addresses)
 
 
 def site_in(configuration: Configuration, group: Group, node: str) -> str | None:
-    """The site of a node as far as the group is concerned: None unless the group has `sites`."""
+    """Return the node's site, or None if the group has no `sites` section."""
     entry = configuration.nodes.get(node)
     return None if group.sites is None or entry is None else entry.site
 
 
 def applies_in(site: str | None, options: object) -> bool:
-    """Whether a leader in this site maintains the VIP, proxy or name that has these options."""
+    """Return whether a leader in this site maintains the VIP, proxy or DNS name that has these options."""
     return getattr(options, "site", None) in (None, site)
 
 
 def turned_by(dns: DnsOptions) -> tuple[str, ...]:
-    """The names that are turned, as nobody else may turn them."""
+    """Return the full DNS names that the entry updates. No other entry may update them."""
     return dns.full_names if isinstance(dns, ZonedOptions) else tuple(f"{name}.query.consul" for name in dns.names)
 
 
@@ -77,7 +77,7 @@ class _Claims:
 
 
 def judge_followers(configuration: Configuration) -> Iterator[Problem]:
-    """All problems of what follows the leaders."""
+    """Yield the errors in the `follows_leader` entries of all groups."""
     raised: dict[str, str] = {}
     claims = _Claims()
     for name, group in configuration.groups.items():
@@ -123,7 +123,7 @@ def _hook(at: Path, hook: Hook) -> Iterator[Problem]:
 
 
 def _dns(at: Path, group: Group, dns: DnsOptions, configuration: Configuration, claims: _Claims) -> Iterator[Problem]:
-    """A name follows one leader, and every member needs a target."""
+    """Check that each DNS name follows only one leader, and that every member has a target address."""
     for name in turned_by(dns):
         if not claims.claim((dns.provider, name), getattr(dns, "site", None)):
             yield Problem((*at, "name"), f"{name} is already used by another dns entry; a DNS name can follow only one leader")
@@ -173,7 +173,7 @@ def _vip(at: Path, group: str, vip: Vip, configuration: Configuration, raised: d
 
 
 def _beside_the_vip(at: Path, vip: Vip, claims: _Claims) -> Iterator[Problem]:
-    """What two VIPs cannot share. One node may lead several groups, so it holds for the whole file."""
+    """Check that no two VIPs share a track file or a route. This applies across groups, because one node may lead several."""
     if isinstance(vip, KeepalivedVipOptions) and not claims.claim(vip.track_file, vip.site):
         yield Problem((*at, "track_file"), "another VIP already uses this file; each VIP needs its own")
     for place, route in enumerate(vip.routes if isinstance(vip, NetlinkVipOptions) else ()):
@@ -182,12 +182,12 @@ def _beside_the_vip(at: Path, vip: Vip, claims: _Claims) -> Iterator[Problem]:
 
 
 def _place_of(route: GatewayOptions) -> object:
-    """What the kernel tells routes apart by."""
+    """Return the fields by which the kernel distinguishes routes."""
     return route.version, route.to, route.table, route.metric
 
 
 def _why_unfit(address: IPv4Interface | IPv6Interface) -> str:
-    """Why nobody could be reached there; empty: nothing against it."""
+    """Return why the address cannot be a VIP, or "" if it can."""
     if address.ip.is_loopback or address.ip.is_unspecified or address.ip.is_multicast:
         return "is a loopback, multicast or unspecified address and cannot be a VIP"
     if address.network.prefixlen == 0:

@@ -12,25 +12,26 @@ from agent.policies.gates import Component, GateSpec, Needs
 
 
 def check_of(need: str) -> str:
-    """The check that CHECK/PART belongs to."""
+    """Return the check name in CHECK or CHECK/PART."""
     return need.partition("/")[0]
 
 
 def checks_needed(configuration: Configuration) -> frozenset[str]:
-    """The checks that any gate or side of a traffic split needs."""
+    """Return the checks that any gate or side of a traffic split needs."""
     return frozenset(map(check_of, all_needs(configuration)))
 
 
 def all_needs(configuration: Configuration) -> frozenset[str]:
-    """The checks and components whose results the agents share for gates and traffic splits."""
+    """Return the checks and components whose results the agents share for gates and traffic splits."""
     sides = (side for split in configuration.traffic.values() for side in split.sides.values())
     return frozenset(need for each in (*configuration.gates.values(), *sides) for need in named(each))
 
 
 def gate_specs(configuration: Configuration, nodes: Collection[str] | None = None) -> tuple[GateSpec, ...]:
-    """Every gate by name. Where `ha` is off, its gate leaves out what it would need of the secondary cloudspace.
+    """Return the specs of all gates, sorted by name.
 
-    With `nodes`, only their check results count.
+    If `ha` is disabled, its gate omits the requirements on the secondary cloudspace. With `nodes`, only the check results of those nodes
+    count.
     """
     if nodes is not None:
         configuration = configuration.model_copy(update={"nodes": {name: configuration.nodes[name] for name in nodes}})
@@ -45,13 +46,13 @@ def needs_of(configuration: Configuration, condition: Condition) -> Needs:
 
 
 def _left_out(configuration: Configuration, gate: str) -> str | None:
-    """The check that this gate does without."""
+    """Return the check that this gate ignores (the secondary of a disabled `ha`), or None."""
     ha = configuration.ha
     return ha.secondary if ha is not None and not ha.enabled and ha.gate == gate else None
 
 
 def _needs(configuration: Configuration, given: Sequence[str | Choice | tuple[str, ...]], without: str | None) -> Needs:
-    """All of these."""
+    """Return a requirement that is met when all of the entries are met."""
     of = tuple(need for each in given if (need := _need(configuration, each, without)) is not None)
     return Needs(len(of), of)
 
@@ -70,13 +71,13 @@ def _alternatives(choice: Choice) -> tuple[Alternative, ...]:
 
 
 def _nodes(configuration: Configuration, need: str) -> tuple[str, ...]:
-    """Who runs its check."""
+    """Return the nodes that run the check which `need` refers to."""
     entry = configuration.checks[check_of(need)]
     return tuple(sorted(node for node in configuration.nodes if entry.on is None or node in entry.on))
 
 
 def judge_gates(configuration: Configuration, document: Document) -> Iterator[Problem]:
-    """Each mistake of `gates` and `ha` at its place."""
+    """Yield the errors in the `gates` and `ha` sections."""
     checks = document.names("checks")
     for name, gate in configuration.gates.items():
         yield from condition_problems(("gates", name, "needs"), gate, configuration, checks, name)
@@ -90,7 +91,7 @@ def judge_gates(configuration: Configuration, document: Document) -> Iterator[Pr
 def condition_problems(
     base: Path, condition: Condition, configuration: Configuration, checks: tuple[str, ...], gate: str = ""
 ) -> Iterator[Problem]:
-    """The mistakes in the `needs` at `base`."""
+    """Yield the errors in the `needs` list at `base`."""
     yield from _list(base, condition.needs)
     for path, need in _named(base, condition):
         if check_of(need) not in checks:
@@ -109,12 +110,12 @@ def _unknown(gate: str, need: str, configuration: Configuration, checks: tuple[s
 
 
 def named(gate: Condition) -> tuple[str, ...]:
-    """Every check and part of one that it names."""
+    """Return every CHECK and CHECK/PART that the condition refers to."""
     return tuple(need for _, need in _named((), gate))
 
 
 def _named(base: Path, gate: Condition) -> Iterator[tuple[Path, str]]:
-    """Every need with its place."""
+    """Yield every CHECK and CHECK/PART of the condition with its path in the file."""
     for place, each in enumerate(gate.needs):
         if isinstance(each, str):
             yield (*base, place), each

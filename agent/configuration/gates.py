@@ -14,16 +14,16 @@ NEED_PATTERN = r"^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?(/[A-Za-z0-9._:-]{1,253})?$
 
 
 def need(given: object) -> str:
-    """The text itself; raises ValueError with a sentence when it can name neither a check nor a part of one."""
+    """Return the value if it has the form CHECK or CHECK/PART. Raises ValueError otherwise."""
     if not isinstance(given, str) or re.match(NEED_PATTERN, given, re.ASCII) is None:
         raise ValueError("expected the name of a check, or CHECK/PART")
     return given
 
 
 Need = Annotated[str, BeforeValidator(need), WithJsonSchema({"type": "string", "pattern": NEED_PATTERN})]
-"""The name of a check, or CHECK/PART: a part of what it asks, such as a node pool."""
+"""The name of a check, or CHECK/PART for one of its components, such as a node pool."""
 Alternative = Need | tuple[Need, ...]
-"""One need, or a list of which all count together."""
+"""One need, or a list of needs that must all be met."""
 
 
 class Choice(Section):
@@ -67,10 +67,4 @@ class Ha(Section):
 
 
 MOST_COMPONENTS = 200
-"""Of all gates together: each agent tells the others of each."""
-
-
-# ------------------------------------------------------------------ for the core
-
-
-# ------------------------------------------------------------------ what is wrong
+"""Limit for all gates together, because each agent publishes the state of every component to the others."""

@@ -14,12 +14,12 @@ from agent.toolkit.errors import ConfigurationError, UsageError
 
 NODE_VARIABLE = "QUORATE_NODE"
 AUTO_FENCES = frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG})
-"""What `fence: auto` demands; the kernel layer, where the host can do it, stands beside these. One that fails is taken away again."""
+"""The layers that `fence: auto` requires. The kernel layer is added if the host supports it, and is dropped again if it fails."""
 NO_KEY = "api.peer_key_file is not set, so the agents cannot authenticate each other"
 
 
 def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
-    """The group as the core reads it. Raises UsageError for an unknown group, naming the nearest."""
+    """Return the group's settings for the decision core. Raises UsageError, with the closest name, for an unknown group."""
     if group_name not in configuration.groups:
         raise UsageError(f"unknown group {group_name}{nearest(group_name, configuration.groups) or _list(configuration.groups)}")
     group = configuration.groups[group_name]
@@ -54,18 +54,18 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
 
 
 def consul_sites(configuration: Configuration) -> tuple[str, ...]:
-    """The two sites, if each has its own Consul cluster."""
+    """Return the two sites if each has its own Consul cluster, or else an empty tuple."""
     consul = configuration.coordination.consul
     return () if consul is None else tuple(sorted(consul.sites or ()))
 
 
 def has_sites(configuration: Configuration) -> bool:
-    """Whether the sites of the nodes are more than labels."""
+    """Return whether the nodes' sites affect behaviour, instead of being only labels."""
     return bool(consul_sites(configuration)) or any(group.sites is not None for group in configuration.groups.values())
 
 
 def nodes_sharing_coordinator(configuration: Configuration, node: str) -> tuple[str, ...]:
-    """The nodes whose check results reach this one, including itself: all of them, or those of its site if that has its own Consul."""
+    """Return the nodes whose check results reach `node`, including itself: all nodes, or those of its site if that has its own Consul."""
     if not consul_sites(configuration):
         return tuple(configuration.nodes)
     return tuple(name for name, other in configuration.nodes.items() if other.site == configuration.nodes[node].site)
@@ -79,7 +79,10 @@ def _sites_of(configuration: Configuration, group: Group) -> Sites | None:
 
 
 def failsafe_absence(configuration: Configuration, group_name: str) -> str:
-    """Why the group's holder does not ask the voters for promises; empty: it does. Without a shared key nobody asks and nobody promises."""
+    """Return why the group has no failsafe mode, or "" if it has.
+
+    Without a shared key, the agents neither request nor give failsafe acknowledgements.
+    """
     group = configuration.groups[group_name]
     if not group.lease.failsafe:
         return "lease.failsafe is false"
@@ -88,21 +91,24 @@ def failsafe_absence(configuration: Configuration, group_name: str) -> str:
 
 
 def required_fences_of(group: Group) -> frozenset[FenceLayer]:
-    """The layers that must stand before a member may lead; none where somebody else decides who leads."""
+    """Return the fencing layers that must be armed before a member may lead. There are none if Sentinel manages failover."""
     if group.is_led_elsewhere:
         return frozenset()
     return AUTO_FENCES if group.fence == "auto" else frozenset(group.fence)
 
 
 def is_in_a_group(configuration: Configuration, node: str) -> bool:
-    """Such a node runs its checks in workers. Witnesses count, because a leader in failsafe mode needs their prompt replies."""
+    """Return whether the node is a member or witness of a group, and therefore runs its checks in worker processes.
+
+    Witnesses count because a leader in failsafe mode needs their prompt replies.
+    """
     return any(node in group.members or node in group.witnesses for group in configuration.groups.values())
 
 
 def node_named(configuration: Configuration, given: str | None, environment: Mapping[str, str], hostname: str) -> str:
-    """This node's name: `given` (--node), else QUORATE_NODE, else the file's only node, else the host name.
+    """Return this node's name: `requested` (--node), else QUORATE_NODE, else the file's only node, else the host name.
 
-    The host name matches whole, up to its first dot, or with - for each dot. Raises UsageError if `given` is unknown, and
+    The host name matches in full, up to its first dot, or with - for each dot. Raises UsageError if `requested` is unknown, and
     ConfigurationError if the variable or the host name is.
     """
     if given is not None:

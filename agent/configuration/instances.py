@@ -28,36 +28,36 @@ class Instance(Section):
     published_port: Port | None = None
     """Port that other hosts connect to, if it differs from `port` (for example a container's published port)."""
     why_not_sync: ClassVar[str] = ""
-    """Why the engine cannot promise `durability: sync`, in one sentence; empty: it can."""
+    """The reason why the engine does not support `durability: sync`, or "" if it does."""
 
     @property
     def outer_port(self) -> int | None:
-        """The port by which clients and the other nodes reach it."""
+        """The port that clients and other nodes connect to."""
         return self.published_port or self.port
 
     @property
     def folder(self) -> Path | None:
-        """The directory that no other instance may have; None: it has none."""
+        """The directory that no other instance may use, or None if the instance has none."""
         return None
 
     @property
     def shut_port(self) -> int | None:
-        """The port that is shut to clients where it does not lead; None: none."""
+        """The port that the kernel fence blocks for clients while this node is not the leader, or None if there is none."""
         return self.port
 
     @property
     def has_data(self) -> bool:
-        """Whether a member can lack what another one has."""
+        """Whether the engine replicates data, so that a member can be behind another."""
         return True
 
     @property
     def judged_by(self) -> tuple[str, ...]:
-        """Checks of the catalogue that say whether another member had better lead."""
+        """The checks that decide whether the instance is healthy enough to lead."""
         return ()
 
     @property
     def preempt_after_s(self) -> float | None:
-        """After how long the lead goes back to a member of higher priority; None: it does not."""
+        """The delay before a failback to a member with a higher priority, or None if there is no failback."""
         return None
 
 
@@ -225,12 +225,15 @@ class Service(Instance):
 
     @property
     def shut_port(self) -> int | None:
-        """Docker passes a container's clients on behind the packet filter's back: shutting its port would only look like a fence."""
+        """The port to block, or None for a container.
+
+        Docker forwards a container's connections past the packet filter, so blocking its port would only look like a fence.
+        """
         return self.asked_port if self.container is None else None
 
     @property
     def asked_port(self) -> int | None:
-        """The port by which the other nodes see whether it is active; None: they ask its agent."""
+        """The port that other nodes probe to see whether the instance is active, or None if they ask its agent instead."""
         return self.port if self.runs == "leader" else None
 
     @property
@@ -295,4 +298,4 @@ class Sentinel(Instance):
 
 
 INSTANCES: Mapping[str, type[Instance]] = {"postgres": Postgres, "redis": Redis, "service": Service, "sentinel": Sentinel}
-"""By engine."""
+"""The settings model of each engine."""

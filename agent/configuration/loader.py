@@ -26,7 +26,7 @@ MAX_FILE_BYTES = 1 << 20
 
 
 def load(path: Path, environment: Mapping[str, str], *, skip_plugins: bool = False) -> Configuration:
-    """The configuration in the file. Raises ConfigurationError with every problem of it; never anything else.
+    """Load the configuration file. Raises ConfigurationError with all of its errors, and no other exception.
 
     With `skip_plugins`, no check plugin is imported, and the options of such checks are not validated.
     """
@@ -34,12 +34,12 @@ def load(path: Path, environment: Mapping[str, str], *, skip_plugins: bool = Fal
 
 
 def read(path: Path, environment: Mapping[str, str]) -> tuple[Configuration, Document]:
-    """The same, with the words as they stand in the file."""
+    """Like `load`, but also return the parsed document, which has the values as they were written."""
     return _judged(read_text(path), str(path), environment)
 
 
 def parse(text: str, name: str, environment: Mapping[str, str]) -> Configuration:
-    """The configuration in `text`, which messages call `name`. Raises ConfigurationError with every problem of it."""
+    """Load the configuration from `text`, using `name` as the file name in messages. Raises ConfigurationError with all errors."""
     return _judged(text, name, environment)[0]
 
 
@@ -51,7 +51,8 @@ def _judged(text: str, name: str, environment: Mapping[str, str], *, skip_plugin
     values = with_consul_defaults(document.values, environment)
     configuration = _valid(values, name, document, skip_plugins=skip_plugins)
     for site in consul_sites(configuration):
-        if (there := with_consul_defaults(document.values, environment, site)) != values:
+        there = with_consul_defaults(document.values, environment, site)
+        if there != values:
             configuration.keep_for_site(site, _valid(there, name, document, skip_plugins=skip_plugins))
     return configuration, document
 
@@ -73,7 +74,7 @@ def _valid(values: dict[str, Tree], name: str, document: Document, *, skip_plugi
 
 
 def read_text(path: Path, errors: str = "strict") -> str:
-    """The file as text, whatever program saved it. `errors` is as for `bytes.decode`. Raises ConfigurationError with one line."""
+    """Return the file's text, decoded as UTF-8 or UTF-16. `errors` is as for `bytes.decode`. Raises ConfigurationError."""
     try:
         with open(path, "rb", opener=_without_waiting) as file:
             if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
@@ -93,12 +94,12 @@ def read_text(path: Path, errors: str = "strict") -> str:
 
 
 def _without_waiting(path: str, flags: int) -> int:
-    """For a pipe that nobody writes to: opening it must not wait."""
+    """Open with O_NONBLOCK, so that a named pipe without a writer does not block the caller."""
     return os.open(path, flags | os.O_NONBLOCK)
 
 
 def lines_of(name: str, document: Document, problems: Iterable[Problem]) -> tuple[str, ...]:
-    """The problems as lines, in the order of the file, each once."""
+    """Format the problems as lines, in file order and without duplicates."""
     placed = sorted({(problem.line or document.line(problem.path), dotted(problem.path), problem.sentence) for problem in problems})
     return tuple(f"{name}:{line}: {path + ': ' if path else ''}{sentence}" for line, path, sentence in placed)
 
@@ -111,14 +112,14 @@ class Places:
         self._on_the_way = frozenset(place[:length] for place in self._places for length in range(len(place) + 1))
 
     def hold(self, path: Place) -> bool:
-        """Whether `path` is one of them or inside one."""
+        """Return whether `path` is in the set or below a path in it."""
         return any(path[:length] in self._places for length in range(len(path) + 1))
 
     def touch(self, path: Place) -> bool:
-        """The same, or one of them is inside `path`."""
+        """Return whether `path` is in the set, or above or below a path in it."""
         return path in self._on_the_way or self.hold(path)
 
 
 def _is_void(problem: Problem, spoiled: Places) -> bool:
-    """Whether a judgement rests on a place that is itself at fault, in it or around it."""
+    """Return whether the problem depends on a path that overlaps an invalid one, so that it may be only a follow-on error."""
     return any(spoiled.touch(ground) for ground in problem.rests_on or (problem.path,))

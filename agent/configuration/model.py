@@ -45,7 +45,7 @@ from checks.network import as_written, host_alone
 
 
 def consul_url(url: str) -> str:
-    """The URL without a slash at its end; raises ValueError with a sentence for what is no address of a server."""
+    """Return the URL without a trailing slash. Raises ValueError if it is not the base URL of a server."""
     matched = re.fullmatch(r"(https?)://(\[[0-9A-Fa-f:.]+\]|[^\s:\[\]/@?#]+)(?::([0-9]{1,5}))?/?", url, re.ASCII)
     if matched is None or not is_host(matched[2].strip("[]")) or not 1 <= int(matched[3] or 80) <= 65535:
         raise ValueError("expected http:// or https://, a host and a port, and nothing else")
@@ -53,7 +53,7 @@ def consul_url(url: str) -> str:
 
 
 def key_folder(folder: str) -> str:
-    """The name of a folder of keys; raises ValueError with a sentence."""
+    """Return `prefix` if it is a valid key prefix for Consul's KV store. Raises ValueError otherwise."""
     if re.fullmatch(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*", folder, re.ASCII) is None:
         raise ValueError("expected letters, digits, dots, - and _, with single slashes between them only")
     return folder
@@ -64,11 +64,11 @@ def _lower(word: object) -> object:
 
 
 EngineName = Literal["postgres", "redis", "service", "sentinel"]
-"""A kind of service that quorate fails over, or whose own failover it follows. The model of its instances: instances.py."""
+"""A type of service that quorate fails over, or whose own failover it follows. instances.py has the model of each."""
 LED_ELSEWHERE: frozenset[EngineName] = frozenset({"sentinel"})
-"""Engines whose failover has another owner: quorate elects nobody there and fences nothing."""
+"""Engines whose failover another system manages. quorate neither elects nor fences in such a group."""
 Host = Annotated[str, AfterValidator(host_alone), Field(max_length=253)]
-"""A host's name or number, without a port."""
+"""A host name or IP address, without a port."""
 HostPort = Annotated[str, as_written(host_and_port)]
 ConsulUrl = Annotated[str, AfterValidator(consul_url), Field(max_length=300)]
 Text = Annotated[str, Field(min_length=1, max_length=4096)]
@@ -81,7 +81,7 @@ class OpenSection(Section):
 
     @property
     def others(self) -> dict[str, Tree]:
-        """The keys of the other model, as they were written."""
+        """The keys and values that belong to the other model, not yet validated."""
         return dict(self.model_extra or {})
 
     def __repr_args__(self) -> Iterator[tuple[str | None, Any]]:
@@ -119,12 +119,13 @@ class Consul(ConsulConnection):
     """For two sites that each have their own Consul cluster: the connection to each, by site. Missing keys are taken from this section."""
 
     def in_site(self, site: str | None) -> ConsulConnection:
-        """The connection that the nodes of this site use."""
+        """Return the connection that the nodes of this site use."""
         if self.sites is None or site not in self.sites:
             return self
         own = self.sites[site]
         given = {key: getattr(own, key) for key in own.model_fields_set}
-        replaced = {key: None for keys in (("token", "token_file"), ("ca", "ca_file")) if given.keys() & keys for key in keys}
+        alternatives = (("token", "token_file"), ("ca", "ca_file"))  # a site that sets one key of a pair inherits neither
+        replaced = {key: None for keys in alternatives if given.keys() & keys for key in keys}
         return self.model_copy(update={**replaced, **given, "sites": None})
 
 
@@ -235,7 +236,7 @@ class CheckEntry(OpenSection):
 
     @property
     def options(self) -> CheckOptions | None:
-        """Its other keys as the kind's own model, once they were found right: thousands of checks are judged once, not at each use."""
+        """The validated type-specific options. They are cached so that thousands of checks are not validated again at each use."""
         return self._options
 
     def keep_options(self, options: CheckOptions) -> None:
@@ -353,7 +354,7 @@ class GroupSites(Section):
 
 
 def _or_defaults(given: GroupSites | None) -> GroupSites:
-    """A key without a value is an empty section. The default of a missing key is not validated."""
+    """Treat a key without a value as an empty section. A missing key remains None, because pydantic does not validate defaults."""
     return given or GroupSites()
 
 
@@ -412,12 +413,12 @@ class Group(Section):
 
     @property
     def is_led_elsewhere(self) -> bool:
-        """Whether its failover has another owner, whom quorate only follows."""
+        """Whether another system, such as Sentinel, manages the group's failover, so that quorate only follows it."""
         return self.engine in LED_ELSEWHERE
 
     @property
     def standby_timeout_s(self) -> float:
-        """How long a synchronous standby may be silent before it is given up or, with `sync_timeout: never`, replaced by another."""
+        """How long a synchronous standby may be unresponsive before it is dropped or, with `sync_timeout: never`, replaced by another."""
         return SYNC_TIMEOUT_S if self.sync_timeout == "never" else self.sync_timeout
 
     @property
@@ -425,7 +426,7 @@ class Group(Section):
         return {name: Candidacy(m.priority, m.nofailover, m.nosync, m.noloadbalance) for name, m in self.members.items()}
 
     def section(self) -> EngineSection | None:
-        """What the file says of its engine for all members."""
+        """Return the engine section that applies to all members, or None if the group has none."""
         section: EngineSection | None = getattr(self, self.engine)
         return section
 
@@ -462,7 +463,7 @@ class Configuration(Section):
     _by_site: dict[str, Configuration] = PrivateAttr(default_factory=dict)
 
     def in_site(self, site: str | None) -> Configuration:
-        """The configuration in which the checks and client routing that inherit their Consul connection have that of this site."""
+        """Return the variant of the configuration in which checks and client routing inherit the Consul connection of this site."""
         return self._by_site.get(site or "", self)
 
     def keep_for_site(self, site: str, configuration: Configuration) -> None:

@@ -22,7 +22,7 @@ MOST_ADDRESSES = 100
 
 
 def missing_package(configuration: Configuration) -> tuple[str, ...]:
-    """One sentence if this installation cannot use a urls_file."""
+    """Return an error message if a channel has a urls_file but Apprise is not installed, or else an empty tuple."""
     wants = [name for name, channel in configuration.notifications.items() if channel.urls_file is not None]
     if not wants or find_spec("apprise") is not None:
         return ()
@@ -30,7 +30,7 @@ def missing_package(configuration: Configuration) -> tuple[str, ...]:
 
 
 def address_in(file: Path) -> str:
-    """A webhook's address. Raises ConfigurationError with one line that does not show it."""
+    """Return the webhook URL in the file. Raises ConfigurationError with a message that does not show the URL."""
     url = read_small_file(file, MOST_FILE_BYTES, "expected one URL").strip()
     if not is_address(url):
         raise ConfigurationError((f"{file}: expected one HTTP or HTTPS URL without credentials",))
@@ -38,7 +38,7 @@ def address_in(file: Path) -> str:
 
 
 def addresses_in(file: Path) -> list[tuple[int, str]]:
-    """With their lines. Raises ConfigurationError with one line that shows none of them."""
+    """Return the line number and text of each URL in the file. Raises ConfigurationError with a message that shows no URL."""
     text = read_small_file(file, MOST_FILE_BYTES, "expected a list of URLs")
     lines = ((number, line.strip()) for number, line in enumerate(text.splitlines(), start=1))
     found = [(number, line) for number, line in lines if line and not line.startswith("#")]
@@ -51,7 +51,7 @@ def addresses_in(file: Path) -> list[tuple[int, str]]:
 
 
 def unreadable(configuration: Configuration) -> Iterator[str]:
-    """What this host cannot use of these files, one sentence each."""
+    """Yield a message for each notification file that is unreadable, invalid or readable by other users on this host."""
     for name, channel in configuration.notifications.items():
         hook = channel.webhook or Webhook()
         for file, read in ((channel.urls_file, addresses_in), (hook.url_file, address_in), (hook.headers_file, headers_of)):

@@ -18,7 +18,7 @@ _PROXY = re.compile(r"http://([^\s/@?#]+@)?(\[[0-9A-Fa-f:.]+\]|[\w.-]+)(:[0-9]{1
 
 
 def judge_notifications(configuration: Configuration) -> Iterator[Problem]:
-    """Each mistake at its place."""
+    """Yield the errors in the `notifications` section."""
     for name, channel in configuration.notifications.items():
         at: Path = ("notifications", name)
         if (channel.webhook is None) == (channel.urls_file is None):
@@ -50,5 +50,5 @@ def _pulse(at: Path, channel: Channel, every_s: float) -> Iterator[Problem]:
 
 
 def is_address(url: str) -> bool:
-    """Whether a request can go there, once {node} is filled in."""
+    """Return whether `url` is a valid HTTP or HTTPS URL once {node} is replaced."""
     return _URL.fullmatch(url.replace("{node}", "n")) is not None

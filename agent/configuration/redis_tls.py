@@ -11,9 +11,9 @@ from agent.toolkit.tls import TlsError
 
 
 def redis_context(instance: Redis) -> ssl.SSLContext | None:
-    """The client context, or None without TLS. Raises ConfigurationError if a file cannot be used.
+    """Return the TLS client context, or None without TLS. Raises ConfigurationError if a file cannot be used.
 
-    As between Redis servers, a certificate signed by `ca` is accepted for any name, because members are known by their addresses.
+    As between Redis servers, a certificate signed by `ca` is accepted for any name, because members are identified by their addresses.
     """
     tls = instance.tls
     if tls is None:

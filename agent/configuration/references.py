@@ -1,7 +1,7 @@
 """Cross-validation of the configuration: names that must exist and values that must be consistent. Pure.
 
-Each function validates one aspect and yields its errors. The loader drops an error that `rests_on` a path which has an error itself, so a
-section that contains a mistake is not also reported as missing.
+Each function validates one aspect and yields its errors. The loader drops an error whose `depends_on` includes a path that has an error
+itself, so a section that contains a mistake is not also reported as missing.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ SHORTEST_TTL_S = 0.5
 SHORTEST_FENCE_BUDGET_S = 0.1
 LONGEST_DEVICE_S = 600
 MOST_HINTS = 50
-"""Of names that are most like unknown ones: each is looked for among thousands."""
+"""Limit on "did you mean" hints, because each one searches what may be thousands of names."""
 
 
 def judge(configuration: Configuration, document: Document, *, skip_plugins: bool = False) -> list[Problem]:
-    """All problems between the parts of the file. `document` gives what was written, for names and for quoting."""
+    """Return all inconsistencies between parts of the file. `document` provides the names and values as they were written."""
     nodes = document.names("nodes")
     return [
         *_coordination(configuration),
@@ -63,7 +63,7 @@ def judge(configuration: Configuration, document: Document, *, skip_plugins: boo
 
 def _sites(configuration: Configuration, document: Document) -> Iterator[Problem]:
     if has_sites(configuration):
-        from agent.configuration.site_references import site_problems  # noqa: PLC0415 - only for a file that has sites
+        from agent.configuration.site_references import site_problems  # noqa: PLC0415 - needed only if the file has sites
 
         yield from site_problems(configuration, document)
 
@@ -118,7 +118,7 @@ def _api_addresses(configuration: Configuration) -> Iterator[Problem]:
 
 
 def _node_names(path: Path, given: tuple[str, ...], nodes: tuple[str, ...]) -> Iterator[Problem]:
-    """Problems of a list of nodes: unknown ones and repeated ones."""
+    """Yield an error for each unknown or repeated name in a list of nodes."""
     for place, name in enumerate(given):
         if name not in nodes:
             yield Problem((*path, place), f"unknown node {name}{nearest(name, nodes)}")
@@ -156,7 +156,7 @@ def _requires(configuration: Configuration, checks: tuple[str, ...]) -> Iterator
 
 
 def _rings(required: Mapping[str, tuple[str, ...]]) -> Iterator[tuple[str, ...]]:
-    """Each ring once, as the names on the way round, the first again at the end. Depth first, without recursion."""
+    """Yield each dependency cycle once, as its names with the first repeated at the end. The search is depth-first and iterative."""
     done: set[str] = set()
     for start in required:
         way: list[str] = []
@@ -226,7 +226,7 @@ def _fences(base: Path, group: Group, nodes: Mapping[str, Node]) -> Iterator[Pro
 
 
 def _limits(base: Path, group: Group) -> Iterator[Problem]:
-    """The relations of the time limits; they judge values of the same section, so a mistake in one of them voids the judgement."""
+    """Check the group's time limits against each other. An error is suppressed if one of the values involved is itself invalid."""
     lease = group.lease
     at = (*base, "lease")
     ttl = format_duration(lease.ttl)
@@ -249,17 +249,17 @@ def _limits(base: Path, group: Group) -> Iterator[Problem]:
         yield Problem((*base, "cooldown"), sentence, (at, (*base, "cooldown")))
 
 
-# ------------------------------------------------------------------ engines' sections
+# ------------------------------------------------------------------ engine sections
 
 
 def _engines(configuration: Configuration, document: Document) -> Iterator[Problem]:
-    """Problems of each member's whole section, and of two members that would get in each other's way."""
+    """Yield the errors in each member's merged engine settings, and the conflicts between instances."""
     instances: list[tuple[Path, str, Instance]] = []
     for name, group in configuration.groups.items():
         yield from _sections_of_others(name, group)
         at_section: Path = ("groups", name, group.engine)
         if group.section() is None and at_section in document.spots:
-            continue  # it is there, but at fault, and that is told already
+            continue  # the section exists but is invalid, which is already reported
         if group.section() is None and not any(member.others for member in group.members.values()):
             yield Problem(at_section, f"this section is required for engine {group.engine}")
             continue
@@ -278,7 +278,7 @@ def _engines(configuration: Configuration, document: Document) -> Iterator[Probl
 
 
 def _judged(configuration: Configuration, document: Document, path: Path, node: str, instance: Instance) -> Iterator[Problem]:
-    """What a member's section says of other parts of the file: its checks, and whose acknowledgement counts."""
+    """Check a member's instance settings against the rest of the file: its health checks, fencing and replication keys."""
     group = configuration.groups[str(path[1])]
     at = path[:2]
     known = document.names("checks")
@@ -303,7 +303,7 @@ def _sections_of_others(name: str, group: Group) -> Iterator[Problem]:
 
 
 def _collisions(configuration: Configuration, instances: list[tuple[Path, str, Instance]]) -> Iterator[Problem]:
-    """Two members with one address and port, or, with the local coordinator (one host), with one data directory."""
+    """Yield an error if two instances share an address and port or, with the local coordinator (one host), a data directory."""
     by_address: dict[tuple[str, int], str] = {}
     by_folder: dict[str, str] = {}
     for path, node, instance in instances:
@@ -322,16 +322,16 @@ OWNERS_KEYS = (
     *("lease", "fence", "quorum", "durability", "max_lag", "on_crash", "restart_timeout", "sync_timeout", "cooldown"),
     *("remote_fence", "on_diverged"),
 )
-"""Keys of a group that only its failover's owner could obey."""
+"""Group keys that apply only if quorate itself manages failover."""
 PREFERENCES = ("priority", "nofailover")
 STANDBY_KEYS = ("nosync", "noloadbalance")
 
 
 def judge_owner(configuration: Configuration) -> Iterator[Problem]:
-    """Every key that would make quorate a second owner of a group's failover, which Sentinel has.
+    """Reject the keys that would make quorate elect, fence or promote in a group whose failover Sentinel manages.
 
-    Two that fail one service over are worse than none. So whatever would have quorate elect, fence or promote there is refused, and not
-    passed over: who wrote it believes in a protection that is not there.
+    Two failover managers for one service are worse than none. The keys are rejected instead of ignored, because their author would
+    otherwise rely on a protection that does not exist.
     """
     for name, group in configuration.groups.items():
         if not group.is_led_elsewhere:
@@ -352,9 +352,10 @@ def judge_owner(configuration: Configuration) -> Iterator[Problem]:
 
 
 def judge_failsafe(configuration: Configuration) -> Iterator[Problem]:
-    """Failsafe that was asked for in so many words, and cannot be. With the local coordinator there is nothing to be away.
+    """Reject an explicit `failsafe: true` that cannot work for lack of a peer key.
 
-    Everybody else who lacks it is cautioned: the default must not make a file wrong that says nothing of it.
+    A group that relies on the default gets only a warning, because a default must not make a file invalid. The local coordinator is exempt,
+    since it cannot become unreachable.
     """
     if configuration.coordination.consul is None:
         return
@@ -364,7 +365,7 @@ def judge_failsafe(configuration: Configuration) -> Iterator[Problem]:
 
 
 def judge_devices(configuration: Configuration) -> Iterator[Problem]:
-    """Times that no device which resets the machine counts: they know whole seconds."""
+    """Reject watchdog timeouts that a device cannot use: fractions of a second, and values above the maximum."""
     for name, node in configuration.nodes.items():
         if node.watchdog is not None and (node.watchdog.timeout != int(node.watchdog.timeout) or node.watchdog.timeout > LONGEST_DEVICE_S):
             given = format_duration(node.watchdog.timeout)

@@ -17,13 +17,13 @@ from agent.policies.remediation_turn import StepKind
 
 
 def limits_of(configuration: Configuration) -> Limits:
-    """What holds for all of them."""
+    """Return the limits that apply to all remediations together."""
     given = configuration.alerts
     return Limits(given.valid_for, given.at_once, given.most_nodes, _budget(given.budget))
 
 
 def remediation_specs(configuration: Configuration) -> tuple[RemediationSpec, ...]:
-    """Every remediation by name."""
+    """Return the specs of all remediations, sorted by name."""
     return tuple(_spec(name, each, configuration.alerts.mode) for name, each in sorted(configuration.remediations.items()))
 
 
@@ -43,7 +43,7 @@ def _spec(name: str, given: Remediation, mode: Mode) -> RemediationSpec:
 
 
 def places_of(configuration: Configuration) -> Mapping[str, frozenset[str]]:
-    """By node, the names and addresses by which an alert may mean it. An address of every host means none."""
+    """Return, for each node, the names and addresses by which an alert can refer to it. Loopback addresses identify no node."""
     return {name: frozenset({name, *_addresses(node)}) for name, node in configuration.nodes.items()}
 
 
@@ -52,13 +52,13 @@ def _addresses(node: Node) -> Iterator[str]:
 
 
 def way_of(step: Step) -> StepKind | None:
-    """What it does; None: nothing, or several things."""
+    """Return the step's type, or None unless exactly one is set."""
     given = [way for way in StepKind if getattr(step, way.value) is not None]
     return given[0] if len(given) == 1 else None
 
 
 def action_of(step: Step | None, *, in_full: bool = False) -> str:
-    """The step as a verb phrase. Arguments and URLs may contain secrets, so `in_full` is only for a user who can read the file."""
+    """Describe the step as a verb phrase. Arguments and URLs may contain secrets, so `in_full` is only for users who can read the file."""
     if step is None:
         return "run a step"
     if step.restart is not None:
@@ -71,7 +71,7 @@ def action_of(step: Step | None, *, in_full: bool = False) -> str:
 
 
 def checks_asked(configuration: Configuration) -> frozenset[str]:
-    """The checks that the configured remediations refer to."""
+    """Return the checks that the configured remediations refer to."""
     asked = {check for each in configuration.remediations.values() for check in (*each.confirm, *each.only_while)}
     return frozenset(asked & configuration.checks.keys())
 
@@ -81,7 +81,7 @@ def _budget(given: RunBudget) -> Budget:
 
 
 def judge_remediations(configuration: Configuration, document: Document) -> Iterator[Problem]:
-    """Each mistake at its place."""
+    """Yield the errors in the `remediations` section."""
     checks = document.names("checks")
     for name, given in configuration.remediations.items():
         base: Place = ("remediations", name)
@@ -108,7 +108,7 @@ def judge_remediations(configuration: Configuration, document: Document) -> Iter
 
 
 def _unsure(check: str, wanted: int | str, checks: Sequence[str], configuration: Configuration) -> str:
-    """Why this check could never confirm anything; empty: it can."""
+    """Return why this `confirm` entry could never confirm an alert, or "" if it can."""
     if check not in checks:
         if check != AGENT:
             return f"unknown check {check}{nearest(check, (*checks, AGENT))}"
@@ -133,7 +133,7 @@ def _step(path: Place, step: Step, configuration: Configuration) -> Iterator[Pro
 
 
 def _leader_of(name: str | None, configuration: Configuration) -> str | None:
-    """The group whose service this is."""
+    """Return the group that manages the unit or container `name`, or None if there is none."""
     for group, section in configuration.groups.items():
         of = section.section()
         if of is not None and name is not None and name in {of.others.get("unit"), of.others.get("container")}:

@@ -17,29 +17,29 @@ from agent.toolkit.tls_options import TlsOptions
 from checks.network import as_written
 
 ALL = "all"
-"""Every group that a node leads."""
+"""As the value of `switchover`: every group that the node leads."""
 AGENT = "agent"
-"""In `confirm`: the node's own agent, which no check has to ask."""
+"""As a key of `confirm`: the state of the node's agent, which needs no configured check."""
 LABEL = re.compile(r"\{([A-Za-z_][A-Za-z0-9_]*)\}", re.ASCII)
 _URL = re.compile(r"https?://[^\s/?#@]+(/[^\s?#]*)?", re.ASCII)
 
 
 def place(text: str) -> str:
-    """The text itself, if it names a node or, in braces, a label that does."""
+    """Return `text` if it is a node name or a label name in braces. Raises ValueError otherwise."""
     if LABEL.fullmatch(text) is None and re.fullmatch(NAME_PATTERN, text, re.ASCII) is None:
         raise ValueError('expected a node, or "{LABEL}" for the node that the alert\'s label names')
     return text
 
 
 def address(text: str) -> str:
-    """An address that is asked below."""
+    """Return the base URL of an Alertmanager without a trailing slash. Raises ValueError if it is invalid."""
     if _URL.fullmatch(text) is None:
         raise ValueError("expected a URL such as http://192.0.2.11:9093")
     return text.rstrip("/")
 
 
 def sureness(given: object) -> object:
-    """`there` or a number of nodes."""
+    """Return the value if it is `there` or a positive number of nodes. Raises ValueError otherwise."""
     if given != "there" and (not isinstance(given, int) or isinstance(given, bool) or given < 1):
         raise ValueError("expected `there` or a number of nodes")
     return given
@@ -142,9 +142,3 @@ class Remediation(Section):
     """Limit on runs per node."""
     mode: Mode | None = None
     """dry_run, ask or act. Default: `alerts.mode`."""
-
-
-# ------------------------------------------------------------------ for the core
-
-
-# ------------------------------------------------------------------ what is wrong

@@ -20,12 +20,12 @@ _URL = re.compile(r"https?://[^\s/@]+(/\S*)?")
 
 
 def filled(text: str, node: str, address: str, epoch: int) -> str:
-    """The text with the placeholders replaced."""
+    """Return `text` with {node}, {address} and {epoch} replaced."""
     return text.replace("{node}", node).replace("{address}", address).replace("{epoch}", str(epoch))
 
 
 def judge_remote_fences(configuration: Configuration) -> Iterator[Problem]:
-    """All problems of the groups' remote fences."""
+    """Yield the errors in the `remote_fence` sections of all groups."""
     for name, group in configuration.groups.items():
         if group.remote_fence is not None:
             yield from _judge(("groups", name, "remote_fence"), group, group.remote_fence)

@@ -23,10 +23,10 @@ OF_A_GROUP: Mapping[str, Callable[[Group], object]] = {
 
 
 class RestartNeeded(ConfigurationError):
-    """The file is valid, but the keys in `what` cannot be reloaded.
+    """The file is valid, but the keys in `changed_keys` cannot be reloaded.
 
-    `is_a_move`: the keys locate the lease or the node's state. Agents that use different locations can elect two leaders, so an operator
-    must restart them together.
+    `moves_state` means that the keys locate the lease or the node's state. Agents that use different locations can elect two leaders, so an
+    operator must restart them together.
     """
 
     def __init__(self, what: str, *, is_a_move: bool) -> None:
@@ -36,7 +36,7 @@ class RestartNeeded(ConfigurationError):
 
 
 def refuse_restart_only(old: Configuration, new: Configuration) -> None:
-    """Raise RestartNeeded when the new file changes what only a restart can take."""
+    """Raise RestartNeeded if the new configuration changes a setting that takes effect only after a restart."""
     kept = [name for name in old.groups if name in new.groups]
     changed = [
         path for name in ("state_dir", "coordination", "api", "nodes") for path in _differing(getattr(old, name), getattr(new, name), name)
@@ -50,7 +50,7 @@ def refuse_restart_only(old: Configuration, new: Configuration) -> None:
 
 
 def _differing(before: object, after: object, path: str) -> Iterator[str]:
-    """The keys that differ, each by its whole path."""
+    """Yield the dotted path of each key whose value differs."""
     old, new = (dict(each) if isinstance(each, (BaseModel, dict)) else None for each in (before, after))
     if old is None or new is None:
         yield from [path] if before != after else []
@@ -60,6 +60,6 @@ def _differing(before: object, after: object, path: str) -> Iterator[str]:
 
 
 def _instances(configuration: Configuration, other: Configuration, names: list[str]) -> list[Instance]:
-    """How to reach and control each instance that both files name: services and probes are built from it once."""
+    """Return the settings of the instances that are in both configurations. Services and probes are built from them only at startup."""
     pairs = [(configuration.groups[name], other.groups[name]) for name in names]
     return [instance_of(group, node) for group, theirs in pairs for node in sorted(group.members) if node in theirs.members]

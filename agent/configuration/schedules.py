@@ -13,7 +13,7 @@ CRON_EXPECTED = 'expected five cron fields (minute, hour, day of month, month, d
 
 
 def zone_named(name: str) -> tzinfo:
-    """Raises ValueError. UTC needs no time zone database."""
+    """Return the time zone with this name, or raise ValueError. UTC needs no time zone database."""
     if name == "UTC":
         return UTC
     from zoneinfo import ZoneInfo  # noqa: PLC0415 - only for a file with a time zone

@@ -30,7 +30,7 @@ Schema = dict[str, Any]
 
 
 class _Generator(GenerateJsonSchema):
-    """Pydantic's generator, with the sentence that stands below each field."""
+    """Pydantic's schema generator, extended to use each field's docstring as its description."""
 
     def model_schema(self, schema: core_schema.ModelSchema) -> JsonSchemaValue:
         made = super().model_schema(schema)
@@ -40,12 +40,15 @@ class _Generator(GenerateJsonSchema):
         return made
 
     def field_title_should_be_set(self, _schema: object) -> bool:
-        """Never: the key says its name."""
+        """Omit field titles, which would only repeat the key."""
         return False
 
 
 def sentences(model: type[BaseModel]) -> dict[str, str]:
-    """What stands below each field, by its name. Pydantic can read it, too, but whenever an agent starts: a sixth of its time."""
+    """Return the docstring of each field of the model, by field name.
+
+    Pydantic can read them too, but it would do so at every agent start, which costs a sixth of the startup time.
+    """
     found: dict[str, str] = {}
     for each in reversed([each for each in model.__mro__ if issubclass(each, BaseModel) and each is not BaseModel]):
         for field, below in itertools.pairwise(_body_of(each)):
@@ -57,7 +60,10 @@ def sentences(model: type[BaseModel]) -> dict[str, str]:
 
 @functools.cache
 def _body_of(model: type[BaseModel]) -> list[ast.stmt]:
-    """Empty for a class without source, such as one from `create_model`. Cached, because Python parses a whole file to find a class."""
+    """Return the statements of the class body, or an empty list for a class without source, such as one from `create_model`.
+
+    The result is cached, because Python parses a whole file to find a class.
+    """
     try:
         source = inspect.getsource(model)
     except (OSError, TypeError):
@@ -68,7 +74,7 @@ def _body_of(model: type[BaseModel]) -> list[ast.stmt]:
 
 
 def schema() -> Schema:
-    """The whole file's JSON Schema. The same for every run of one version with the same plugins and client libraries."""
+    """Return the JSON Schema of the file. It is identical for the same version, plugins and client libraries."""
     whole = _model_schema(Configuration)
     definitions = cast("Schema", whole["$defs"])
     _add_engines(definitions)
@@ -84,7 +90,10 @@ def schema() -> Schema:
 
 
 def _add_engines(definitions: Schema) -> None:
-    """Each engine's section has its own keys. A member may override any of them: those of its group's engine, as `config check` says."""
+    """Define a section for each engine, and allow all engine keys on a member.
+
+    The schema cannot restrict a member to the keys of its group's engine; `config check` does that.
+    """
     section = definitions.pop("EngineSection")
     group = definitions["Group"]
     member = definitions["Member"]
@@ -97,13 +106,14 @@ def _add_engines(definitions: Schema) -> None:
         group["properties"][engine]["$ref"] = REFERENCE.format(model=name)
         for key, value in properties.items():
             known = keys.setdefault(key, [])
-            known += [] if value in known else [value]
+            if value not in known:
+                known.append(value)
     own = {key: values[0] if len(values) == 1 else {"anyOf": values} for key, values in keys.items()}
     member |= {"properties": {**own, **member["properties"]}, "additionalProperties": False}
 
 
 def _loaded(kind: str) -> type[AnyCheck] | None:
-    """The kind, or None where its client library is not installed: then nothing is known of its keys, and any are taken."""
+    """Return the check class, or None if its client library is not installed. The schema then accepts any keys for this type."""
     try:
         return load_kind(kind)
     except KindUnavailable:
@@ -111,7 +121,7 @@ def _loaded(kind: str) -> type[AnyCheck] | None:
 
 
 def _add_kind(kind: str, loaded: type[AnyCheck], common: Schema, definitions: Schema) -> Schema:
-    """Define the entry of one kind: the common keys, with its own levels, and its own; return the branch that chooses it."""
+    """Add the definition of one check type (common keys, its levels and its options), and return the if/then branch that selects it."""
     definitions |= _definitions(loaded.options_model, f"check_{kind}")
     entry = definitions[f"check_{kind}"]
     properties = {**common["properties"], **entry.get("properties", {})}
@@ -129,7 +139,7 @@ def _add_kind(kind: str, loaded: type[AnyCheck], common: Schema, definitions: Sc
 
 
 def _definitions(model: type[BaseModel], name: str) -> Schema:
-    """The model's own definitions, itself among them as `name`; those of its parts keep their names below it where they might clash."""
+    """Return the model's schema as definition `name`, with those of its nested models, which are prefixed to avoid name clashes."""
     own = _model_schema(model, prefix="" if name == model.__name__ else f"{name}_")
     parts = cast("Schema", own.pop("$defs", {}))
     return {**parts, name: own}
@@ -143,7 +153,7 @@ def _model_schema(model: type[BaseModel], prefix: str = "") -> Schema:
 
 
 def _for_editors(value: Any) -> Any:
-    """The file has no null: a key that is not given is left out. Defaults stand as they would be written."""
+    """Adapt the schema for editors: remove null, because an unset key is simply omitted, and format defaults as in the file."""
     if isinstance(value, list):
         return [_for_editors(item) for item in value]
     if not isinstance(value, dict):

@@ -16,9 +16,10 @@ _IN_URL = re.compile(r"(://[^/\s:@]*:)[^/\s@]*(@)")
 
 
 def read_login(login: Login) -> tuple[str, str | None]:
-    """User and password of this moment; None when the login has no password. Call it for each connection: it costs a look at the file.
+    """Return the current user name and password, which is None if the login has none.
 
-    A file that cannot be used keeps the password that it held before. Raises ConfigurationError with one line when it never held one.
+    Call this for each connection; it only checks whether the password file has changed. If the file becomes unusable, the previous password
+    is returned. Raises ConfigurationError if the file has never held a password.
     """
     if login.password is not None:
         return login.user, login.password.get_secret_value()
@@ -28,7 +29,7 @@ def read_login(login: Login) -> tuple[str, str | None]:
 
 
 def masked(tree: Tree, key: str = "") -> Tree:
-    """The tree with `********` for each secret: under a secret's key, in a connection string, in a URL."""
+    """Return the tree with `********` in place of each secret: values of secret keys, and passwords in connection strings and URLs."""
     if isinstance(tree, dict):
         return {name: masked(value, name) for name, value in tree.items()}
     if isinstance(tree, list):

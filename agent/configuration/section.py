@@ -6,7 +6,7 @@ from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, SecretStr
 
-SHOWN_SECRET = "********"  # noqa: S105 what stands in a secret's place
+SHOWN_SECRET = "********"  # noqa: S105 - the placeholder for a secret
 
 
 def _shown(_secret: SecretStr) -> str:

@@ -18,7 +18,10 @@ Shown = dict[str, Tree]
 
 
 def shown(configuration: Configuration) -> Shown:
-    """A tree of plain values with the file's own keys. Each member shows its whole engine section, so the group's own is left out."""
+    """Return the configuration as a tree of plain values with the file's own keys.
+
+    Each member shows its merged engine settings, so the group's engine section is omitted.
+    """
     tree = _dump(configuration)
     tree["checks"] = {name: _check(entry, configuration.defaults) for name, entry in configuration.checks.items()}
     consul = configuration.coordination.consul
@@ -48,7 +51,7 @@ def _group(group: Group, *, has_two_consuls: bool) -> Shown:
 
 
 def _drills(group: Group) -> Shown:
-    """Without the defaults that drill_references.py refuses for this group."""
+    """Return the `drills` section without the default keys that drill_references.py would reject for this group."""
     if group.drills is None:
         return {}
     drills = _without({"kill"} if group.is_led_elsewhere else set(), _dump(group.drills))

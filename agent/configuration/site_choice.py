@@ -10,7 +10,10 @@ from agent.toolkit.errors import UsageError
 
 
 def groups_for_site(configuration: Configuration, site: str, group: str | None = None) -> tuple[str, ...]:
-    """The groups that `--site` acts on: all that have `sites`, or the named one. Raises UsageError unless each has a member there."""
+    """Return the groups that `--site` acts on: all that have `sites`, or the named one.
+
+    Raises UsageError unless each of them has a member in that site.
+    """
     if group is not None and group not in configuration.groups:
         known = ", ".join(sorted(configuration.groups)) or "none"
         raise UsageError(f"unknown group {group}{nearest(group, configuration.groups)}; configured: {known}")
@@ -21,14 +24,15 @@ def groups_for_site(configuration: Configuration, site: str, group: str | None =
     sites = _sites(configuration)
     if site not in sites:
         raise UsageError(f"unknown site {site}{nearest(site, sites)}; configured: {', '.join(sites)}")
-    if absent := [name for name in names if not nodes_named(configuration, (site,)) & configuration.groups[name].members.keys()]:
+    absent = [name for name in names if not nodes_named(configuration, (site,)) & configuration.groups[name].members.keys()]
+    if absent:
         hint = ". To move another group, name it" * (len(absent) < len(names))
         raise UsageError(f"site {site} has no member of {', '.join(absent)}{hint}")
     return names
 
 
 def nodes_named(configuration: Configuration, names: Collection[str]) -> set[str]:
-    """The nodes with these names or in these sites. Raises UsageError for an unknown name."""
+    """Return the nodes that have these names or are in these sites. Raises UsageError for an unknown name."""
     sites = _sites(configuration)
     nodes = sorted(configuration.nodes)
     for name in names:

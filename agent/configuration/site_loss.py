@@ -34,13 +34,13 @@ def _keeps_quorum(group: GroupSpec, lost: str) -> bool:
 
 
 def configured_servers(configuration: Configuration) -> tuple[str, ...]:
-    """The hosts in the URLs of the Consul that all sites share."""
+    """Return the hosts in the URLs of the Consul cluster that all sites share."""
     consul = configuration.coordination.consul
     return () if consul is None or consul.sites else tuple(urlsplit(url).hostname or "" for url in consul.urls)
 
 
 def _servers_by_site(configuration: Configuration, hosts: Sequence[str]) -> Counter[str]:
-    """A host is in a site if it is the address of a node there, and of none elsewhere."""
+    """Count the hosts in each site. A host is in a site if it is the address of a node there and of no node elsewhere."""
     found: dict[str, set[str | None]] = {}
     for node in configuration.nodes.values():
         for address in (node.address, host_and_port(node.api)[0]):
@@ -50,7 +50,7 @@ def _servers_by_site(configuration: Configuration, hosts: Sequence[str]) -> Coun
 
 
 def _vital_to_consul(configuration: Configuration, hosts: Sequence[str]) -> dict[str, int]:
-    """The sites without which no majority of these hosts is left, with their number of them."""
+    """Return the sites whose loss leaves no majority of these hosts, each with its number of hosts."""
     return {site: count for site, count in sorted(_servers_by_site(configuration, hosts).items()) if count * 2 >= len(hosts)}
 
 
@@ -58,7 +58,7 @@ def _vital_to_consul(configuration: Configuration, hosts: Sequence[str]) -> dict
 
 
 def site_losses(configuration: Configuration, servers: Sequence[str]) -> Iterator[str]:
-    """A heading for each site, and under it a line for each group. `servers`: the hosts of Consul's servers."""
+    """Yield a heading for each site, followed by the effect of its loss on each group. `servers` are the Consul servers' hosts."""
     groups = _spanning(configuration)
     vital = _vital_to_consul(configuration, servers)
     for site in sorted({site for group in groups for site in _sites(group)}):
@@ -121,7 +121,10 @@ def site_cautions(configuration: Configuration) -> Iterator[str]:
 
 
 def server_cautions(configuration: Configuration, hosts: Sequence[str], what: str) -> Iterator[str]:
-    """`hosts` are those of one Consul cluster that all sites share. `what` says where they were found."""
+    """Warn about each site whose loss would stop the shared Consul cluster.
+
+    `hosts` are the cluster's servers, and `description` names them and their source in the message.
+    """
     for site, count in _vital_to_consul(configuration, hosts).items():
         yield (
             f"site {site} has {count} of the {len(hosts)} {what}, so its loss stops Consul and all failover. Spread the servers over "

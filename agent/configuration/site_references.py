@@ -14,9 +14,9 @@ from agent.decision.lease import Terms
 from agent.toolkit.units import format_duration
 
 SITE_PATTERN = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
-"""Operators type the name, and `--assume-down` separates names with commas."""
+"""Restrictive, because operators type the name and `--assume-down` separates names with commas."""
 LONGEST_TAKEOVER_WAIT_S = 20.0
-"""A site that cannot reach the other one promotes nobody after about 50 s without a primary. A failover must fit well inside that."""
+"""A site that cannot reach the other one stops promoting after about 50 s without a primary. A failover must finish well before that."""
 CONSUL_SITES: Path = ("coordination", "consul", "sites")
 
 
@@ -50,12 +50,15 @@ def _site_of_nodes(group: Group, configuration: Configuration) -> dict[str, str 
 
 
 def _site_names(configuration: Configuration, nodes: tuple[str, ...]) -> Iterator[Problem]:
-    """Each name is reported once. The site of a node that no group with `sites` uses is only a label."""
+    """Validate each site name once. A site that no group with `sites` uses is only a label and is not validated."""
     places: dict[str, Path] = {site: (*CONSUL_SITES, site) for site in consul_sites(configuration)}
-    for group in configuration.groups.values() if not places else ():
-        for node, site in _site_of_nodes(group, configuration).items() if group.sites is not None else ():
-            if site is not None:
-                places.setdefault(site, ("nodes", node, "site"))
+    if not places:
+        for group in configuration.groups.values():
+            if group.sites is None:
+                continue
+            for node, site in _site_of_nodes(group, configuration).items():
+                if site is not None:
+                    places.setdefault(site, ("nodes", node, "site"))
     for site, path in places.items():
         if re.fullmatch(SITE_PATTERN, site) is None:
             yield Problem(path, "expected a site name of letters, digits, dots, - and _ (at most 63, beginning with a letter or digit)")
@@ -96,7 +99,10 @@ def _two_consuls(consul: Consul) -> Iterator[Problem]:
 
 
 def _nodes_in_two_sites(configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
-    """A site that no node has is taken for the typing error, instead of every node that has the intended name."""
+    """Check that each node is in one of the two sites.
+
+    If several nodes agree on an unknown name and one site has no nodes, the site's name is reported as the typo instead of each node.
+    """
     used = {node.site for node in configuration.nodes.values() if node.site is not None}
     unused = [site for site in two if site not in used]
     strange = sorted(used - set(two))
@@ -156,8 +162,10 @@ def _with_two_consuls(base: Path, group: Group, configuration: Configuration, tw
 
 
 def _gates(configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
-    """Check results are shared through the site's own Consul, so they never reach the other site."""
-    for name, gate in configuration.gates.items() if _are_sites_known(configuration, two) else ():
+    """Check that each check of a gate runs in both sites, because results are shared only through the site's own Consul."""
+    if not _are_sites_known(configuration, two):
+        return
+    for name, gate in configuration.gates.items():
         for check in sorted({check_of(need) for need in named(gate)} & configuration.checks.keys()):
             on = configuration.checks[check].on
             there = {configuration.nodes[node].site for node in on or () if node in configuration.nodes}

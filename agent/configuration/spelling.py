@@ -16,7 +16,7 @@ from agent.configuration.document import Tree
 from agent.configuration.wording import quoted_words
 
 Meant: TypeAlias = Tree | float
-"""A number with a fraction is text to the file and a number to the model."""
+"""A coerced value. It can be a float, which the parser itself leaves as text."""
 
 _DECIMAL = re.compile(r"-?[0-9]{1,15}\.[0-9]{1,15}", re.ASCII)
 _WHOLE = re.compile(r"0|-?[1-9][0-9]{0,17}", re.ASCII)
@@ -31,7 +31,7 @@ _LISTS = frozenset({"tuple_type", "list_type"})
 
 
 def meant(fault: ErrorDetails, value: Tree) -> Meant:
-    """What `value` says where `fault` was found; None: nobody can tell."""
+    """Return `value` in the form that the model expects where `error` occurred, or None if its meaning is ambiguous."""
     kind = fault["type"]
     context = fault.get("ctx", {})
     if kind in _SECTIONS:
@@ -39,7 +39,7 @@ def meant(fault: ErrorDetails, value: Tree) -> Meant:
     if kind == "dict_type":
         return _named(value)
     if kind in _LISTS:
-        return [] if value is None else [value] if isinstance(value, str) and _WORD.fullmatch(value) else None
+        return _coerce_list(value)
     if kind == "string_type":
         return _text(value)
     if not isinstance(value, str):
@@ -56,7 +56,7 @@ def meant(fault: ErrorDetails, value: Tree) -> Meant:
 
 
 def chosen(fault: ErrorDetails, section: Mapping[str, Tree]) -> tuple[str, str] | None:
-    """The key that says which kind a section is, and its value in the right spelling."""
+    """Return the key that selects the section's type and its value in the correct case, or None if no choice matches."""
     context = fault.get("ctx", {})
     key = str(context.get("discriminator")).strip("'")
     written = section.get(key)
@@ -65,7 +65,7 @@ def chosen(fault: ErrorDetails, section: Mapping[str, Tree]) -> tuple[str, str] 
 
 
 def _text(value: Tree) -> str | None:
-    """A plain number or `true` where text is wanted; `[2001:db8::1]`, which YAML takes for a list."""
+    """Return a number or boolean as text. Also accept an address such as `[2001:db8::1]`, which YAML parses as a list."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, int):
@@ -74,8 +74,15 @@ def _text(value: Tree) -> str | None:
     return alone if isinstance(alone, str) and _IPV6.fullmatch(alone) else None
 
 
+def _coerce_list(value: Tree) -> Tree:
+    """Treat a missing value as an empty list, and a single item as a list of one."""
+    if value is None:
+        return []
+    return [value] if isinstance(value, str) and _WORD.fullmatch(value) else None
+
+
 def _named(value: Tree) -> Tree:
-    """A list of names where each may have keys of its own."""
+    """Convert a list of unique names to a mapping with an empty section for each."""
     if value is None:
         return {}
     names = [name for name in value if isinstance(name, str)] if isinstance(value, list) else []
@@ -84,18 +91,18 @@ def _named(value: Tree) -> Tree:
 
 
 def _choice(written: str, expected: object) -> str | None:
-    """The choice that differs in capitals only."""
+    """Return the one valid choice that differs from `text` only in case, or None."""
     same = [choice for choice in quoted_words(expected) if choice.lower() == written.lower()]
     return same[0] if len(same) == 1 and same[0] != written else None
 
 
 def _consul(written: str) -> str | None:
-    """`127.0.0.1:8500`, as Consul's own programs write it: that port speaks plain HTTP."""
+    """Add `http://` to an address such as `127.0.0.1:8500`, the form that Consul's own tools use. That port serves plain HTTP."""
     return f"http://{written}" if re.fullmatch(r"[^\s/@]+:8500", written) else None
 
 
 def _quantity(written: str) -> str | None:
-    """`5 s` and `1m30s` as one number with its unit."""
+    """Rewrite `5 s` or `1m30s` as a single number with its unit, or return None."""
     if parted := _PARTED.fullmatch(written):
         return parted[1] + parted[2]
     steps = _STEPS.fullmatch(written)

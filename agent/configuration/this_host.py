@@ -30,18 +30,18 @@ from agent.toolkit.secrets import exposure
 from checks.network import RESOLVER, ProbeFailed
 
 SECRET_FILES = frozenset({"kubeconfig"})
-"""Keys of files with secrets that do not end in `_file`."""
+"""Keys that name a file with secrets although they do not end in `_file`."""
 NOT_YET = frozenset({"config_file", "track_file"})
-"""Files that may come later: with a copy of the data, or written by quorate itself."""
+"""Keys of files that need not exist yet, because they arrive with a copy of the data or quorate writes them."""
 TLS_FILES = frozenset({"cert", "key", "ca", "client_ca"})
 PUBLIC = (TLS_FILES | {"ca_file"}) - {"key"}
-"""What everybody may read."""
+"""Keys of files that may be readable by all users."""
 
 
 def refuse_strange_users(configuration: Configuration, node: str) -> None:
-    """Raises ConfigurationError for each system user that a database of this node is to run as, and that is not there.
+    """Raise ConfigurationError if a system user that a database on this node runs as does not exist.
 
-    A group of engine service says so itself, and takes no lease.
+    Groups of engine service are not checked here. They report a missing user themselves and do not acquire the lease.
     """
     problems = tuple(_strange_users(configuration, node))
     if problems:
@@ -49,7 +49,7 @@ def refuse_strange_users(configuration: Configuration, node: str) -> None:
 
 
 def lacking(configuration: Configuration, node: str) -> tuple[str, ...]:
-    """All that this node will miss here, one line each: users, files that are not there or cannot be read, secrets that all may read."""
+    """Return a message for each missing system user, missing or unreadable file, and secret file that all users can read."""
     files = [fault for place, tree in parts_of(configuration, node) for fault in _files(tree, place)]
     return (*_strange_users(configuration, node), *files)
 
@@ -70,7 +70,7 @@ def _is_there(user: str) -> bool:
 
 
 def parts_of(configuration: Configuration, node: str) -> Iterator[tuple[Place, Tree]]:
-    """The parts of the configuration that this node reads, and their places."""
+    """Yield the path and content of each part of the configuration that this node reads."""
     tree = cast("dict[str, dict[str, dict[str, Tree]]]", shown(configuration.in_site(configuration.nodes[node].site)))
     yield ("coordination",), cast("Tree", tree["coordination"])
     yield ("api",), cast("Tree", tree["api"])
@@ -85,23 +85,26 @@ def parts_of(configuration: Configuration, node: str) -> Iterator[tuple[Place, T
         if node in members:
             yield ("groups", name), group
             yield ("groups", name, "members", node), members[node]
-        elif node in configuration.groups[name].witnesses:  # it asks the members' services, and no more
+        elif node in configuration.groups[name].witnesses:  # a witness only probes the members' services
             yield from ((("groups", name, "members", other, "monitor"), member.get("monitor")) for other, member in members.items())
 
 
 def _keys(tree: Tree, place: Place) -> Iterator[tuple[Place, Tree]]:
-    """Every key at any depth, by its place, with its value."""
-    parts = tree.items() if isinstance(tree, dict) else enumerate(tree) if isinstance(tree, list) else ()
-    for step, value in parts:
-        if isinstance(tree, dict):
-            yield (*place, step), value
-        yield from _keys(value, (*place, step))
+    """Yield the path and value of every key at any depth."""
+    if isinstance(tree, dict):
+        for key, value in tree.items():
+            yield (*place, key), value
+            yield from _keys(value, (*place, key))
+    elif isinstance(tree, list):
+        for index, value in enumerate(tree):
+            yield from _keys(value, (*place, index))
 
 
 def _files(tree: Tree, place: Place) -> Iterator[str]:
     for at, value in _keys(tree, place):
         key = str(at[-1])
-        if (key in TLS_FILES | SECRET_FILES or key.endswith("_file")) and key not in NOT_YET and isinstance(value, str):
+        names_a_file = key in TLS_FILES | SECRET_FILES or key.endswith("_file")
+        if names_a_file and key not in NOT_YET and isinstance(value, str):
             yield from _fault_of(Path(value), at)
 
 
@@ -118,10 +121,10 @@ def _fault_of(file: Path, place: Place) -> Iterator[str]:
 
 LOOKUP_S = 2.0
 COMMANDS = frozenset({"on_elected", "on_defeated", "on_error", "up", "down", "check", "program", "start", "stop", "exec"})
-"""Keys of lists of words that begin with a program's path."""
+"""Keys whose value is an argument list that begins with the path of a program."""
 POSTGRES_PROGRAMS = ("pg_ctl", "pg_controldata", "pg_rewind", "pg_basebackup")
 POSTGRES_HOMES = ("usr/lib/postgresql/*/bin", "usr/pgsql-*/bin")
-"""Where Debian and Red Hat put them: not on PATH."""
+"""Where Debian and Red Hat install the Postgres programs. These directories are not on PATH."""
 REASONS = {
     errno.EADDRINUSE: "the port is already in use",
     errno.EADDRNOTAVAIL: "this host does not have that address; in a container, also set `listen`",
@@ -130,7 +133,7 @@ REASONS = {
 
 
 def unready(configuration: Configuration, node: str) -> tuple[str, ...]:
-    """One sentence each."""
+    """Return a message for each problem with this host's listen address, directories and programs."""
     return (
         *_address(configuration, node),
         *_folder(configuration.state_dir / node),
@@ -141,7 +144,7 @@ def unready(configuration: Configuration, node: str) -> tuple[str, ...]:
 
 
 def _address(configuration: Configuration, node: str) -> Iterator[str]:
-    """Whether the agent can listen where the others look for it."""
+    """Check that the agent can listen on the address at which the other nodes expect it."""
     entry = configuration.nodes[node]
     place = f"nodes.{node}.{'api' if entry.listen is None else 'listen'}"
     host, port = host_and_port(entry.listens_on)
@@ -181,7 +184,7 @@ def _folder(folder: Path) -> Iterator[str]:
 
 
 def _store(configuration: Configuration) -> Iterator[str]:
-    """Whether the file of a coordination without Consul can be made."""
+    """Check that the directory of the local coordinator's file exists or can be created."""
     local = configuration.coordination.local
     folder = None if local is None else local.path.parent
     if folder is not None and not folder.is_dir() and not os.access(_nearest_existing(folder), os.W_OK | os.X_OK):
@@ -189,7 +192,7 @@ def _store(configuration: Configuration) -> Iterator[str]:
 
 
 def _services(configuration: Configuration, node: str) -> Iterator[str]:
-    """Whether the databases' programs are here, and whether this user may run them."""
+    """Check that the database programs are installed, and that this user has the access needed to run the databases."""
     for name, group in configuration.groups.items():
         instance = instance_of(group, node) if node in group.members else None
         if not isinstance(instance, (Postgres, Redis)):
@@ -219,7 +222,7 @@ def _services(configuration: Configuration, node: str) -> Iterator[str]:
 def _own_name() -> str:
     try:
         return pwd.getpwuid(os.geteuid()).pw_name
-    except KeyError:  # a container's user may have none
+    except KeyError:  # a container's user may have no name
         return str(os.geteuid())
 
 

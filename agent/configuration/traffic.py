@@ -34,7 +34,7 @@ def _whole_percent(written: object) -> object:
 
 
 def rising_to_all(steps: tuple[int, ...]) -> tuple[int, ...]:
-    """Raises ValueError unless these can be the steps of a rollout."""
+    """Return the steps if they are rising percentages that end with 100. Raises ValueError otherwise."""
     if not 1 <= len(steps) <= MAX_STEPS or steps[-1] != 100 or any(one >= other for one, other in pairwise((0, *steps))):
         raise ValueError(f"expected at most {MAX_STEPS} rising percentages that end with 100, such as 5, 25, 50, 100")
     return steps

@@ -22,7 +22,7 @@ def proxy_nodes(configuration: Configuration, name: str) -> tuple[str, ...]:
 
 
 def cloudspace_check(configuration: Configuration, split: Split, side: str) -> str | None:
-    """The first of the side's checks that can count the nodes of a Kubernetes cluster."""
+    """Return the first of the side's checks that can count the nodes of a Kubernetes cluster, or None."""
     types = {check: configuration.checks[check].type for check in map(check_of, named(split.sides[side])) if check in configuration.checks}
     return next((check for check, kind in types.items() if kind == "cloudspace" or is_plugin(kind)), None)
 

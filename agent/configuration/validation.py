@@ -3,7 +3,7 @@
 Validation uses pydantic's strict JSON mode, which coerces nothing. A rejected value is retried in the expected spelling if its meaning is
 unambiguous (spelling.py).
 
-Invalid parts are removed (`cut` lists them) until the rest is valid, so that references can be checked even in a file with errors.
+Invalid parts are removed (`removed` lists them) until the rest is valid, so that references can be checked even in a file with errors.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Validated(Generic[ModelT]):
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """The part of the file to validate, at path `base` with positions `spots`. Keys in `also_known` are allowed next to its own.
+    """The part of the file to validate, at path `base` with the positions `locations`. `extra_keys` are allowed next to its own keys.
 
     `merged_from` lists the paths from which it was merged, highest precedence first.
     """
@@ -52,12 +52,12 @@ class Section:
     merged_from: tuple[Path, ...] = ()
 
     def written(self, path: Path) -> str | None:
-        """The scalar at `path` as it stands in the file, if it is one."""
+        """Return the scalar at `path` as it was written in the file, or None if it is not a scalar."""
         spots = (self.spots.get((*place, *path)) for place in self.merged_from or (self.base,))
         return next((spot.written for spot in spots if spot is not None), None)
 
     def known(self, model: type[BaseModel], path: Path) -> tuple[str, ...]:
-        """The keys that may stand where the last one of `path` stands."""
+        """Return the keys that are allowed in the section that contains `path`."""
         return known_keys(model, path[:-1]) + (self.also_known if len(path) == 1 else ())
 
 
@@ -87,7 +87,7 @@ def validate(model: type[ModelT], values: Mapping[str, Tree], section: Section) 
 
 
 def place_of(tree: Tree, loc: tuple[str | int, ...]) -> Path:
-    """Pydantic's `loc` as a path in the tree. Its names of types and validators are no places; a missing key is."""
+    """Convert pydantic's `loc` to a path in the tree, skipping the steps that are not in it, such as names of types and validators."""
     path: Path = ()
     for step in loc:
         inside = isinstance(tree, dict) and step in tree
@@ -105,7 +105,7 @@ def _place(tree: Tree, fault: ErrorDetails) -> Path:
 
 def _at(tree: Tree, path: Path) -> Tree:
     for step in path:
-        tree = tree[step]  # type: ignore[index]  # place_of found it there
+        tree = tree[step]  # type: ignore[index]  # path_of_loc found it there
     return tree
 
 
@@ -114,13 +114,17 @@ def _is_at_fault(path: Path, problems: tuple[Problem, ...] | None) -> bool:
 
 
 def _mend(tree: dict[str, Tree], faults: list[ErrorDetails], mended: dict[Path, Tree]) -> bool:
-    """Write what is plain in the spelling that the model wants, each place once: `mended` keeps what stood there. Whether anything was."""
+    """Coerce the rejected values whose meaning is unambiguous, and return whether any was changed.
+
+    Each path is coerced at most once. `originals` records its previous value.
+    """
     before = len(mended)
     places = [place_of(tree, fault["loc"]) for fault in faults]
     for fault, place in zip(faults, places, strict=True):
         path = place
         value = _at(tree, place)
-        is_one_of_many = isinstance(value, str) and fault["type"] == "tuple_type" and places.count(place) > 1  # `fence: atuo` is no list
+        # `fence: atuo` is a typo, not a list.
+        is_one_of_many = isinstance(value, str) and fault["type"] == "tuple_type" and places.count(place) > 1
         other = None if is_one_of_many else meant(fault, value)
         if fault["type"] == "union_tag_invalid" and isinstance(value, dict):
             key, other = chosen(fault, value) or ("", None)
@@ -133,11 +137,12 @@ def _mend(tree: dict[str, Tree], faults: list[ErrorDetails], mended: dict[Path, 
 
 
 def _put(tree: Tree, path: Path, value: Meant) -> None:
-    _at(tree, path[:-1])[path[-1]] = value  # type: ignore[index, assignment]  # place_of found it there; a float is only on its way
+    # path_of_loc found the path in the tree. A float is stored only until the next validation.
+    _at(tree, path[:-1])[path[-1]] = value  # type: ignore[index, assignment]
 
 
 def _cut_out(tree: dict[str, Tree], faults: list[ErrorDetails]) -> list[Path]:
-    """Remove what is at fault: a wrong key; the section that misses a key; the whole list that holds a wrong item."""
+    """Remove the invalid parts and return their paths: a wrong key, a section that lacks a key, or a whole list with a wrong item."""
     gone: list[Path] = []
     for fault in faults:
         path = _place(tree, fault)
@@ -155,12 +160,12 @@ def _cut_out(tree: dict[str, Tree], faults: list[ErrorDetails]) -> list[Path]:
 
 
 def _problems(model: type[BaseModel], tree: dict[str, Tree], faults: list[ErrorDetails], section: Section) -> tuple[Problem, ...]:
-    """One problem for each place: of a choice between types, the branch that came furthest."""
+    """Return one problem for each path. For a union of types, report the alternative that matched most deeply."""
     furthest: dict[Path, tuple[Path, ErrorDetails]] = {}
     places = [_place(tree, fault) for fault in faults]
     holders = {place[:-1] for place in places}
     for fault, path in zip(faults, places, strict=True):
-        if fault["type"] == "too_short" and path in holders:  # it has entries, and those are wrong
+        if fault["type"] == "too_short" and path in holders:  # it is too short only because its entries are invalid
             continue
         fork = _fork(tree, fault, path)
         if fork not in furthest or len(path) > len(furthest[fork][0]):
@@ -177,7 +182,7 @@ def _problems(model: type[BaseModel], tree: dict[str, Tree], faults: list[ErrorD
 
 
 def _fork(tree: Tree, fault: ErrorDetails, path: Path) -> Path:
-    """The place where pydantic chose between types on the way to this fault; the fault's own place if it did not."""
+    """Return the path of the union on the way to this error, or the error's own path if there is none."""
     loc = fault["loc"]
     for length in range(1, len(loc)):
         before = place_of(tree, loc[:length])
@@ -187,7 +192,7 @@ def _fork(tree: Tree, fault: ErrorDetails, path: Path) -> Path:
 
 
 def _suggested(fault: ErrorDetails, path: Path, model: type[BaseModel], section: Section) -> str:
-    """The key that an unknown one is most like: that it is missing need not be said again."""
+    """Return the valid key that is closest to an unknown one, or "". That key is then not also reported as missing."""
     if fault["type"] != "extra_forbidden" or not path:
         return ""
     return closest_key(str(path[-1]), section.known(model, path))

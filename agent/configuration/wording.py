@@ -24,7 +24,7 @@ LONGEST_QUOTE = 40
 _NAME_WANTED = "expected a name of lower-case letters, digits, - and _ (at most 63, a letter or digit at both ends)"
 
 ALSO_CALLED = {"notify": "notifications", "alerting": "notifications"}
-"""What people call a key that is not like its name."""
+"""Synonyms that users write for a key, which a similarity search would not find."""
 LATER_VALUES: dict[str, tuple[str, ...]] = {
     "engine": ("cloudspace",),
     "control": ("systemd", "docker", "commands"),
@@ -32,10 +32,10 @@ LATER_VALUES: dict[str, tuple[str, ...]] = {
 }
 
 OR_A_LIST = {"fence": " or a list such as [seal, kernel, watchdog]"}
-"""What may stand there instead of the words that were expected."""
+"""By key, the text to append to the expected choices if the key also accepts a list."""
 
 _ADDRESS = re.compile(r"^(?:[A-Za-z][A-Za-z0-9+.-]*://(?:[^\s/@?#=]+(?=[/?#]|$))?|[^\s/@?#=:]+:[0-9]+(?=[/?#]|$))")
-"""Scheme, host and port: what a sentence may say again. A login, a path and what follows it may hold a secret."""
+"""Matches scheme, host and port, which a message may repeat. Credentials, the path and the query may contain a secret."""
 
 _KEYS_WANTED = "expected keys and values"
 _TYPES = {
@@ -69,9 +69,9 @@ _LIMITS = {
 
 
 def sentence_of(fault: ErrorDetails, path: Path, written: str | None, value: Tree, known: Iterable[str]) -> str:
-    """One sentence on `fault`. `known`: the keys that may stand there.
+    """Return the message for a pydantic error. `valid_keys` are the keys that are allowed at its position.
 
-    `written`: the scalar as in the file, if it is one; `value`: what became of it, which is never shown.
+    `raw_text` is the scalar as written in the file, if it is one. `value` is the expanded value, which is never shown.
     """
     kind = fault["type"]
     context = fault.get("ctx", {})
@@ -90,7 +90,8 @@ def sentence_of(fault: ErrorDetails, path: Path, written: str | None, value: Tre
         return _choice(path, written, quoted_words(context.get("expected")))
     if kind == "string_pattern_mismatch":
         is_name = context.get("pattern") == NAME_PATTERN
-        wanted = _NAME_WANTED + (_as_a_name(written) if shown and written else "") if is_name else "invalid format"
+        hint = _as_a_name(written) if is_name and shown and written else ""
+        wanted = _NAME_WANTED + hint if is_name else "invalid format"
     elif kind in _LIMITS:
         key, sentence = _LIMITS[kind]
         wanted = sentence.format(_plain(context.get(key)))
@@ -108,26 +109,26 @@ def _type_wanted(kind: str, value: Tree) -> str | None:
 
 
 def _as_a_name(written: str) -> str:
-    """The name in the form that is wanted, where it only has capitals, dots or blanks too many."""
+    """Suggest the valid form of a name whose only faults are capitals, dots or spaces. Return "" for any other name."""
     plain = re.sub(r"[\s.]+", "-", written.lower())
     return f"; write {plain}" if looks_like_a_key(written) and re.fullmatch(NAME_PATTERN, plain) else ""
 
 
 def _which_kind(path: Path, context: Mapping[str, object]) -> str:
-    """A section whose keys depend on one of them lacks that one, or it has no such value."""
-    key = str(context.get("discriminator")).strip("'").removesuffix("()")  # a key's name, or that of the function which reads it
+    """Return the message for a section in which the key that selects its type is missing or has an unknown value."""
+    key = str(context.get("discriminator")).strip("'").removesuffix("()")  # the name of the key, or of the function that reads it
     if "tag" not in context:
         return f"the key {key} is required, because it selects the type of this entry"
     return f"{key}: {_choice((*path, key), str(context['tag']), quoted_words(context.get('expected_tags')))}"
 
 
 def quoted_words(said: object) -> tuple[str, ...]:
-    """What pydantic names in quotes."""
+    """Return the values that a pydantic message lists in single quotes."""
     return tuple(re.findall(r"'([^']*)'", str(said or "")))
 
 
 def unknown_key(path: Path, known: Iterable[str]) -> str:
-    """What to say of a key that may not stand at `path`, where these may."""
+    """Return the message for an unknown key at `path`, with a hint based on the valid keys."""
     names = sorted(known)
     if path and str(path[-1]) in names:
         return "this key belongs to a different type and is not allowed here"
@@ -138,7 +139,7 @@ def unknown_key(path: Path, known: Iterable[str]) -> str:
 
 
 def not_yet(written: str, choices: Iterable[str]) -> str:
-    """What to say of a value of quorate's plan that this version does not know yet."""
+    """Return the message for a value that is planned but not supported in this version."""
     return f"{written} is not available in this version of quorate; expected {' or '.join(choices)}"
 
 
@@ -156,7 +157,7 @@ def nearest(name: str, known: Iterable[str]) -> str:
 
 
 def quoted(path: Path, written: str | None) -> str:
-    """`, not 'what was written'`, where that is short, plain and no secret."""
+    """Return `, not 'VALUE'` if the value is short, printable and not a secret, or else ""."""
     if written is None or any(isinstance(step, str) and is_secret_key(step) for step in path):
         return ""
     if not re.fullmatch(r"[ -~]+", written, re.ASCII) or len(written) > LONGEST_QUOTE or "://" in written or "=" in written:
@@ -176,7 +177,7 @@ def _choice(path: Path, written: str | None, choices: tuple[str, ...]) -> str:
 
 
 def _own_words(message: str, value: Tree, path: Path) -> str:
-    """A validator's own sentence on one line; nothing of it when it repeats a piece of the value that may be a secret."""
+    """Return a validator's own message on one line, or "invalid value" if it repeats a part of the value that may be a secret."""
     plain = " ".join(message.removeprefix("Value error, ").replace("Input should be", "expected").split())
     pieces = ["" if value is None else str(value)]
     if isinstance(value, str):
@@ -192,11 +193,11 @@ def _plain(number: object) -> str:
     return f"{number:g}" if isinstance(number, float) else str(number)
 
 
-# ------------------------------------------------------------------ which keys may stand where
+# ------------------------------------------------------------------ valid keys by path
 
 
 def known_keys(model: type[BaseModel], path: Path) -> tuple[str, ...]:
-    """The keys that may stand in the section at `path` below `model`; none if it is not a section."""
+    """Return the keys that are allowed in the section at `path` below `model`, or an empty tuple if it is not a section."""
     places = [model]
     for step in path:
         places = [inner for place in places for inner in _below(place, step)]
@@ -211,7 +212,7 @@ SECTIONS = (dict, list, tuple, set, frozenset, Mapping, Sequence)
 
 
 def _below(annotation: object, step: str | int) -> list[type]:
-    """The types that may stand at `step` inside a value of this type."""
+    """Return the types that the key or index `step` can have inside a value of this type."""
     if isinstance(annotation, type) and get_origin(annotation) is None and issubclass(annotation, BaseModel):
         field = annotation.model_fields.get(str(step))
         return [] if field is None else _choices(field.annotation)

@@ -20,7 +20,7 @@ class NotReady(QuorateError):
 
 
 async def ask_status(address: str) -> StatusDocument | None:
-    """One agent's status document; None when it does not answer, or not with one."""
+    """Return an agent's status document, or None if the agent does not respond or its reply is invalid."""
     with contextlib.suppress(aiohttp.ClientError, TimeoutError, OSError, StatusUnreadable):
         async with (
             asyncio.timeout(1),
@@ -32,7 +32,7 @@ async def ask_status(address: str) -> StatusDocument | None:
 
 
 async def wait_for_group(api: Mapping[str, str], within_s: float) -> str:
-    """Wait until somebody leads and all others stream; the leader's name. Raises NotReady."""
+    """Wait until the group has a leader and all other members stream from it, and return the leader's name. Raises NotReady."""
     seen = await _poll(api, within_s, _is_whole)
     if seen is None:
         raise NotReady(f"the group did not start within {within_s:.0f} s; see the agent logs above")
@@ -64,10 +64,10 @@ async def _poll(api: Mapping[str, str], within_s: float, judge: Callable[[GroupS
 
 
 def _is_whole(group: GroupStatus) -> str | None:
-    """The leader's name when it takes writes, everybody else streams, and (in `sync`) somebody is in the set."""
+    """Return the leader's name if it accepts writes, all others stream and, with `durability: sync`, the sync set is not empty."""
     leader = next((m for m in group.members if m.role is Role.LEADER and m.state.value == "primary"), None)
     others = [m for m in group.members if m.role is Role.STANDBY]
     synced = group.durability != "sync" or bool(group.sync_set)
     whole = leader is not None and len(others) == len(group.members) - 1 and all(m.receiving for m in others) and synced
-    whole = whole and all(m.healthy for m in group.members)  # an agent that has just woken shows what it saw before it slept
+    whole = whole and all(m.healthy for m in group.members)  # a resumed agent still shows its state from before the suspension
     return leader.name if whole and leader is not None else None

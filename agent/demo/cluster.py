@@ -34,7 +34,7 @@ class Cluster:
     def __init__(self, bin_dir: Path, progress: Progress, parent: str = "/tmp") -> None:  # noqa: S108 - short, for the sockets
         self.bin_dir = bin_dir
         self.environment: Mapping[str, str] = {}
-        """For the agents."""
+        """Extra environment variables for the agents and watchdogs."""
         self._progress = progress
         self.folder = Path(tempfile.mkdtemp(prefix="quorate-demo-", dir=parent))
         self.folder.chmod(0o755)
@@ -47,7 +47,7 @@ class Cluster:
         self.coordination = self.folder / "coordination.sqlite"
 
     async def prepare(self) -> None:
-        """Make the three instances: one cluster, two copies of it, all stopped and sealed. Then the configuration."""
+        """Create a Postgres cluster and two copies of it, all stopped and sealed, and write the configuration file."""
         self._preparing = asyncio.create_task(asyncio.to_thread(self._make_servers))
         await asyncio.shield(self._preparing)
         self._write_configuration()
@@ -131,10 +131,10 @@ class Cluster:
             "port": server.port,
         }
 
-    # ------------------------------------------------------------------ running it
+    # ------------------------------------------------------------------ running the group
 
     def start(self) -> None:
-        """Start a watchdog and an agent for each member, kept running."""
+        """Start a supervised watchdog and agent for each member."""
         for name in MEMBERS:
             self.start_watchdog(name)
             self.start_agent(name)
@@ -150,18 +150,18 @@ class Cluster:
         self.supervisor.start(Program(f"agent {name}", command, self.folder / f"{name}.agent.log", self.environment))
 
     def kill_service(self, name: str) -> None:
-        """SIGKILL to every process of this member's Postgres at once."""
+        """Send SIGKILL to all processes of this member's Postgres at once."""
         self.servers[name].signal_all(signal.SIGKILL)
 
     def conninfo(self) -> str:
-        """An address of all members, for a client."""
+        """Return a libpq connection string that lists all members and selects the primary."""
         ports = ",".join(str(self.servers[name].port) for name in MEMBERS)
         hosts = ",".join("127.0.0.1" for _ in MEMBERS)
         whom = f"user=plain password={PASSWORDS['plain']} dbname=postgres"
         return f"host={hosts} port={ports} {whom} connect_timeout=2 target_session_attrs=read-write"
 
     def last_words(self) -> str:
-        """The end of each agent's log, for whoever has to find out why: the logs go with the folder."""
+        """Return the last lines of each agent's log, to diagnose a failure before the logs are deleted with the directory."""
         lines = []
         for name in MEMBERS:
             log = self.folder / f"{name}.agent.log"
@@ -170,16 +170,16 @@ class Cluster:
         return "\n".join(lines)
 
     async def take_down(self) -> None:
-        """Close, and see it through: a second Ctrl-C meanwhile must not leave half of it behind."""
+        """Run `close` to completion even if the caller is cancelled, so that a second Ctrl-C leaves nothing behind."""
         closing = asyncio.ensure_future(self.close())
         while not closing.done():
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.shield(closing)
 
     async def close(self) -> None:
-        """End and remove everything. Never raises for what is gone already.
+        """Stop all processes and remove all files. Anything that is already gone is ignored.
 
-        A thread cannot be cancelled: what it still makes is waited for, so that there is nothing left that it could start afterwards.
+        The preparation thread cannot be cancelled, so it is awaited first. Otherwise it could start a server after the cleanup.
         """
         self._closing = True
         if self._preparing is not None:
@@ -192,7 +192,7 @@ class Cluster:
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def _kill_stray_watchdogs(self) -> None:
-        """A watchdog that an agent started itself outlives it by design: find it by its lock in the state folder."""
+        """Kill the watchdogs that agents started themselves, which outlive them by design. Their pids are in their lock files."""
         for lock in (self.folder / "state").glob("*/watchdog.lock"):
             with contextlib.suppress(OSError, ValueError):
                 pid = int(lock.read_text(encoding="ascii").split()[0])

@@ -48,7 +48,7 @@ class DemoResult:
     steps: tuple[tuple[str, float], ...]
 
     def to_json(self) -> str:
-        """The object that `--output json` ends with."""
+        """Return the result as the JSON object that `--output json` prints last."""
         steps = [{"step": name, "at_ms": round(at_ms, 1)} for name, at_ms in self.steps]
         value = {
             "outage_ms": round(self.outage_ms, 1),
@@ -61,13 +61,16 @@ class DemoResult:
 
 
 def say(line: str) -> None:
-    """A line for the person who watches; never mixed with the JSON on standard output."""
+    """Print a progress line on standard error, so that it never mixes with the JSON on standard output."""
     sys.stderr.write(without_controls(line) + "\n")
     sys.stderr.flush()
 
 
 def bin_dir_for(named: Path | None) -> Path:
-    """The Postgres to use: the one named, else the one from PyPI, else the machine's. Raises UsageError with what to do."""
+    """Return the directory of the Postgres programs: the requested one, else the PyPI package's, else the system's.
+
+    Raises UsageError if there is none.
+    """
     if named is not None and not (named / "initdb").exists():
         raise UsageError(f"--pg-bin {named} does not contain initdb")
     found = named or pypi_bin_dir() or find_bin_dir()
@@ -77,7 +80,7 @@ def bin_dir_for(named: Path | None) -> Path:
 
 
 async def demo(pg_bin: Path | None, *, watch: bool, output: str) -> DemoResult:
-    """Run it once. Everything is taken down on the way out, whatever happened."""
+    """Run the demo once, and clean up whatever the outcome."""
     cluster = Cluster(bin_dir_for(pg_bin), lambda line: say(f"… {line}"))
     try:
         return await _run(cluster, watch=watch, output=output)
@@ -142,7 +145,7 @@ async def _fail_over(cluster: Cluster, leader: str, writer: Writer, timeline: Ti
 
 
 async def _first_write(writer: Writer, timeline: Timeline) -> None:
-    """The row that ended the outage."""
+    """Wait for the first row that the new primary acknowledges, which ends the outage, and add it to the timeline."""
     deadline_s = writer.now_s() + FAILOVER_TIMEOUT_S
     promoted_s = timeline.steps[Step.ELECTED].at_s if Step.ELECTED in timeline.steps else timeline.killed_s
     while writer.now_s() < deadline_s:
@@ -155,13 +158,13 @@ async def _first_write(writer: Writer, timeline: Timeline) -> None:
 
 
 def _own_command() -> str:
-    """The command that starts this installation of quorate from any directory."""
+    """Return the command that starts this installation of quorate from any directory."""
     script = Path(sys.executable).with_name("quorate")
     return shlex.join([str(script)] if script.exists() else [sys.executable, "-m", "agent"])
 
 
 async def _watch(cluster: Cluster) -> None:
-    """Stay up until Ctrl-C."""
+    """Keep the group running until Ctrl-C or SIGTERM."""
     say(f"… web UI: http://{cluster.api[MEMBERS[0]]}/ (press Ctrl-C to stop and clean up)")
     say("… to see the status, or to run and measure another failover, use another terminal:")
     for words in ("status", f"drill {GROUP} switchover --now", f"drill {GROUP} kill --now"):
@@ -178,7 +181,7 @@ def _line(timeline: Timeline, happened: Happened) -> str:
 
 
 def _report(result: DemoResult, output: str) -> None:
-    """The answer of the command, on standard output."""
+    """Print the result on standard output."""
     lines = (
         f"outage            {result.outage_ms:.0f} ms, measured by the client",
         f"rows acknowledged {result.acknowledged}",
@@ -189,7 +192,7 @@ def _report(result: DemoResult, output: str) -> None:
 
 
 def run(pg_bin: Path | None, *, watch: bool, output: str) -> int:
-    """The command: 0 when no row was lost and the old primary came back, else 1."""
+    """Run the demo and return its exit code: 0 if no row was lost and the old primary rejoined, otherwise 1."""
     try:
         result = asyncio.run(_until_signal(pg_bin, watch=watch, output=output))
     except asyncio.CancelledError:
@@ -198,7 +201,7 @@ def run(pg_bin: Path | None, *, watch: bool, output: str) -> int:
 
 
 async def _until_signal(pg_bin: Path | None, *, watch: bool, output: str) -> DemoResult:
-    """Ctrl-C and SIGTERM cancel the demo, so that its `finally` takes everything down."""
+    """Run the demo as a task that SIGINT, SIGTERM and SIGHUP cancel, so that its cleanup still runs."""
     task = asyncio.create_task(demo(pg_bin, watch=watch, output=output))
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):

@@ -39,7 +39,7 @@ class Supervisor:
         self.programs: dict[str, Program] = {}
 
     def start(self, program: Program) -> None:
-        """Begin to keep this program running."""
+        """Start the program, and restart it whenever it exits."""
         self.programs[program.name] = program
         self._tasks[program.name] = asyncio.create_task(self._keep(program), name=f"keep {program.name}")
 
@@ -55,7 +55,7 @@ class Supervisor:
                     start_new_session=True,
                 )
             program.pid = process.pid
-            if not program.wanted:  # it was to end while it was being started
+            if not program.wanted:  # it was stopped while it was starting
                 process.kill()
             await process.wait()
             program.pid = None
@@ -64,7 +64,7 @@ class Supervisor:
                 await asyncio.sleep(RESTART_PAUSE_S)
 
     def send_signal(self, name: str, number: Signals) -> bool:
-        """Send a signal to the running program; False when it does not run."""
+        """Send a signal to the program. Return False if it is not running."""
         pid = self.programs[name].pid
         if pid is None:
             return False
@@ -73,7 +73,7 @@ class Supervisor:
         return True
 
     async def stop(self, name: str, number: Signals = Signals.SIGTERM) -> None:
-        """End one program for good: by `number`, and by SIGKILL when that takes too long."""
+        """Stop a program permanently with the given signal, or with SIGKILL if it does not exit in time."""
         program = self.programs[name]
         program.wanted = False
         self.send_signal(name, Signals.SIGCONT)
@@ -87,7 +87,7 @@ class Supervisor:
         await asyncio.gather(task, return_exceptions=True)
 
     async def close(self) -> None:
-        """End everything at once by SIGKILL: nobody shall act on what is being taken down."""
+        """Kill all programs at once with SIGKILL, so that none of them reacts to the others' exit."""
         for program in self.programs.values():
             program.wanted = False
         for name in self._tasks:

@@ -36,12 +36,12 @@ STEP_OF_EVENT = {
     "lease.taken": Step.ELECTED,
     "service.promoted": Step.PROMOTED,
 }
-"""Which of the agents' events is which step. The client's first write and the return of the old primary are seen by the demo itself."""
+"""The step that each agent event marks. The demo itself observes the client's first write and the old primary's rejoin."""
 
 
 @dataclass(frozen=True, slots=True)
 class Happened:
-    """One event of one agent. `at_s`: CLOCK_BOOTTIME in seconds."""
+    """An event that marks a step of the failover. `at_s` is CLOCK_BOOTTIME in seconds."""
 
     step: Step
     node: str
@@ -51,7 +51,7 @@ class Happened:
 
 @dataclass(slots=True)
 class Timeline:
-    """All steps seen so far, each once: the first time after the kill."""
+    """The steps observed so far, each with its first occurrence after the kill."""
 
     killed_s: float = float("inf")
     steps: dict[Step, Happened] = field(default_factory=dict)
@@ -59,7 +59,7 @@ class Timeline:
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
     def add(self, happened: Happened) -> None:
-        """Take what happened, the first time after the kill."""
+        """Record the event if it is the first of its step after the kill."""
         if happened.at_s < self.killed_s or happened.step in self.steps:
             return
         self.steps[happened.step] = happened
@@ -67,11 +67,11 @@ class Timeline:
         self.changed.set()
 
     def at_ms(self, step: Step) -> float:
-        """Milliseconds from the kill to this step."""
+        """Return the milliseconds from the kill to this step."""
         return (self.steps[step].at_s - self.killed_s) * 1000
 
     async def wait_for(self, step: Step, within_s: float) -> bool:
-        """Whether the step has happened by then."""
+        """Wait for the step, and return whether it happened before the timeout."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(within_s):
                 while step not in self.steps:
@@ -81,7 +81,7 @@ class Timeline:
 
 
 def step_in(node: str, line: bytes) -> Happened | None:
-    """The step that a line of the stream tells of; None: another event, or a line that is none (such as `events.lost`)."""
+    """Return the step that a line of the event stream reports, or None for any other line (such as `events.lost`)."""
     if not line.startswith(b"data:"):
         return None
     try:
@@ -93,7 +93,7 @@ def step_in(node: str, line: bytes) -> Happened | None:
 
 
 async def follow_events(node: str, address: str, timeline: Timeline) -> None:
-    """Read one agent's event stream into the timeline, for ever; connect again when it breaks."""
+    """Feed one agent's event stream into the timeline until cancelled, and reconnect whenever it breaks."""
     timeout = aiohttp.ClientTimeout(total=None, connect=1, sock_read=30)
     while True:
         with contextlib.suppress(aiohttp.ClientError, TimeoutError, OSError):

@@ -31,9 +31,10 @@ def catalogue_of(
     *,
     is_read_only: bool = False,
 ) -> tuple[ScheduledCheck, ...]:
-    """The checks that `node` runs, by name; with `only`, those of that set. With `pool`, they run in its workers.
+    """Return the checks that `node` runs, sorted by name.
 
-    With `is_read_only`, they do not change their files in the state directory.
+    `only` restricts them to those names. With `pool`, they run in its workers. With `is_read_only`, they do not change their files in the
+    state directory.
     """
     groups = [group for group in configuration.groups.values() if node in group.members]
     health = frozenset(name for group in groups for name in instance_of(group, node).judged_by)

@@ -18,7 +18,7 @@ PERIODS = 48
 MAGIC = b"quorate check history 1\n"
 _STATUSES = (Status.HEALTHY, Status.DEGRADED, Status.UNHEALTHY, Status.UNKNOWN)
 _PERIOD = struct.Struct("<I4Hf")
-"""Its number since 1970, the runs in each of _STATUSES, and the total duration in seconds of those that were not unknown."""
+"""One period: its number since 1970, the run count for each of _STATUSES, and the total seconds of the runs that were not unknown."""
 _MAX_RUNS = 0xFFFF
 _RING_BYTES = PERIODS * _PERIOD.size
 _KEY_BYTES = 16
@@ -39,7 +39,7 @@ class Day:
 
 
 def day_of(ring: bytes, wall_s: float) -> Day:
-    """Read a ring. Periods in the future, as after the clock was set back, are ignored."""
+    """Summarise the last 24 hours in a ring. Periods in the future, as after the clock was set back, are ignored."""
     first = int(wall_s // PERIOD_S) - PERIODS + 1
     states = ["-"] * PERIODS
     latencies_s: list[float | None] = [None] * PERIODS
@@ -48,11 +48,20 @@ def day_of(ring: bytes, wall_s: float) -> Day:
     for number, healthy, degraded, unhealthy, unknown, total_s in _PERIOD.iter_unpack(ring):
         if number and 0 <= number - first < PERIODS:
             runs = healthy + degraded + unhealthy
-            states[number - first] = "u" if unhealthy else "d" if degraded else "?" if unknown else "h"
+            states[number - first] = _worst_state(degraded, unhealthy, unknown)
             latencies_s[number - first] = total_s / runs if runs else None
             available_runs += healthy + degraded
             all_runs += runs + unknown
     return Day(available_runs / all_runs if all_runs else None, "".join(states), tuple(latencies_s))
+
+
+def _worst_state(degraded: int, unhealthy: int, unknown: int) -> str:
+    """Return the letter of `Day.states` for a period with these run counts."""
+    if unhealthy:
+        return "u"
+    if degraded:
+        return "d"
+    return "?" if unknown else "h"
 
 
 class CheckHistory:
@@ -62,7 +71,7 @@ class CheckHistory:
         self._rings: dict[str, bytearray] = {}
 
     def keep(self, names: Iterable[str], stored: Mapping[bytes, bytes]) -> None:
-        """Record these checks and forget all others. A new one continues its ring in `stored`, if it has one."""
+        """Keep a history for these checks and discard all others. A new check continues its ring in `stored`, if it has one."""
         self._rings = {name: self._rings.get(name) or bytearray(stored.get(_key(name), _RING_BYTES)) for name in names}
 
     def record(self, name: str, status: Status, latency_s: float, wall_s: float) -> None:
@@ -81,17 +90,17 @@ class CheckHistory:
             _PERIOD.pack_into(ring, offset, number, *runs, total_s + (0.0 if status is Status.UNKNOWN else latency_s))
 
     def ring(self, name: str) -> bytes:
-        """A copy for `day_of`; empty if the check is unknown."""
+        """Return a copy of the check's ring for `day_of`, or empty bytes if the check is unknown."""
         return bytes(self._rings.get(name, b""))
 
     def encode(self) -> bytes:
-        """MAGIC, a record of RECORD_BYTES per check, and a checksum."""
+        """Return the stored form: MAGIC, a record of RECORD_BYTES for each check, and a checksum."""
         body = b"".join((MAGIC, *(_key(name) + ring for name, ring in self._rings.items())))
         return body + _CHECKSUM.pack(zlib.crc32(body))
 
 
 def decode(content: bytes) -> Mapping[bytes, bytes] | None:
-    """The rings in what `encode` wrote; None if it is damaged or has another format."""
+    """Return the rings in the output of `encode`, or None if it is damaged or has another format."""
     body = content[: -_CHECKSUM.size]
     checksum = content[-_CHECKSUM.size :]
     if not body.startswith(MAGIC) or (len(body) - len(MAGIC)) % RECORD_BYTES or checksum != _CHECKSUM.pack(zlib.crc32(body)):

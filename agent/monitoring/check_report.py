@@ -30,20 +30,20 @@ class CheckReport:
 
     check: CheckStatus
     runs: tuple[RunStatus, ...] = ()
-    """The newest at the end."""
+    """The recent runs, oldest first."""
     log: tuple[str, ...] = ()
     """The steps of the last run."""
     facts: Mapping[str, str] = field(default_factory=dict)
-    """The newest facts that any run brought, by their paths."""
+    """The most recent facts that any run returned, by dotted path."""
     stale_facts_wall_s: float | None = None
-    """When `facts` were read, if the last run brought none."""
+    """When `facts` were collected, if the last run returned none."""
     measurements: tuple[Description, ...] = ()
     """Describes `check.measurements`."""
     day: Day | None = None
 
 
 def check_report(check: CheckStatus, state: CheckState, day: Day | None = None) -> CheckReport:
-    """The report of `check`, which is in this state."""
+    """Build the detailed report of `check` from its state."""
     log = () if state.last is None else tuple(line[:MAX_TEXT] for line in state.last.log)
     if state.measured.omitted:
         log = (*log, f"{state.measured.omitted} values exceed the limits for measurements and are not exported")
@@ -53,7 +53,7 @@ def check_report(check: CheckStatus, state: CheckState, day: Day | None = None) 
 
 
 def descriptions_of(states: Iterable[CheckState]) -> tuple[Description, ...]:
-    """The descriptions of all measurements that these checks have now, each once."""
+    """Return the descriptions of these checks' current measurements, without duplicates."""
     return tuple({each.metric: each for state in states for each in state.measured.descriptions}.values())
 
 
@@ -68,7 +68,7 @@ def count_run(metrics: Metrics, history: CheckHistory, state: CheckState) -> Non
 
 
 def judge(hear: Callable[[str, Status, str], bool], look_anew: Callable[[], None], state: CheckState) -> None:
-    """Have a group look anew when the check is one of its service's."""
+    """Pass a check's status to a group's service, and trigger a poll if the service's health depends on that check."""
     if hear(state.name, state.action_status, "" if state.last is None else state.last.sentence):
         look_anew()
 

@@ -15,15 +15,15 @@ TERMS: Mapping[str, str] = {
     "server class": "server_class",
     "bid": "bid_usd_per_hour",
 }
-"""What two cloudspaces that stand in for each other should have alike, and the field of a node pool that says it, where it has one."""
+"""The pool settings that should match between two interchangeable cloudspaces, each with the optional pool field that holds it."""
 
 
 MOST_POOLS = 50
-"""Of one cloudspace; agents tell them one another."""
+"""Limit for one cloudspace, because the agents publish the pools to each other."""
 
 
 class NodePool(Protocol):
-    """A node pool. It may also have the fields in TERMS."""
+    """A node pool. It may also have the fields in COMPARED_SETTINGS."""
 
     name: str
     """The name at the provider."""
@@ -42,7 +42,7 @@ class Cloudspace(Protocol):
 
 
 def cloudspace_of(facts: Facts | None, *, is_new: bool) -> ReportedCloudspace | None:
-    """The cloudspace that the facts tell of, if any. Facts that are not new still say where it is, but not what it has."""
+    """Return the cloudspace that the facts describe, or None. Stale facts still give its name, region and pools, but no node count."""
     if not isinstance(facts, Cloudspace):
         return None
     available = getattr(facts, "available_nodes", None) if is_new else None
@@ -56,8 +56,11 @@ def _terms(pool: NodePool) -> dict[str, str]:
 
 
 def cloudspace_status(last: Facts | None, newest: Facts | None) -> CloudspaceStatus | None:
-    """Its numbers, None where unknown. `last`: what the last run found; `newest`: what any run found last. None: it tells of none."""
-    if not hasattr(newest, "pools") or not isinstance(newest, Cloudspace):  # the first alone is quick, and most checks tell of none
+    """Return a cloudspace's node counts and credential expiry, or None if the check is not of a cloudspace.
+
+    `last` are the facts of the last run, and `newest` the most recent facts of any run. A value that is unknown is None.
+    """
+    if not hasattr(newest, "pools") or not isinstance(newest, Cloudspace):  # hasattr is a fast path: most checks have no pools
         return None
     return CloudspaceStatus(
         available_nodes=getattr(last, "available_nodes", None),
@@ -67,7 +70,10 @@ def cloudspace_status(last: Facts | None, newest: Facts | None) -> CloudspaceSta
 
 
 def _below_min(pools: Iterable[NodePool]) -> int | None:
-    """A pool without min_nodes has a fixed size, which is as good as one. One that cannot be counted leaves the sum unknown."""
+    """Return how many ready nodes the pools lack to reach their minimums, or None if a pool cannot be counted.
+
+    A pool without min_nodes has a fixed size, which counts as its minimum.
+    """
     lack = 0
     for pool in pools:
         ready = getattr(pool, "ready", None)

@@ -27,7 +27,7 @@ class FlatFacts(Facts):
 
 
 def flatten(facts: Facts) -> Mapping[str, str]:
-    """The first MAX_FACTS values by their dotted paths. Empty and unknown values are omitted."""
+    """Return the first MAX_FACTS values by their dotted paths. Empty and unknown values are omitted."""
     if isinstance(facts, FlatFacts):
         return facts.values
     try:

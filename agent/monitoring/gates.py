@@ -42,7 +42,7 @@ from agent.toolkit.waiting import wait_for_event
 from checks.base import Status
 
 LOOK_S = 1.0
-"""Between two looks at gates for which nothing happens: time alone may open one."""
+"""The longest interval between evaluations. A gate can open without any event, just because its hold time has passed."""
 
 
 class GateKeeper:
@@ -60,7 +60,7 @@ class GateKeeper:
         self._needed: tuple[str, ...] = ()
         self._nodes: tuple[str, ...] = ()
         self._others: tuple[OtherNode, ...] = ()
-        """As far as the configuration describes them."""
+        """The other nodes, with only the details that the configuration provides."""
         self.addresses: Mapping[str, str] = {}
         self._decisions: dict[str, GateDecision] = {}
         self._bell = asyncio.Event()
@@ -69,10 +69,10 @@ class GateKeeper:
         scheduler.subscribe(lambda _: self._heed())
         scheduler.subscribe_action(lambda _: self._heed())
 
-    # ------------------------------------------------------------ living
+    # ------------------------------------------------------------ lifecycle
 
     async def take(self, configuration: Configuration) -> None:
-        """Keep the gates of this configuration; those that stay as they are go on."""
+        """Apply the gates of a new configuration. Unchanged gates keep their state."""
         self._taken = self._clock.now()
         before = {gate.name: gate for gate in self._gates}
         self._nodes = nodes_sharing_coordinator(configuration, self._node)
@@ -81,11 +81,8 @@ class GateKeeper:
         self._decisions = {gate.name: self._decisions[gate.name] for gate in self._gates if before.get(gate.name) == gate}
         cloudspaces = () if self._ha is None else tuple(filter(None, (self._ha.primary, self._ha.secondary)))
         gated = all_needs(configuration)
-        self._needed = tuple(
-            sorted(
-                gated | set(cloudspaces) | {each for each in map(check_of, gated) if configuration.traffic} | checks_asked(configuration)
-            )
-        )
+        parent_checks = {check_of(need) for need in gated} if configuration.traffic else set()
+        self._needed = tuple(sorted(gated | set(cloudspaces) | parent_checks | checks_asked(configuration)))
         self.addresses = {name: node.address for name, node in configuration.nodes.items()}
         scheme = "http" if configuration.api.tls is None else "https"
         counts = Counter(name for check in configuration.checks.values() for name in check.on or self._nodes)
@@ -105,7 +102,7 @@ class GateKeeper:
         self._look_soon()
 
     async def stop(self) -> None:
-        """Look no more, and fall silent."""
+        """Stop evaluating gates and publishing reports."""
         await self.overviews.stop()
         await self._exchange.stop()
         await self._rest()
@@ -117,7 +114,7 @@ class GateKeeper:
             self._looking = None
 
     def _heed(self) -> None:
-        """A check of this node changed: its gates look at it, and the others hear of it."""
+        """Evaluate the gates and notify the other nodes after one of this node's checks has changed."""
         self._look_soon()
         self._exchange.tell_soon()
         self.overviews.publish_soon()
@@ -140,10 +137,10 @@ class GateKeeper:
                 self._exchange.tell_soon()
             await wait_for_event(self._bell, LOOK_S)
 
-    # ------------------------------------------------------------ what is known
+    # ------------------------------------------------------------ check results
 
     def _bulletin(self) -> NodeHealthReport:
-        """What the others should know of this node."""
+        """Return the health report that this node publishes to the others."""
         states = self._scheduler.states()
         now = self._clock.now()
         ill = [name for name, state in sorted(states.items()) if state.last is not None and state.status is not Status.HEALTHY]
@@ -153,14 +150,14 @@ class GateKeeper:
         return replace(report, wants_overviews=self.overviews.is_wanted, publishes_overview=self.overviews.is_published)
 
     def others(self) -> tuple[OtherNode, ...]:
-        """What the other nodes say of their checks."""
+        """Return the other nodes with the check results that they last reported."""
         heard = self._exchange.heard()
         now = self._clock.now()
         silent = {node.name: silent_s for node in self._others if (silent_s := self._silent_s(node.name, now)) >= SILENT_AFTER_S}
         return tuple(with_report(replace(node, silent_s=silent.get(node.name)), heard.get(node.name), now) for node in self._others)
 
     def _own_checks(self) -> tuple[Mapping[str, ReportedCheck], Mapping[str, ReportedCloudspace]]:
-        """What the checks of this very node say, of all that any gate needs."""
+        """Return this node's own results for all needed checks and components, and the cloudspaces that those checks found."""
         states = self._scheduler.states()
         now = self._clock.now()
         checks = {need: _told(need, states[check_of(need)], self._taken, now) for need in self._needed if check_of(need) in states}
@@ -168,7 +165,7 @@ class GateKeeper:
         return checks, {name: cloudspace for name, cloudspace in found.items() if cloudspace is not None}
 
     def _all_checks(self, now: Instant) -> dict[str, dict[str, ReportedCheck]]:
-        """By need, what each node that is heard says now."""
+        """Return the current result of each needed check or component on each reachable node."""
         own, _ = self._own_checks()
         checks = {need: {self._node: own[need]} if need in own else {} for need in self._needed}
         for node, heard in self._exchange.heard().items():
@@ -179,12 +176,12 @@ class GateKeeper:
         return checks
 
     def _silent_s(self, node: str, now: Instant) -> float:
-        """Since when nothing was heard of a node."""
+        """Return the seconds since the node's last report, or since this agent started if there has been none."""
         heard = self._exchange.heard().get(node)
         return _lasted_s(self._began if heard is None or heard.at is None else heard.at, now)
 
     def _decide(self) -> tuple[dict[str, dict[str, ReportedCheck]], Instant]:
-        """Every gate anew; whose state changed is told."""
+        """Evaluate every gate, and record an event for each one whose state changed."""
         now = self._clock.now()
         checks = self._all_checks(now)
         silent = {node: ComponentHealth(None, self._silent_s(node, now)) for node in self._nodes}
@@ -199,19 +196,19 @@ class GateKeeper:
                 self._audit.note(EventKind.GATE_CHANGED, None, None, f"gate {gate.name} is {told.state}: {told.sentence}", gate=gate.name)
         return checks, now
 
-    # ------------------------------------------------------------ for the others
+    # ------------------------------------------------------------ queries
 
     @property
     def is_cut_off(self) -> bool:
-        """Whether the coordinator, by which nodes hear one another, gives no answer to a node that needs it for its gates."""
+        """Whether this node needs check results from other nodes but cannot reach the coordinator, through which they are shared."""
         return bool(self._needed) and self._exchange.is_cut_off
 
     def said(self) -> Mapping[str, Mapping[str, ReportedCheck]]:
-        """By check or part of one that this file asks for, what each node that is heard says now."""
+        """Return the current result on each reachable node for every check or component that the configuration refers to."""
         return self._all_checks(self._clock.now())
 
     def health(self, needs: Needs) -> tuple[ComponentHealth, str]:
-        """The health of a side of a traffic split, and the message of a check that is not healthy. A degraded side still serves."""
+        """Return the health of a side of a traffic split, and the message of a check that is not healthy. A degraded side still serves."""
         checks = self.said()
         said = {each.name: checks.get(each.name, {}) for each in components_of(needs)}
         standings = {need: {node: _standing(check, allows_degraded=True) for node, check in of.items()} for need, of in said.items()}
@@ -222,29 +219,32 @@ class GateKeeper:
         return health, "" if health.is_well else next(problems, "no node reports its checks")
 
     def fails_clients(self, needs: Needs) -> bool:
-        """Whether a side is unhealthy if alert-only failures count too, such as the lost name of a dead container. For alerts only."""
+        """Return whether a side is unhealthy when alert-only failures count too. For alerts only.
+
+        An example of such a failure is the name of a dead container that no longer resolves.
+        """
         standings = {need: {node: _standing_for_alerts(check) for node, check in by_node.items()} for need, by_node in self.said().items()}
         return reported_health(needs, standings).is_well is False
 
     def available_nodes(self, check: str) -> int | None:
-        """Of the Kubernetes cluster that this check probes. None if unknown."""
+        """Return the number of available nodes in the Kubernetes cluster that this check probes, or None if it is unknown."""
         cloudspace = self._cloudspace(check)
         return None if cloudspace is None else cloudspace.available_nodes
 
     def living(self) -> frozenset[str]:
-        """This node, and those that are not known to be silent: an agent that has just begun knows of nobody."""
+        """Return this node and all nodes not known to be unreachable. An agent that has just started considers all of them reachable."""
         now = self._clock.now()
         return frozenset({self._node, *(node for node in self._nodes if self._silent_s(node, now) < SILENT_AFTER_S)})
 
     def gates(self) -> tuple[GateStatus, ...]:
-        """Every gate as it is now, by name."""
+        """Evaluate all gates and return their statuses, sorted by name."""
         if not self._gates:
             return ()
         checks, now = self._decide()
         return tuple(gate_status(gate, self._decisions[gate.name], checks, now, self._clock.wall_s()) for gate in self._gates)
 
     def ha(self, gates: tuple[GateStatus, ...]) -> HaStatus | None:
-        """The two cloudspaces; None: `ha` is not configured."""
+        """Return the status of the two cloudspaces, or None if `ha` is not configured."""
         ha = self._ha
         if ha is None:
             return None
@@ -254,12 +254,12 @@ class GateKeeper:
         return ha_status(self._cloudspace(ha.primary), secondary, named, enabled=ha.enabled, gate_passed=passed)
 
     def _cloudspace(self, check: str) -> ReportedCloudspace | None:
-        """As the first one says that knows how many nodes it has, else the first that knows where it is."""
+        """Return the first report of the cloudspace that has a node count, or else the first report of any kind."""
         told = tuple(self._cloudspaces(check))
         return next((each for each in told if each.available_nodes is not None), next(iter(told), None))
 
     def _cloudspaces(self, check: str) -> Iterator[ReportedCloudspace]:
-        """What this node's own check found, then what the others say, the one that was heard last first."""
+        """Yield the reports of the cloudspace: this node's own first, then those of other nodes, the most recent first."""
         own = self._own_checks()[1].get(check)
         if own is not None:
             yield own
@@ -294,7 +294,7 @@ def _with_causes(state: CheckState, now: Instant) -> ReportedCheck:
 
 
 def _told(need: str, state: CheckState, taken: Instant, now: Instant) -> ReportedCheck:
-    """The status of a check or a component, as actions see it. `taken` is when this node loaded its configuration."""
+    """Return the status of a check or component as automatic actions see it. `configured_at` is when the configuration was loaded."""
     check, _, part = need.partition("/")
     sentence = state.sentence
     if not part:

@@ -34,7 +34,7 @@ class HistoryFile:
         self._saving: asyncio.Task[None] | None = None
 
     async def keep(self, names: Iterable[str]) -> None:
-        """Record these checks from now on."""
+        """Keep a history for these checks from now on. The file is loaded on the first call that names any."""
         names = tuple(names)
         if self._saving is not None:
             self.history.keep(names, {})

@@ -60,7 +60,7 @@ class Overview:
 
 
 def node_overview(node: str, wall_s: float, records: Iterable[CheckRecord], descriptions: Iterable[Description]) -> NodeOverview:
-    """The overview of this node's checks."""
+    """Build the overview of this node's checks."""
     keys = {each.metric: each for each in descriptions if each.is_key}
     checks = []
     for check, runs, ring in records:
@@ -77,7 +77,7 @@ def _adapter() -> TypeAdapter[NodeOverview]:
 
 
 def pack(overview: NodeOverview) -> bytes:
-    """Compressed JSON in base64, of at most MAX_STORED_BYTES."""
+    """Encode the overview as compressed JSON in base64, omitting checks until it fits into MAX_STORED_BYTES."""
     checks = sorted(overview.checks, key=lambda each: each.check.status == Status.HEALTHY)
     while True:
         text = _adapter().dump_json(replace(overview, checks=tuple(checks), omitted=len(overview.checks) - len(checks)))
@@ -88,7 +88,7 @@ def pack(overview: NodeOverview) -> bytes:
 
 
 def unpack(node: str, value: bytes, *, is_current: bool) -> NodeOverview:
-    """The overview that `node` stored. An unreadable value is treated as absent."""
+    """Decode the overview that `node` stored. An unreadable value is treated as absent."""
     try:
         overview = _adapter().validate_json(zlib.decompressobj().decompress(base64.b64decode(value), MAX_UNPACKED_BYTES))
     except (ValueError, zlib.error):

@@ -1,6 +1,6 @@
 """Exchanges the nodes' overviews through the coordinator, so that any node's web UI can list every check.
 
-An overview is large, so it is published only on demand: a node whose web UI is open says so in its health report.
+An overview is large, so it is published only on demand: a node whose web UI is open requests it in its health report.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ TIMEOUT_S = 2.0
 
 
 class OverviewExchange:
-    """One node's part. Call `serve_requests` whenever health reports have arrived."""
+    """Publishes this node's overview and reads those of the others. Call `serve_requests` whenever health reports have arrived."""
 
     own: Callable[[], Awaitable[NodeOverview]]
     """Builds this node's overview. It is set before the first health report is read."""
@@ -44,11 +44,14 @@ class OverviewExchange:
 
     @property
     def is_wanted(self) -> bool:
-        """Whether this node was asked for the overview lately."""
+        """Whether a client has recently requested the overview from this node."""
         return self._requested is not None and observer_elapsed_s(self._requested, self._clock.now()) < WANTED_FOR_S
 
     async def read(self, others: Iterable[str]) -> Overview:
-        """The overview of this node and of `others`. The first call asks them for theirs, and returns what they published last."""
+        """Return the overview of this node and of `others`.
+
+        The first call only requests the other nodes' overviews, and returns what they published last.
+        """
         was_wanted = self.is_wanted
         self._requested = self._clock.now()
         if not was_wanted:
@@ -76,7 +79,7 @@ class OverviewExchange:
             self._publishing = asyncio.create_task(self._publish(), name="publish the overview")
 
     def publish_soon(self) -> None:
-        """A check has changed its status."""
+        """Publish again without waiting for the full interval, because a check has changed its status."""
         self._changed.set()
 
     async def stop(self) -> None:

@@ -73,7 +73,7 @@ class Prober:
             result = replace(result, log=result.log or tuple(run_log.lines), causes=causes)
         try:
             measured = measure(type(self.check), result.facts)
-        except Exception as bug:  # noqa: BLE001 - a plugin's; it is logged, and the check's status remains valid
+        except Exception as bug:  # noqa: BLE001 - plugin code; the error is logged, and the check's status remains valid
             return replace(failed(bug), result=result)
         return Outcome(result, measured=measured) if run_log.error is None else replace(failed(run_log.error), result=result)
 
@@ -95,7 +95,7 @@ class Prober:
 
 
 def failed(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:
-    """The outcome of a run that raised `error`. The status message omits the exception's text, which can contain a secret."""
+    """Return the outcome of a run that raised `error`. The message omits the exception's text, which can contain a secret."""
     result = Result(
         Status.UNKNOWN, f"the check failed with an internal error ({type(error).__name__})", log=log, causes=(Cause.INTERNAL_ERROR.value,)
     )

@@ -23,21 +23,21 @@ class RiseFall:
     status: Status = Status.UNKNOWN
     is_down: bool | None = None
     good: int = 0
-    """Good answers in a row (healthy or degraded)."""
+    """Consecutive passing results (healthy or degraded)."""
     bad: int = 0
-    """Unhealthy answers in a row."""
+    """Consecutive unhealthy results."""
     last_good: Status = Status.UNKNOWN
-    """What shows while bad answers are too few to count."""
+    """The status that is shown while there are fewer than `fall` failures."""
 
     @property
     def pending(self) -> str:
-        """How far the last answers are from changing the verdict; empty: they did not differ from it."""
+        """A description of the progress towards a change of status, or "" if the latest results agree with the current one."""
         if self.is_down and self.good:
             return f"recovering, {self.good} of {self.rise} required passes"
         return f"{self.bad} of {self.fall} consecutive failures before it is unhealthy" if self.bad and not self.is_down else ""
 
     def step(self, result: Result) -> RiseFall:
-        """The verdict after one more answer."""
+        """Return the state after one more result."""
         if result.status is Status.UNKNOWN:
             return replace(self, status=Status.UNKNOWN, good=0, bad=0)
         if result.status is Status.UNHEALTHY:
@@ -71,10 +71,10 @@ class Part:
 
 
 def step_parts(before: Mapping[str, Part], result: Result, rise: int, fall: int, now: Instant) -> Mapping[str, Part]:
-    """The parts after one more run. What the facts name no more is gone.
+    """Return the components' states after one more run. A component that the new facts do not list is dropped.
 
-    A target that does not answer tells nothing of its parts: like the check itself they stay as they were until that has happened `fall`
-    times in a row. Then they are unknown.
+    A run without facts gives no information about the components. Like the check itself, they keep their status until that has happened
+    `fall` times in a row, and then become unknown. After an unknown or alert-only result, they become unknown at once.
     """
     if result.facts is not None:
         if not result.facts.parts:
@@ -89,7 +89,7 @@ def step_parts(before: Mapping[str, Part], result: Result, rise: int, fall: int,
 
 
 def step_for_actions(before: Part | None, result: Result, rise: int, fall: int, now: Instant) -> Part:
-    """The check's own state after one more run, as automatic actions see it. An alert-only result does not count towards `fall`."""
+    """Return the check's state after one more run, as automatic actions see it. An alert-only result does not count towards `fall`."""
     return _step(before or Part(RiseFall(rise, fall), now), _status_for_actions(result), now)
 
 

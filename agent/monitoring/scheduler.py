@@ -32,7 +32,7 @@ MAX_BUGS = 10
 CLOSE_TIMEOUT_S = 2.0
 PIECE = 50
 RECENT = 30
-"""Runs of each check that people may look back at."""
+"""The number of runs of each check that are kept for display."""
 
 T = TypeVar("T")
 
@@ -53,12 +53,14 @@ class ScheduledCheck:
     severity: Severity = Severity.CRITICAL
 
     def is_same(self, other: ScheduledCheck) -> bool:
-        """Whether the other asks the same of the same target on the same schedule."""
-        same_question = type(self.check) is type(other.check) and (self.check.kind, self.check.level) == (
-            other.check.kind,
-            other.check.level,
+        """Return whether `other` has the same type, level, options and schedule."""
+        return (
+            type(self.check) is type(other.check)
+            and self.check.kind == other.check.kind
+            and self.check.level == other.check.level
+            and self.check.options == other.check.options
+            and replace(self, check=other.check) == other
         )
-        return same_question and self.check.options == other.check.options and replace(self, check=other.check) == other
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,25 +79,25 @@ class CheckState:
     verdict: RiseFall
     last: Result | None = None
     since: Instant | None = None
-    """When `status` became what it is."""
+    """When `status` last changed."""
     ran_wall_s: float | None = None
     last_success_wall_s: float | None = None
     runs: int = 0
     failures: int = 0
-    """Runs that said unhealthy or unknown."""
+    """The number of runs whose result was unhealthy or unknown."""
     skipped: int = 0
-    """Ticks at which the run before was not over."""
+    """The number of ticks that were skipped because the previous run had not finished."""
     abandoned: int = 0
-    """Runs that ignored their end."""
+    """The number of probes that ignored their cancellation."""
     parts: Mapping[str, Part] = field(default_factory=dict)
-    """What of it may be asked about by itself."""
+    """The states of the check's components, which gates can refer to as CHECK/PART."""
     facts: Facts | None = None
-    """The newest that any run brought; those of `last` may be missing."""
+    """The most recent facts of any run. `last` may have none."""
     facts_wall_s: float | None = None
     recent: tuple[RunStatus, ...] = ()
-    """The last runs, the newest at the end."""
+    """The recent runs, oldest first."""
     measured: Measured = NOTHING_MEASURED
-    """The measurements of the last run; none if it brought no facts."""
+    """The measurements of the last run. Empty if it returned no facts."""
     causes: tuple[str, ...] = ()
     """Why `status` is not healthy: the causes of the last run with that status."""
     for_actions: Part | None = None
@@ -116,7 +118,7 @@ class CheckState:
 
     @property
     def sentence(self) -> str:
-        """What the last run said, and why that is not its status yet."""
+        """The message of the last run, with the progress towards a change of status if one is pending."""
         if self.last is None:
             return "the check has not run yet"
         pending = self.verdict.pending
@@ -148,14 +150,14 @@ class Scheduler:
         self._changed = asyncio.Event()
         self._loop_task: asyncio.Task[None] | None = None
 
-    # ------------------------------------------------------------ for the others
+    # ------------------------------------------------------------ public interface
 
     def states(self) -> Mapping[str, CheckState]:
-        """All checks as they stand, by name."""
+        """Return the current state of each check, by name."""
         return {name: entry.state for name, entry in self._entries.items()}
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
-        """Tell `listener` of every check whose status changed, with its new state. Returns what ends that."""
+        """Call `listener` with a check's new state whenever its status changes. Returns a function that unsubscribes it."""
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener) if listener in self._listeners else None
 
@@ -164,12 +166,12 @@ class Scheduler:
         self._action_listeners.append(listener)
 
     def start(self) -> None:
-        """Begin to run what `reload` handed over."""
+        """Start running the checks that were passed to `reload`."""
         if self._loop_task is None:
             self._loop_task = start_loop(self._loop, "check scheduler")
 
     async def reload(self, catalogue: Iterable[ScheduledCheck]) -> None:
-        """Take another catalogue. What stays the same keeps its state, its schedule and its open connections."""
+        """Replace the set of checks. An unchanged check keeps its state, its schedule and its open connections."""
         wanted = {scheduled.name: scheduled for scheduled in catalogue}
         superfluous: list[AnyCheck | WorkerCheck] = []
         before: dict[str, CheckState] = {}
@@ -186,13 +188,13 @@ class Scheduler:
             is_batched = isinstance(runner, WorkerCheck) and runner.is_batched
             self._timetable.enter(name, scheduled.every_s, now, self._clock.fraction(), is_batched=is_batched)
         self._changed.set()
-        for name, old in before.items():  # what was said by a check that is another one now, or none, counts no more
+        for name, old in before.items():  # the results of a changed or removed check no longer apply
             now_stands = self._entries[name].state if name in self._entries else CheckState(old.scheduled, RiseFall(1, 1))
             self._notify(old, now_stands)
         await _close_all(superfluous)
 
     async def close(self) -> None:
-        """End all runs and close all checks, within a few seconds whatever they do."""
+        """Cancel all runs and close all checks. This takes at most a few seconds, even if a check hangs."""
         if self._loop_task is not None:
             self._loop_task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
@@ -242,7 +244,10 @@ class Scheduler:
             entry.run = None
 
     def _not_asked(self, entry: _Entry) -> Result | None:
-        """Why this run cannot ask, if it cannot. A requirement that has no verdict yet holds nobody back."""
+        """Return the result for a run that is skipped because a required check is unhealthy, or None if it can proceed.
+
+        A required check that has no verdict yet does not block the run.
+        """
         for name in entry.state.scheduled.requires:
             required = self._entries.get(name)
             if required is not None and required.state.status is Status.UNHEALTHY:
@@ -260,12 +265,18 @@ class Scheduler:
         return outcome
 
     def _take(self, entry: _Entry, result: Result, measured: Measured) -> None:
-        """Note one run's result and tell whoever wants to know."""
+        """Update the check's state with the result of a run, and notify the listeners."""
         before = entry.state
         now = self._clock.now()
         wall_s = self._clock.wall_s()
         verdict = before.verdict.step(result)
         is_failure = result.status in {Status.UNHEALTHY, Status.UNKNOWN}
+        if result.status is verdict.status:
+            causes = result.causes
+        elif verdict.status is before.status:
+            causes = before.causes
+        else:
+            causes = ()
         entry.state = replace(
             before,
             verdict=verdict,
@@ -281,7 +292,7 @@ class Scheduler:
             facts_wall_s=before.facts_wall_s if result.facts is None else wall_s,
             recent=(*before.recent[1 - RECENT :], RunStatus(result.status, result.latency_s)),
             measured=measured,
-            causes=result.causes if result.status is verdict.status else before.causes if verdict.status is before.status else (),
+            causes=causes,
         )
         if self._on_run is not None:
             _tell(self._on_run, entry.state)
@@ -310,7 +321,7 @@ def _log_once(entry: _Entry, bug: Bug) -> None:
 
 
 async def _in_pieces(items: Sequence[T]) -> AsyncIterator[T]:
-    """Each item; between some of them whatever else the event loop has to do: a catalogue may have thousands."""
+    """Yield the items, and let the event loop run at intervals, because there may be thousands of checks."""
     for number, item in enumerate(items):
         if number % PIECE == PIECE - 1:
             await asyncio.sleep(0)
@@ -318,7 +329,7 @@ async def _in_pieces(items: Sequence[T]) -> AsyncIterator[T]:
 
 
 async def _close_all(checks: Iterable[AnyCheck | WorkerCheck]) -> None:
-    """Close checks side by side; one that hangs or fails is left behind."""
+    """Close the checks concurrently. One that hangs or fails is abandoned."""
     tasks = [asyncio.create_task(check.close(), name=f"close check {check.kind}") async for check in _in_pieces(tuple(checks))]
     if not tasks:
         return

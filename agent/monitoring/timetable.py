@@ -1,6 +1,6 @@
 """Compute when each check is due: at a fixed rate without drift, staggered at start, with a little jitter. Pure; it reads no clock.
 
-Ticks lie on a grid that is fixed when a name is entered. A late tick runs once; ticks missed in the meantime are skipped.
+Ticks lie on a grid that is fixed when a name is added. A late tick runs once; ticks missed in the meantime are skipped.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from agent.toolkit.instant import NANOSECONDS, Instant
 
 FIRST_WITHIN_S = 1.0
-"""The first run comes within this, or within one interval if that is shorter."""
+"""The first run happens within this time, or within one interval if that is shorter."""
 JITTER = 0.05
-"""Each tick comes later than its place on the grid by up to this share of the interval."""
+"""Each tick is delayed from its position on the grid by up to this fraction of the interval."""
 
 
 @dataclass(slots=True)
@@ -32,26 +32,29 @@ class Timetable:
         self._rows: dict[str, _Row] = {}
 
     def enter(self, name: str, every_s: float, now: Instant, spread: float, *, is_batched: bool = False) -> None:
-        """Plan `name` anew. `spread`, in [0, 1), places its first run and its grid; a random number.
+        """Schedule `name`, replacing any earlier schedule. `spread` is a random number in [0, 1) that offsets its first run and its grid.
 
-        The ticks of batched names are rounded up to whole seconds, so that they fall together.
+        The ticks of batched names are rounded up to whole seconds, so that they coincide.
         """
         first_ns = now.boot_ns + _ns(min(every_s, FIRST_WITHIN_S) * spread)
-        # The grid begins half an interval after the first run at the earliest, so that the two never fall together.
+        # The grid starts at least half an interval after the first run, so that the two never coincide.
         self._rows[name] = _Row(every_s, first_ns + _ns(every_s * (0.5 + spread)), first_ns, is_batched)
 
     def remove(self, name: str) -> None:
         self._rows.pop(name, None)
 
     def take_due(self, now: Instant, fraction: float) -> tuple[str, ...]:
-        """The names whose tick has come, the longest due first; each is planned for its next tick. `fraction`: chance, for jitter."""
+        """Return the names that are due, the most overdue first, and schedule their next ticks.
+
+        `fraction` is a random number for jitter.
+        """
         due = sorted((row.due_ns, name) for name, row in self._rows.items() if row.due_ns <= now.boot_ns)
         for _, name in due:
             self._plan_next(self._rows[name], now.boot_ns, fraction)
         return tuple(name for _, name in due)
 
     def wait_s(self, now: Instant) -> float | None:
-        """Seconds until the next tick, 0 if one is due; None: nothing is planned."""
+        """Return the seconds until the next tick: 0 if one is due, or None if nothing is scheduled."""
         if not self._rows:
             return None
         return max(0.0, (min(row.due_ns for row in self._rows.values()) - now.boot_ns) / NANOSECONDS)
@@ -59,7 +62,7 @@ class Timetable:
     @staticmethod
     def _plan_next(row: _Row, now_ns: int, fraction: float) -> None:
         every_ns = _ns(row.every_s)
-        # From the tick that was due, not from now: a tick's own jitter must not push the next one off the grid.
+        # Compute the next tick on the grid, after both now and the tick that was due, so that jitter does not accumulate.
         number = max(0, math.floor((max(now_ns, row.due_ns) - row.anchor_ns) / every_ns) + 1)
         row.due_ns = row.anchor_ns + number * every_ns + _ns(row.every_s * JITTER * fraction)
         if row.is_batched:

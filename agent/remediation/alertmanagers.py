@@ -38,7 +38,10 @@ class OpenAlerts:
 
 
 async def ask_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matcher]]) -> tuple[OpenAlerts | None, tuple[str, ...]]:
-    """The open alerts that may match one of the lists of matchers, or None if no Alertmanager responds; and each failure's cause."""
+    """Return the open alerts that may match one of the matcher lists, and a message for each Alertmanager that failed.
+
+    The alerts are None if no Alertmanager responded.
+    """
     queries = queries_for(matchers)
     results = await asyncio.gather(*(_ask(settings, url, queries) for url in settings.alertmanagers))
     found = [each for result in results if isinstance(result, list) for each in result]
@@ -51,7 +54,7 @@ async def ask_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matcher]
 
 
 def queries_for(matchers: Iterable[Iterable[Matcher]]) -> list[str]:
-    """Query strings. Remediations that filter by the same labels share one, as far as its length allows."""
+    """Return the query strings to send. Remediations that filter by the same labels share one, as far as its length allows."""
     batches: dict[frozenset[str], list[list[dict[str, str]]]] = {}
     for each in matchers:
         patterns = {matcher.label: pattern for matcher in each if (pattern := _pattern(matcher))}
@@ -70,7 +73,7 @@ def _query(batch: list[dict[str, str]]) -> str:
 
 
 def _pattern(matcher: Matcher) -> str:
-    """A pattern without quotes or escapes for at least the values that the matcher accepts. Empty if there is none."""
+    """Return a pattern without quotes or escapes that matches at least the values that the matcher accepts, or "" if there is none."""
     if _LABEL.fullmatch(matcher.label) is None:
         return ""
     if matcher.operator == "=":
@@ -80,7 +83,7 @@ def _pattern(matcher: Matcher) -> str:
 
 
 async def _ask(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenAlerts] | str:
-    """The result of every query, or why one of them failed."""
+    """Return the result of every query, or an error message if one of them failed."""
     from actions.http_exchange import ANSWER_LIMIT_BYTES, Request, exchange, headers_of  # noqa: PLC0415 - only with remediations
 
     name = f"Alertmanager at {url}"
@@ -106,7 +109,7 @@ async def _ask(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenA
 
 
 def read_alerts(text: str) -> OpenAlerts | None:
-    """Parse one response. None if it is invalid."""
+    """Parse one response, or return None if it is invalid."""
     try:
         given = json.loads(text)
         alerts = [(each["status"]["state"], {str(name): str(value) for name, value in each["labels"].items()}) for each in given]

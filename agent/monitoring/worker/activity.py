@@ -49,7 +49,7 @@ class Activity:
 
 
 def create() -> int:
-    """A descriptor of a new, zeroed file. Its offset is where the stack dump begins."""
+    """Return the descriptor of a new, zeroed file. Its offset is where the stack dump begins."""
     descriptor = memory_file("quorate-check-activity")
     try:
         os.write(descriptor, bytes(SIZE_BYTES))
@@ -60,7 +60,7 @@ def create() -> int:
 
 
 def read(descriptor: int) -> Activity:
-    """Uses pread and not mmap, so that a worker that truncates the file cannot crash the agent."""
+    """Return a snapshot of the record. It uses pread instead of mmap, so that a worker that truncates the file cannot crash the agent."""
     cells = memoryview(os.pread(descriptor, SIZE_BYTES, 0).ljust(SIZE_BYTES, b"\0")).cast("q").tolist()
     suspects = [cells[CULPRIT]] if cells[CULPRIT] else [cells[CURRENT], *cells[THREADS.start : THREADS.stop]]
     commands = tuple((cells[index], cells[index + 1]) for index in COMMANDS if cells[index] > 0)
@@ -68,6 +68,6 @@ def read(descriptor: int) -> Activity:
 
 
 def read_stacks(descriptor: int) -> str:
-    """The innermost frames of each thread in the stack dump; empty if there is no dump."""
+    """Return the innermost frames of each thread in the stack dump, or "" if there is no dump."""
     threads = os.pread(descriptor, MAX_DUMP_BYTES, SIZE_BYTES).decode("utf-8", "replace").split("\n\n")
     return "\n".join(line for thread in threads if "File " in thread for line in thread.splitlines()[: FRAMES_PER_THREAD + 1])

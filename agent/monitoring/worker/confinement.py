@@ -34,12 +34,12 @@ _limit_lock = threading.RLock()
 
 
 def child_command(*arguments: str) -> list[str]:
-    """The command line of a child of this agent."""
+    """Return the command line that starts a worker process for this agent."""
     return [sys.executable, "-P", "-u", str(Path(agent.__file__).with_name("__main__.py")), "check-worker", str(os.getpid()), *arguments]
 
 
 def child_environment() -> dict[str, str]:
-    """The agent's environment without access to the service manager, and with the agent's module search path."""
+    """Return the agent's environment without access to the service manager, and with the agent's module search path."""
     inherited = {name: value for name, value in os.environ.items() if name not in _SYSTEMD_VARIABLES}
     return {**inherited, "QUORATE_WORKER_PATH": json.dumps([str(entry) for entry in sys.path])}
 

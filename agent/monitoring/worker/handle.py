@@ -31,15 +31,15 @@ class WorkerCheck:
     kind: str
     level: Level
     options: object
-    """Compared on reload."""
+    """Compared on reload to detect a change."""
     factory: Callable[[], AnyCheck]
     """Constructs the check in the worker; must be picklable."""
     part: str = ""
     is_plugin: bool = False
     is_health: bool = False
-    """A group's failover depends on it, so it never queues behind other checks."""
+    """True if a group's failover depends on the check. It then never queues behind other checks."""
     is_batched: bool = False
-    """It may run up to a second late, together with others. Waking two processes costs more CPU time than most checks do."""
+    """True if it may run up to a second late, together with others. Waking two processes costs more CPU time than most checks do."""
     worker: str = SHARED
     """The worker that runs it unless it is isolated."""
 

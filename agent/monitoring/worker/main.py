@@ -38,13 +38,13 @@ CLOSE_S = 0.5
 BATCH_WAIT_S = 0.1
 """For up to this long, batched runs wait for one another, so that they reuse connections and do not inflate their latencies."""
 MAX_BATCH = 20
-"""With more runs in progress, none waits."""
+"""If this many runs are in progress, new batched runs do not wait."""
 GC_AFTER_OBJECTS = 10_000
 """At Python's default of 700, most collections find only the objects of runs in progress."""
 
 
 def main(arguments: list[str]) -> NoReturn:
-    """`check-worker AGENT_PID run SOCKET_FD ACTIVITY_FD`, or `check-worker AGENT_PID validate OUTPUT_FD`."""
+    """Run `check-worker AGENT_PID run SOCKET_FD ACTIVITY_FD` or `check-worker AGENT_PID validate OUTPUT_FD`."""
     confine(int(arguments[0]))
     descriptors = [int(number) for number in arguments[2:]]
     for descriptor in descriptors:
@@ -166,7 +166,7 @@ class _Worker:
             asyncio.get_running_loop().call_later(TICK_S, self._tick)
 
     def _total_lag_s(self) -> float:
-        """How late the event loop has been in total, including a tick that is overdue now."""
+        """Return the event loop's accumulated delay, including that of a tick which is overdue now."""
         overdue_s = 0.0 if self._tick_due_s is None else self._tracker.now_s() - self._tick_due_s
         return self._lag_s + max(0.0, overdue_s)
 
@@ -208,9 +208,11 @@ class _Worker:
         return replace(reply, was_delayed=was_delayed, delays_others=usage.is_slow) if was_delayed or usage.is_slow else reply
 
     def _threads_spin(self, entry: _Entry, began_s: float, outcome: Outcome) -> bool:
-        """Whether threads that outlive this run have used a quarter of a core since the previous run."""
+        """Return whether threads that outlive this run have used a quarter of a core since the previous run."""
         since_s, before_s = entry.threads_seen or (began_s, 0.0)
-        now_s, cpu_s = entry.threads_seen = self._tracker.now_s(), entry.usage.thread_cpu_s()
+        now_s = self._tracker.now_s()
+        cpu_s = entry.usage.thread_cpu_s()
+        entry.threads_seen = (now_s, cpu_s)
         outlive_the_run = outcome.timed_out or before_s > 0  # otherwise it can be a thread that has just delivered its result
         return outlive_the_run and cpu_s - before_s > max(SPINNING_S, (now_s - since_s) / 4)
 

@@ -35,7 +35,7 @@ MAX_ISOLATED = 4
 MAX_ATTEMPTS = 8
 """How often a run is started before it reports that the worker keeps failing."""
 MAX_DELAYED = 2
-"""How often a failed run is repeated because the worker was held up."""
+"""How often a failed run is repeated because the worker was delayed."""
 MAX_RESTART_DELAY_S = 5.0
 MAX_RETRY_DELAY_S = 60.0
 STABLE_S = 120.0
@@ -61,7 +61,7 @@ class _Backoff:
 
 @dataclass(eq=False, slots=True)
 class _Member:
-    """What the pool knows about a check."""
+    """The pool's state for one check."""
 
     check: WorkerCheck
     request: Run
@@ -88,6 +88,7 @@ class _Slot:
 
     @property
     def takes_turns(self) -> bool:
+        """Whether this worker counts towards MAX_ISOLATED."""
         return self.owner is not None and not self.owner.check.is_health
 
 
@@ -146,6 +147,7 @@ class WorkerPool:
     # ------------------------------------------------------------ placement
 
     def _assign(self, member: _Member) -> _Slot:
+        """Return the worker that the check belongs in, and move the check there if necessary."""
         check = member.check
         since = member.isolated_since
         if since is not None and member.isolations == 1 and observer_elapsed_s(since, self._clock.now()) > PROBATION_S:

@@ -53,7 +53,7 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How long the worker's event loop may stand still."""
+    """How long the worker's event loop may be blocked, normally and while it loads a check."""
 
     blocked_s: float
     loading_s: float
@@ -92,7 +92,7 @@ class WorkerProcess:
         return not self._pending
 
     async def run(self, request: Run) -> Reply | None:
-        """The reply, or None if the process ended first."""
+        """Send the request and return its reply, or None if the process ends first."""
         reply: asyncio.Future[Reply | None] = asyncio.get_running_loop().create_future()
         self._pending[request.check_id] = reply
         if request.check_id in self._loaded:
@@ -112,14 +112,14 @@ class WorkerProcess:
             self._send(encode_request(Drop(check_id)))
 
     def stop(self) -> None:
-        """Let the worker close its checks and exit; kill it after STOP_S."""
+        """Let the worker close its checks and exit; kill it after STOP_TIMEOUT_S."""
         if not self.is_over and not self._is_admitted:  # later, the spawning thread may be using the descriptors
             self.task.cancel()
         self._stopping.set()
         self._end(None)
 
     def _send(self, request: bytes) -> None:
-        """Requests from the same iteration of the event loop are written together, which wakes the worker once."""
+        """Queue a request. Those from the same iteration of the event loop are written together, so that the worker wakes only once."""
         if not self._unsent:
             asyncio.get_running_loop().call_soon(self._flush)
         self._unsent.append(request)
@@ -211,7 +211,7 @@ class WorkerProcess:
         return _exit_failure(process, record)
 
     async def _watch(self, process: subprocess.Popen[bytes], record: int) -> Failure:
-        """Returns when the worker has hung or died during a run.
+        """Return a failure once the worker has hung or died during a run.
 
         Time in which the worker waits for a CPU, or in which the whole host is frozen, does not count as blocked.
         """
@@ -234,8 +234,12 @@ class WorkerProcess:
             fields = stat_fields(process.pid)
             before_s = cpu_s
             cpu_s = cpu_time_s(fields)
-            blocked_s += POLL_S if fields[0] != b"R" else 0.0 if before_s is None else min(POLL_S, cpu_s - before_s)
-            limit_s = START_S if not steps else self._limits.loading_s if seen.is_loading else self._limits.blocked_s
+            if fields[0] != b"R":
+                blocked_s += POLL_S
+            elif before_s is not None:  # runnable: count only the CPU time that it used
+                blocked_s += min(POLL_S, cpu_s - before_s)
+            running_limit_s = self._limits.loading_s if seen.is_loading else self._limits.blocked_s
+            limit_s = running_limit_s if steps else START_S
             if blocked_s >= limit_s:
                 os.kill(process.pid, DUMP_STACKS)
                 await asyncio.sleep(DUMP_S)
@@ -281,7 +285,7 @@ class _Throttle:
 
 
 def describe_exit(code: int) -> str:
-    """`code` as in Popen.returncode."""
+    """Describe an exit code or, if `code` is negative as in Popen.returncode, the terminating signal."""
     if code >= 0:
         return f"exit code {code}"
     return signal.Signals(-code).name if -code in set(signal.Signals) else f"signal {-code}"

@@ -88,7 +88,7 @@ def _encode_descriptions(descriptions: tuple[Description, ...]) -> str:
 
 @lru_cache(64)
 def _decode_descriptions(text: str) -> tuple[Description, ...]:
-    """Checks of one type share a single copy, which is parsed once."""
+    """Parse the descriptions. The result is cached, so that checks of one type share a single copy."""
     return _descriptions_adapter().validate_json(text)
 
 
@@ -114,9 +114,9 @@ class Reply:
     omitted_samples: int = 0
     is_alert_only: bool = False
     was_delayed: bool = field(default=False, kw_only=True)
-    """Something else held up the worker during this run, so a bad result may not be the target's fault."""
+    """Something else delayed the worker during this run, so a failure may not be the target's fault."""
     delays_others: bool = field(default=False, kw_only=True)
-    """This check held up the worker."""
+    """This check delayed the worker."""
 
     @property
     def outcome(self) -> Outcome:
@@ -131,14 +131,14 @@ def _adapter() -> TypeAdapter[Reply]:
 
 
 def decode_reply(line: bytes) -> Reply:
-    """Raises ValueError if the line is not a valid reply."""
+    """Parse one line from a worker. Raises ValueError if it is not a valid reply."""
     reply = _adapter().validate_json(line)
     _decode_descriptions(reply.descriptions)
     return reply
 
 
 def encode_reply(reply: Reply) -> bytes:
-    """One line of at most MAX_REPLY_BYTES. The run's log and facts are omitted if they do not fit."""
+    """Encode the reply as one line of at most MAX_REPLY_BYTES. The run's log and facts are omitted if they do not fit."""
     line = _adapter().dump_json(reply)
     if len(line) >= MAX_REPLY_BYTES:
         note = f"The log and facts of this run exceed {MAX_REPLY_BYTES >> 10} KiB and were omitted"

@@ -48,7 +48,7 @@ class Usage:
     thread_slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(THREADS_PER_CHECK))
 
     def thread_cpu_s(self) -> float:
-        """CPU time of its running threads."""
+        """Return the CPU time of the check's running threads."""
         return sum(_thread_cpu_s(thread_id) for thread_id in tuple(self.threads))
 
 
@@ -106,18 +106,19 @@ class Tracker:
         os._exit(1)
 
     def _wrap_callbacks(self) -> None:
-        """Not with `_wrap`, whose extra call would be paid about 15 times in each run."""
+        """Wrap every event loop callback. This avoids `_wrap`, whose extra call would be made about 15 times in each run."""
         run = asyncio.Handle._run  # noqa: SLF001 - every callback passes through it
 
         def run_callback(handle: Any) -> None:
-            """CURRENT stays set if the callback raises SystemExit, which ends the worker."""
+            """Run the callback and charge it to its check. CURRENT stays set if it raises SystemExit, which ends the worker."""
             usage: Usage | None = handle._context.get(OWNER)  # noqa: SLF001 - Handle.get_context() needs Python 3.12
             self._cells[STEPS] += 1
             self._cells[CURRENT] = 0 if usage is None else usage.check_id
             if usage is None or not usage.is_plugin:
                 run(handle)
             else:
-                self._began_s, before_bytes = self.now_s(), self._resident_bytes()
+                self._began_s = self.now_s()
+                before_bytes = self._resident_bytes()
                 run(handle)
                 elapsed_s = self.now_s() - self._began_s
                 usage.busy_s += elapsed_s
@@ -177,7 +178,7 @@ class Tracker:
         return int(os.pread(self._statm, 128, 0).split()[1]) * mmap.PAGESIZE
 
     def _detach(self) -> None:
-        """A forked child must not write to the worker's record."""
+        """Disconnect a forked child from the shared record, to which it must not write."""
         self._cells = memoryview(bytearray(activity.SIZE_BYTES)).cast("q")
 
 

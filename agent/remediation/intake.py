@@ -30,11 +30,11 @@ from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import has_passed
 
 RECORD_S = 3.0
-"""Alertmanager sends again what is not answered for long, and its pair sends it too."""
+"""Kept short, because Alertmanager resends a webhook that is not answered in time. The other Alertmanager of a pair sends it too."""
 AT_ONCE = 50
-"""Runs written in one transaction."""
+"""The most runs that are written in one transaction."""
 MOST_TOLD = 10
-"""Events about alerts that name no node, for one message."""
+"""The most events about ignored alerts that are recorded for one webhook."""
 
 
 class AlertIntake:
@@ -48,12 +48,12 @@ class AlertIntake:
         self._places: Mapping[str, frozenset[str]] = {}
 
     def take(self, configuration: Configuration) -> None:
-        """Listen for what this file wants."""
+        """Match alerts against the remediations of this configuration from now on."""
         self._specs = remediation_specs(configuration)
         self._places = places_of(configuration)
 
     async def hear(self, message: AlertMessage) -> MatchedAlerts:
-        """Record what the firing alerts call for. Raises CoordinationError when that is not sure within RECORD_S."""
+        """Record the runs that the firing alerts trigger. Raises CoordinationError if that is not confirmed within RECORD_TIMEOUT_S."""
         firing = (alert.labels for alert in message.alerts if alert.is_firing)
         calls = await calls_in_turns(self._clock, self._specs, self._places, firing)
         if message.is_cut:
@@ -70,7 +70,7 @@ class AlertIntake:
         return calls
 
     async def _record(self, wanted: Mapping[tuple[str, str], str]) -> bool:
-        """Write some of those that are not there; whether another look is needed."""
+        """Write one batch of the runs that do not exist yet, and return whether another pass is needed."""
         kept = runs_in(await self._coordinator.read(FOLDER, RECORD_S))
         missing: dict[tuple[str, str], Operation] = {}
         for called, alert in wanted.items():
@@ -87,9 +87,12 @@ class AlertIntake:
 
 
 MOST_S = 0.05
-"""Of processor time, for one alert; a thousand remediations need a tenth of it."""
+"""CPU time limit for matching one alert. A thousand remediations need a tenth of it."""
 TURN_S = 0.005
-"""Then others get theirs. Not after each alert: on a busy agent a long message would wait for them longer than its request may last."""
+"""How long matching runs before it yields to the event loop.
+
+Yielding after every alert would make a large webhook time out on a busy agent.
+"""
 
 
 class TookTooLong(Exception):
@@ -99,7 +102,10 @@ class TookTooLong(Exception):
 async def calls_in_turns(
     clock: Clock, specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]
 ) -> MatchedAlerts:
-    """As `calls_of`; an alert on whose labels a pattern takes too long calls for nothing."""
+    """Match alerts against the remediations, yielding to the event loop at intervals.
+
+    An alert on whose labels a pattern exceeds the CPU time limit is ignored.
+    """
     wanted: dict[tuple[str, str], str] = {}
     lost: dict[str, None] = {}
     remediations = tuple(specs)
@@ -120,7 +126,10 @@ async def calls_in_turns(
 
 @contextmanager
 def _at_most(seconds: float) -> Iterator[None]:
-    """Raise TookTooLong within it when this process has used so much processor time. In the main thread, where the lease is renewed."""
+    """Raise MatchTimeout inside the block once the process has used this much CPU time in it.
+
+    It relies on a signal, so it works only in the main thread, which also renews the lease.
+    """
 
     def end(_number: int, _frame: FrameType | None) -> None:
         raise TookTooLong

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 
 class Remediations:
-    """Remediations on one node. `loops` and `followed` are its groups, which may be added later."""
+    """Remediations on one node. `loops` and `sentinel_groups` are its groups, which may be added later."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class Remediations:
         self._remediator: Remediator | None = None
 
     async def take(self, configuration: Configuration) -> None:
-        """Go by this file from now on."""
+        """Apply a new configuration, and start the remediator if this is the first one with remediations."""
         self.intake.take(configuration)
         if self._remediator is None and configuration.remediations:
             await asyncio.to_thread(import_module, "agent.remediation.remediator")  # it loads an HTTP client
@@ -69,16 +69,16 @@ class Remediations:
         return await self.intake.hear(message)
 
     async def runs(self) -> tuple[RemediationStatus, ...]:
-        """The newest run of each remediation on each node. Raises CoordinationError."""
+        """Return the newest run of each remediation on each node. Raises CoordinationError."""
         return remediation_statuses(runs_in(await self._coordinator.read(FOLDER, ASK_S)))
 
     @property
     def status(self) -> RemediationsStatus | None:
-        """What is under way, from memory; None: none is configured."""
+        """The open runs and the pause state, from memory, or None if no remediation is configured."""
         return None if self._remediator is None else self._remediator.status
 
     async def pause(self, who: str, why: str, *, is_on: bool) -> None:
-        """Have no node begin a step until somebody ends the pause, or end it. Raises CoordinationError."""
+        """Pause or resume remediations. While they are paused, no node starts a step. Raises CoordinationError."""
         if is_on:
             change = Operation(Verb.SET, PAUSE_KEY, value=encode(StoredPause(who, why, self._clock.wall_s())))
         else:
@@ -93,7 +93,10 @@ class Remediations:
         self._audit.note(kind, None, None, f"{who}: {why or 'no reason given'}")
 
     async def approve(self, identity: str, who: str) -> None:
-        """Let a run go on that asks. Everything is looked at once more. Raises CoordinationRefused when there is nothing to agree to."""
+        """Approve a run that is waiting for approval. Its conditions are evaluated again before a step starts.
+
+        Raises CoordinationRefused if the run does not exist or is not waiting.
+        """
         runs = runs_in(await self._coordinator.read(FOLDER, ASK_S))
         found = next(((where, kept) for where, kept in runs.items() if kept.run.identity == identity), None)
         if found is None:
@@ -107,6 +110,6 @@ class Remediations:
         self._audit.note(EventKind.REMEDIATION_APPROVED, None, None, f"{who} approved remediation {where[0]} for {where[1]}", run=identity)
 
     async def stop(self) -> None:
-        """Begin nothing more."""
+        """Stop the remediator, so that no further step starts."""
         if self._remediator is not None:
             await self._remediator.stop()

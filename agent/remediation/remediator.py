@@ -43,20 +43,20 @@ from agent.toolkit.restarting import start_loop
 from checks.base import Status
 
 LOOK_S = 2.0
-"""Between two looks while a run is open."""
+"""Interval between evaluations while a run is open."""
 WAIT_S = 10.0
 ASK_S = 5.0
 TRY_AGAIN_S = 1.0
 TRIES = 60
-"""To write how a step ended; then the next look finds that nobody knows."""
+"""Attempts to record a step's outcome. If all fail, the next evaluation records the outcome as unknown."""
 
 log = structlog.get_logger()
 
 HELPED = {Verdict.HELPED: True, Verdict.GIVE_UP: False}
-"""Of any other end nobody knows."""
+"""Whether a run helped, by its final verdict. For any other verdict, that is unknown."""
 
 Where = tuple[str, str]
-"""A remediation and a node."""
+"""The name of a remediation and of its target node."""
 
 
 class Remediator:
@@ -73,23 +73,23 @@ class Remediator:
         self._specs: Mapping[str, RemediationSpec] = {}
         self._group_sections: Mapping[str, Group] = {}
         self.status = RemediationsStatus("", ())
-        """What is under way, as of the last look."""
+        """The open runs and the pause state, as of the last evaluation."""
         self._limits = Limits()
         self._alerts = Alerts()
         self._alertmanager_failures = ""
         self._alertmanager_warning = RepeatedWarning("remediations.alertmanager_failed", "", clock)
         self._places: Mapping[str, frozenset[str]] = {}
         self.dated: dict[str, Instant] = {}
-        """When this node first saw a run, or a run's next step: it counts by no other clock."""
+        """When this node first saw each run, and each run's next step. Time limits use only the local clock, never another node's."""
         self._reviewed: dict[Where, str] = {}
         """The dry runs whose alerts had stopped firing when the mode changed."""
         self._steps: dict[Where, asyncio.Task[None]] = {}
         self._life: asyncio.Task[None] | None = None
 
-    # ------------------------------------------------------------ living
+    # ------------------------------------------------------------ lifecycle
 
     def take(self, configuration: Configuration) -> None:
-        """Go by this file from now on."""
+        """Apply a new configuration, and start the evaluation loop if it has remediations."""
         self._given = configuration.remediations
         self._specs = {spec.name: spec for spec in remediation_specs(configuration)}
         self._limits = limits_of(configuration)
@@ -100,7 +100,7 @@ class Remediator:
             self._life = start_loop(self._live, "remediations")
 
     async def stop(self) -> None:
-        """Begin nothing more. A step that is under way is ended; another node finds that nobody knows how."""
+        """Stop evaluating runs and cancel the running steps. Their outcomes are later recorded as unknown."""
         tasks = [*self._steps.values(), *([] if self._life is None else [self._life])]
         for task in tasks:
             task.cancel()
@@ -122,12 +122,12 @@ class Remediator:
             index = snapshot.index
             if is_open:
                 await asyncio.sleep(LOOK_S)
-                index = 0  # time alone, or a check, may change what becomes of it
+                index = 0  # do not wait for a change: time or a check result can also affect an open run
 
-    # ------------------------------------------------------------ looking
+    # ------------------------------------------------------------ evaluation
 
     async def _look(self, snapshot: Snapshot) -> bool:
-        """Carry on what is this node's turn; whether any run is open."""
+        """Advance the runs that this node is responsible for, and return whether any run is open."""
         runs = runs_in(snapshot)
         pause = pause_in(snapshot)
         self.status = remediations_status(runs, pause)
@@ -140,7 +140,7 @@ class Remediator:
         living = self._gates.living()
         calls = await self._open_calls() if any(not kept.run.taken_by for kept in mine.values()) else None
         for where, kept in mine.items():
-            if where[0] not in self._given:  # another file was taken meanwhile
+            if where[0] not in self._given:  # the configuration was reloaded meanwhile
                 continue
             if kept.run.taken_by:
                 await self._clear_up(where, kept, living)
@@ -154,7 +154,7 @@ class Remediator:
         self.dated = {mark: self.dated.get(mark, now) for mark in marks}
 
     async def _forget(self, runs: Mapping[Where, KeptRun]) -> None:
-        """Past runs that no budget counts any more: after a restart an agent would take them for new ones."""
+        """Remove the past runs that no budget counts any more. After a restart, an agent would mistake them for recent ones."""
         now = self._clock.now()
         longest_s = max([self._limits.budget.within_s, *(spec.budget.within_s for spec in self._specs.values())])
         for where, kept in runs.items():
@@ -193,6 +193,7 @@ class Remediator:
         return steps[run.next_step] if run.next_step in range(len(steps)) else None
 
     def _turn(self, where: Where, run: StoredRun, living: frozenset[str]) -> Turn:
+        """Return which node is responsible for the run's next step."""
         step = self._next_step(where, run)
         wanted = None if step is None else step.switchover
         groups = (group for name, group in self._group_sections.items() if name == wanted or (wanted == ALL and where[1] in group.members))
@@ -200,7 +201,7 @@ class Remediator:
         return turn_of(None if step is None else way_of(step), where[1], living, in_groups)
 
     async def _open_calls(self) -> tuple[MatchedAlerts, MatchedAlerts] | None:
-        """What open alerts call for, and what silenced ones do; None: no Alertmanager answers."""
+        """Return the matches of the firing alerts and of the suppressed alerts, or None if no Alertmanager responds."""
         found, failures = await ask_open_alerts(self._alerts, (spec.matchers for spec in self._specs.values()))
         self._alertmanager_failures = "; ".join(failures)
         if failures:
@@ -213,7 +214,7 @@ class Remediator:
         return await calls(found.firing), await calls(found.suppressed)
 
     async def _clear_up(self, where: Where, kept: KeptRun, living: frozenset[str]) -> None:
-        """A step that was begun by an agent that is gone: it counts, and the next one may follow."""
+        """Close a step whose agent has died or restarted. It counts as executed with an unknown outcome, and the next step may follow."""
         by = kept.run.taken_by
         is_lost = (by == self._node and where not in self._steps) or (by not in living and self._node == min(living))
         if is_lost:
@@ -228,6 +229,7 @@ class Remediator:
         calls: tuple[MatchedAlerts, MatchedAlerts] | None,
         snapshot: Snapshot,
     ) -> None:
+        """Decide what happens to an open run next and carry that out, if this node is responsible for it."""
         name, node = where
         run = kept.run
         steps = self._given[name].steps
@@ -351,7 +353,7 @@ class Remediator:
             )
 
     async def _write(self, where: Where, run: StoredRun, index: int) -> bool:
-        """Whether it was written; if not, somebody else was quicker, and the next look sees what."""
+        """Write the run if its index is unchanged, and return whether it was. The next evaluation picks up a concurrent change."""
         return isinstance(await self._coordinator.transact((writing(*where, run, index),), ASK_S), Committed)
 
     def _tell(self, kind: EventKind, where: Where, sentence: str, run: StoredRun, **fields: str | float) -> None:
@@ -363,7 +365,7 @@ def _who_says(said: Mapping[str, Mapping[str, ReportedCheck]], *statuses: Status
 
 
 def _marks(run: StoredRun) -> tuple[str, ...]:
-    """What of it this node dates: the run, its next step, earlier runs."""
+    """Return the keys in `first_seen` for a run: the run itself, its next step and its past runs."""
     return run.identity, f"{run.identity} {run.next_step}", *(past.identity for past in run.past)
 
 

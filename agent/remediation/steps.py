@@ -14,17 +14,17 @@ from actions.http_exchange import Request, send
 from agent.configuration.remediations import Call, Restart, Step
 
 RESTART_S = 60.0
-"""For what is started anew to say that it runs."""
+"""Time allowed for a systemd unit to restart and report that it is running."""
 STOP_GRACE_S = 10.0
 ASK_S = 5.0
 LEFT_ALONE = frozenset({ContainerState.PAUSED, ContainerState.REMOVING, ContainerState.MISSING})
 
 SwitchOver = Callable[[str, str], Awaitable[str]]
-"""Have another node lead a group, if this node leads it; a sentence. Raises QuorateError."""
+"""Takes a group and a node, and switches the group over if that node leads it. Returns a message, or raises QuorateError."""
 
 
 async def take_step(step: Step, node: str, switch_over: SwitchOver) -> str:
-    """Do it, for `node`; a sentence on what was done. Raises ActionError with one, or QuorateError."""
+    """Execute the step for `node` and return a description of what was done. Raises ActionError or QuorateError."""
     if step.restart is not None:
         return await _restart(step.restart)
     if step.command is not None:

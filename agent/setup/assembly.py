@@ -19,7 +19,7 @@ from agent.toolkit.errors import ConfigurationError, UsageError
 Server = here.RunningPostgres | RunningRedis
 _GROUP: Keys = {"members": {"*": {}}, "postgres": {login: {} for login in defaults.LOGINS}, "redis": {}, "sentinel": {}, "service": {}}
 SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
-"""What is added to, and so has to hold keys. All else in the answers is judged with the whole file."""
+"""The sections of the answers that this module extends, and that must therefore be mappings. The rest is validated with the file."""
 NAME_MORE = "add the others with --member NAME=ADDRESS, --from or --answers"
 
 
@@ -40,7 +40,10 @@ class InitOptions:
 
 
 def found(wishes: InitOptions) -> tuple[Draft, Server | None]:
-    """The draft from the files or else from the local server, and that server if it is a member. Raises ConfigurationError or NotHere."""
+    """Build a draft from the source files, or else from the local server. Return it with that server, if the server is a member.
+
+    Raises ConfigurationError or ServerUnavailable.
+    """
     draft = Draft()
     host = ThisHost(wishes.node, None if wishes.address is None else _host("--address", wishes.address))
     for path in wishes.sources:
@@ -61,7 +64,8 @@ def found(wishes: InitOptions) -> tuple[Draft, Server | None]:
         if wishes.port is None and wishes.data_dir is None:
             neighbours.add(draft, host.name, server.port)
         return draft, server
-    named = {Path(os.path.realpath(str(place))) for place in ([wishes.data_dir] if wishes.data_dir else _values(said, "data_dir"))}
+    data_dirs = [wishes.data_dir] if wishes.data_dir else _values(said, "data_dir")
+    named = {Path(os.path.realpath(str(place))) for place in data_dirs}
     beside = next((each for each in here.running_postgres() if each.data_dir in named), None) if "postgres" in engines else None
     if beside is not None:
         beside = replace(beside, password=draft.secrets.get("admin.password"))
@@ -70,7 +74,7 @@ def found(wishes: InitOptions) -> tuple[Draft, Server | None]:
 
 
 def _the_one(wishes: InitOptions) -> Server:
-    """Postgres comes before Redis, and a Sentinel before the servers that it fails over."""
+    """Return the local server to configure. Postgres has precedence over Redis, and a Sentinel over the servers that it monitors."""
     postgres = [each for each in here.running_postgres() if wishes.data_dir is None or each.data_dir == wishes.data_dir.resolve()]
     redis = running_redis() if wishes.data_dir is None else ()
     kinds: tuple[Sequence[Server], ...] = (postgres, [each for each in redis if each.is_sentinel], redis)
@@ -99,7 +103,8 @@ def _add_server(draft: Draft, server: here.RunningPostgres) -> None:
             if Path(os.path.realpath(str(member.get("data_dir") or section.get("data_dir") or server.data_dir))) == server.data_dir
         ]
         try:
-            places, replication = here.places_of(server), here.read_replication(server, name)
+            places = here.places_of(server)
+            replication = here.read_replication(server, name)
         except here.NotHere as error:
             draft.remarks.append(
                 (name, Remark("config_file and socket_dir", f"check these values, which could not be detected because {error}"))
@@ -112,10 +117,7 @@ def _add_server(draft: Draft, server: here.RunningPostgres) -> None:
 
 
 def complete(draft: Draft, wishes: InitOptions, folder: Path) -> None:
-    """Add the options and answers, which override the sources, and then the defaults. `folder` is the directory of the secrets.
-
-    Raises ConfigurationError or UsageError.
-    """
+    """Add the options and answers, which override the sources, and then the defaults. Raises ConfigurationError or UsageError."""
     imported = [*draft.groups()]
     _add_nodes(draft, wishes)
     if wishes.consul:
@@ -132,7 +134,8 @@ def complete(draft: Draft, wishes: InitOptions, folder: Path) -> None:
             raise ConfigurationError(
                 (f"{wishes.answers}: groups.{name}: a new group needs `engine` and `members` (existing groups: {others})",)
             )
-        if len(members := below(group, "members")) == 1:
+        members = below(group, "members")
+        if len(members) == 1:
             effect = "clients cannot follow a failover" if group["engine"] == "sentinel" else "failover is not possible"
             draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only member, so {effect}; {NAME_MORE}")))
         if name in imported:
@@ -204,7 +207,7 @@ def _review(draft: Draft, name: str, group: Keys) -> None:
 
 
 def overlay(keys: Keys, other: Mapping[str, Value]) -> None:
-    """Put `other` over it: what it says holds."""
+    """Merge `other` into `keys` recursively. Its values take precedence."""
     for key, value in other.items():
         before = keys.get(key)
         if isinstance(value, dict) and isinstance(before, dict):
@@ -214,7 +217,7 @@ def overlay(keys: Keys, other: Mapping[str, Value]) -> None:
 
 
 def _with_secrets_in(value: Keys, moved: Mapping[str, str]) -> Keys:
-    """The paths of secrets as they will be."""
+    """Return a copy of the tree in which each secret's path is replaced as `new_paths` specifies."""
 
     def anew(each: Value) -> Value:
         if isinstance(each, dict):
@@ -235,7 +238,7 @@ def _answers(path: Path) -> Keys:
         raise ConfigurationError(lines_of(str(path), document, document.problems))
     if (place := next(_no_sections(document.values, SECTIONS), None)) is not None:
         raise ConfigurationError((f"{path}: {place or 'the file'}: expected keys and values, as in quorate.yaml",))
-    return document.values  # type: ignore[return-value]  # a tree of texts, numbers, lists and mappings
+    return document.values  # type: ignore[return-value]  # a tree of strings, numbers, lists and mappings
 
 
 def _no_sections(value: object, shape: Mapping[str, Any], place: str = "") -> Iterator[str]:
@@ -265,7 +268,7 @@ def _host(option: str, text: str) -> str:
 
 
 def _values(keys: Value, name: str) -> Iterable[Value]:
-    """Everything that stands under this name, at any depth."""
+    """Yield the value of every key with this name, at any depth."""
     if isinstance(keys, dict):
         for key, value in keys.items():
             yield from [value] if key == name else _values(value, name)

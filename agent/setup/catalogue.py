@@ -25,7 +25,7 @@ SLOW_QUERY = "10m"
 LOGIN_KEYS = ("user", "password", "password_file")
 
 Checks = Iterator[tuple[str, Keys]]
-"""Each check with the last word of its name."""
+"""Yields the suffix of each check's name, and the check's keys."""
 
 
 def add(draft: Draft, node: str) -> None:
@@ -47,7 +47,10 @@ def add(draft: Draft, node: str) -> None:
 
 
 def _put(added: dict[str, Keys], prefix: str, node: str, checks: Checks) -> None:
-    """Name the checks of one server. A deep check is skipped while the server is down, so that the outage is reported once."""
+    """Add the checks of one server under unique names.
+
+    Its deep check is skipped while the server is down, so that the outage is reported once.
+    """
     base = prefix = name_of(prefix)[: LONGEST_NAME - len("-999-alive")]
     number = 1
     while f"{prefix}-alive" in added or f"{prefix}-disk" in added:
@@ -59,7 +62,10 @@ def _put(added: dict[str, Keys], prefix: str, node: str, checks: Checks) -> None
 
 
 def _of_member(draft: Draft, name: str, member: str, *, is_local: bool) -> Checks:
-    """One of several members may fail without paging, because the group's own alerts page for a write outage."""
+    """Yield the checks of one member.
+
+    With several members, a failure is only a warning, because the group's own alerts page for a write outage.
+    """
     group = draft.groups()[name]
     engine = str(group["engine"])
     members = below(group, "members")
@@ -67,7 +73,8 @@ def _of_member(draft: Draft, name: str, member: str, *, is_local: bool) -> Check
     # The node's own address, because the server may listen on no other, as under Patroni.
     host = keys.get("address") or draft.nodes().get(member, {}).get("address", "127.0.0.1")
     port = keys.get("port", DEFAULT_PORTS[engine])
-    severity, standbys = ("critical", 0) if len(members) == 1 else ("warning", 1)
+    severity = "critical" if len(members) == 1 else "warning"
+    standbys = 0 if len(members) == 1 else 1
     if engine == "postgres":
         login = _section(keys, "monitor")
         dsn = f"host={host} port={port} {_parameters(login, keys)}"
@@ -99,7 +106,7 @@ def _of_neighbour(keys: Keys) -> Checks:
 
 
 def _add_sentinels(added: dict[str, Keys], draft: Draft, name: str) -> None:
-    """A dead Sentinel is a warning. One that runs and reports its master as down is critical."""
+    """Add checks for each Sentinel. A dead Sentinel is a warning, and one that reports its master as down is critical."""
     group = draft.groups()[name]
     section = _section(group, "sentinel")
     node_at = {keys.get("address"): node for node, keys in reversed(draft.nodes().items())}
@@ -116,7 +123,10 @@ def _pair(server: Keys, severity: str, deep: Keys) -> Checks:
 
 
 def _of_storage(data_dir: Path, *, is_local: bool) -> Checks:
-    """Only this host's mount points are known. WAL is checked through pg_wal, which every member has wherever it leads."""
+    """Yield the storage checks for a data directory, and for its WAL if that is on another file system.
+
+    Only this host's mount points are known. WAL is checked through pg_wal, which exists on every member wherever it links to.
+    """
     paths = {"disk": data_dir}
     with contextlib.suppress(OSError):
         if (data_dir / "pg_wal").stat().st_dev != data_dir.stat().st_dev:
@@ -131,13 +141,13 @@ def _section(keys: Keys, name: str) -> Keys:
 
 
 def _access(login: Keys, tls: Value | None) -> Keys:
-    """The credentials and TLS keys of a Redis or Sentinel check. A check accepts a user only with a password."""
+    """Return the credentials and TLS keys of a Redis or Sentinel check. A check accepts a user only with a password."""
     keys = {key: login[key] for key in LOGIN_KEYS if key in login} if login.keys() & {"password", "password_file"} else {}
     return keys | ({"tls": True, **tls} if isinstance(tls, dict) else {})
 
 
 def _parameters(login: Keys, keys: Keys) -> str:
-    """The end of a connection string: the user, the database and postgres.tls."""
+    """Return the part of a connection string that has the user, the database and the postgres.tls settings."""
     parameters = {"user": str(login.get("user", "quorate")), "dbname": str(keys.get("database", "postgres"))}
     if isinstance(tls := keys.get("tls"), dict):
         parameters["sslmode"] = str(tls.get("mode", "verify-full"))

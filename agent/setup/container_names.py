@@ -16,7 +16,7 @@ from agent.toolkit.units import format_duration, parse_duration_s
 
 POSTGRES = "postgres"
 SENTINEL = "redis"
-"""The names of the groups, which no variable gives."""
+"""The group names to use, because no variable provides them."""
 SERVICES = ("DATABASE_PRIMARY_URL", "REDIS_SENTINEL_HOSTS")
 MASTER_NAMES = ("REDIS_MASTER_NAME", "REDIS_SENTINEL_MASTER_NAME", "REDIS_SENTINEL_MASTER", "REDIS_SENTINEL_SERVICE", "REDIS_MASTER_SET")
 REDIS_PORT = 6379
@@ -43,7 +43,7 @@ def read(settings: Settings, reading: Reading, host: ThisHost) -> None:
 
 
 def _read_nodes(settings: Settings, reading: Reading) -> dict[str, str]:
-    """The hosts by node name. Each is written as NAME=HOST, NAME@HOST, NAME:HOST or HOST, with an optional port."""
+    """Add the nodes and return their hosts by name. Each is written as NAME=HOST, NAME@HOST, NAME:HOST or HOST, with an optional port."""
     hosts = {}
     for each in dict.fromkeys(settings.texts("HA_CLUSTER_NODES")):
         named = re.fullmatch(r"([A-Za-z0-9][\w.-]*+)[=@](.+)", each) or re.fullmatch(
@@ -55,7 +55,7 @@ def _read_nodes(settings: Settings, reading: Reading) -> dict[str, str]:
 
 
 def _add_members(reading: Reading, group: str, servers: Iterable[tuple[str, int]], hosts: Mapping[str, str]) -> None:
-    """A server's host may be written as the name of its node."""
+    """Add a member for each server. A server's host may be written as the name of its node."""
     reading.add_members(group, [(hosts.get(host, host), port) for host, port in servers], {})
 
 
@@ -68,7 +68,7 @@ def _read_postgres(settings: Settings, reading: Reading, hosts: Mapping[str, str
             try:
                 parts = urlsplit(resolved(re.sub(r"^([^/]*+//)[^/]*@", r"\1", url), key))
                 port = parts.port or POSTGRES_PORT
-            except ValueError:  # its text may be a part of the password
+            except ValueError:  # its message may contain a part of the password
                 parts = urlsplit("")
                 port = 0
             if parts.scheme not in ("postgres", "postgresql") or not parts.hostname:

@@ -13,16 +13,16 @@ from agent.toolkit.secrets import read_secret
 
 SOCKET_FOLDERS = ("/run/postgresql", "/tmp")  # noqa: S108 - where Debian's and Postgres' own builds have their socket
 LOGINS = {"monitor": "quorate", "replication": "replicator", "rewind": "quorate_rewind"}
-"""Roles of Postgres that quorate needs, and their usual names."""
+"""The Postgres roles that quorate needs, with their default names."""
 API_PORT = 8480
 NONCE_BYTES = 8
 CONSUL = "http://127.0.0.1:8500"
 
 
 def add(draft: Draft, folder: Path) -> None:
-    """Add them; what is said already stays, and so does a secret that an earlier run left in `folder`."""
+    """Add the defaults. Existing settings are kept, and so are secrets that an earlier run left in `secrets_dir`."""
     engines = {str(group["engine"]) for group in draft.groups().values()}
-    meets_here = engines == {"sentinel"}  # nobody is elected: only its history is kept
+    meets_here = engines == {"sentinel"}  # quorate holds no elections then, and stores only history
     place: Keys = {"local": {"path": "/var/lib/quorate/_coordination/local.sqlite"}} if meets_here else {"consul": {"url": CONSUL}}
     draft.keys.setdefault("coordination", place)
     draft.keys.setdefault("api", {"tokens_file": f"{SECRETS_FOLDER}/tokens.yaml", "peer_key_file": f"{SECRETS_FOLDER}/peer.key"})
@@ -36,12 +36,14 @@ def add(draft: Draft, folder: Path) -> None:
 
 
 def _add_api_addresses(draft: Draft) -> None:
-    """Nodes on one host get consecutive ports."""
+    """Give each node without `api` an address. Nodes on the same host get consecutive ports."""
     taken = {str(node.get("api")) for node in draft.nodes().values()}
     for node in draft.nodes().values():
         if "address" in node and "api" not in node:
             host = str(node["address"]).strip("[]")
-            node["api"] = free = next(api for port in count(API_PORT) if (api := with_port(host, port)) not in taken)
+            candidates = (with_port(host, port) for port in count(API_PORT))
+            free = next(api for api in candidates if api not in taken)
+            node["api"] = free
             taken.add(free)
 
 
@@ -51,7 +53,8 @@ def _add_postgres(draft: Draft, name: str, group: Keys, folder: Path) -> None:
     members = group["members"]
     assert isinstance(members, dict)
     if not all(isinstance(member, dict) and "socket_dir" in member for member in members.values()):
-        section.setdefault("socket_dir", next((folder for folder in SOCKET_FOLDERS if os.path.isdir(folder)), SOCKET_FOLDERS[0]))  # noqa: PTH112
+        socket_dir = next((path for path in SOCKET_FOLDERS if os.path.isdir(path)), SOCKET_FOLDERS[0])  # noqa: PTH112
+        section.setdefault("socket_dir", socket_dir)
     for key, user in LOGINS.items():
         login = section.setdefault(key, {})
         assert isinstance(login, dict)
@@ -68,7 +71,7 @@ def _add_postgres(draft: Draft, name: str, group: Keys, folder: Path) -> None:
 
 
 def _add_secret(draft: Draft, folder: Path, name: str, length_bytes: int) -> str:
-    """The one that is there already, or a new one, in hexadecimal digits."""
+    """Return the secret from the draft or from an existing file, or else generate one in hexadecimal digits."""
     if name not in draft.secrets:
         there = folder / name
         draft.secrets[name] = (

@@ -12,11 +12,11 @@ from agent.toolkit.words import clean
 Place = tuple[str, ...]
 
 ADDED_UP = frozenset({"sentinels", "witnesses", "health", "keep_slots", "url"})
-"""Lists of which each source may know a part. Each member of a Patroni cluster may use its own Consul agent."""
+"""Lists that are united, because each source may know only a part. For example, each Patroni member may use its own Consul agent."""
 CANDIDACY = ("priority", "nofailover", "nosync", "noloadbalance")
 """Keys of a member that never apply to other members."""
 NAMESAKE_SUFFIX = "-address"
-"""Added to a keepalived group that has the name of a database."""
+"""Appended to the name of a keepalived group that has the same name as a database group."""
 DEFAULT_PORTS = {"postgres": 5432, "redis": 6379, "sentinel": 6379}
 DEFAULT_PRIORITY = 100
 HIGHEST_PRIORITY = 1000
@@ -55,7 +55,7 @@ class Draft:
             self._group_wide.setdefault(group, []).append((authority, settings, source))
 
     def has_group_of(self, reading: Reading) -> bool:
-        """Whether an earlier source described one of the reading's groups, so that the two belong to different members."""
+        """Return whether an earlier source described one of the reading's groups, so that the two belong to different members."""
         known = self.groups() if "groups" in self.keys else {}
         return any(
             known.get(each, {}).get("engine") == group["engine"]
@@ -87,7 +87,7 @@ class Draft:
             self.remarks.append((group, Remark("priority", f"rescaled to at most {HIGHEST_PRIORITY}, in the same order")))
 
     def _separate_namesakes(self, reading: Reading) -> None:
-        """A keepalived instance often has the name of the database whose address it moves."""
+        """Rename a keepalived group that has the name of a database group, as is common for the instance that moves the database's VIP."""
         if "groups" not in self.keys or "groups" not in reading.keys:
             return
         ours = self.groups()
@@ -141,7 +141,10 @@ class Draft:
         return whole
 
     def _common_followers(self, first: list[Value], other: list[Value], place: Place, source: str) -> list[Value]:
-        """All members share one list. Hosts often differ only in the name of the interface, which quorate can find by itself."""
+        """Return one `follows_leader` list for all members.
+
+        Hosts often differ only in the name of the interface, which quorate can detect by itself.
+        """
         if not first or not other:
             return first or other
         if (common := [*map(_without_interface, first)]) == [*map(_without_interface, other)]:
@@ -155,11 +158,9 @@ class Draft:
         return first
 
     def groups(self) -> dict[str, Keys]:
-        """The groups by name."""
         return below(self.keys, "groups")
 
     def nodes(self) -> dict[str, Keys]:
-        """The nodes by name."""
         return below(self.keys, "nodes")
 
     def call(self, address: str, name: str, keep: Collection[str] = ()) -> None:
@@ -218,14 +219,14 @@ class Draft:
 
 
 def below(keys: Keys, name: str) -> dict[str, Keys]:
-    """The sections below a key, which is added if it is missing."""
+    """Return the mapping of sections under key `name`, and add an empty one if it is missing."""
     found = keys.setdefault(name, {})
     assert isinstance(found, dict)
     return found  # type: ignore[return-value]  # sections of quorate.yaml are mappings
 
 
 def _only_node_by_address(keys: Keys) -> dict[str, str]:
-    """The node at each address that has exactly one."""
+    """Return the node name for each address that has exactly one node."""
     names: dict[str, list[str]] = {}
     for name, node in below(keys, "nodes").items():
         if "address" in node:
@@ -268,6 +269,6 @@ def _without_interface(follower: Value) -> Value:
 
 
 def listed(keys: Keys, name: str) -> list[Value]:
-    """The value of a key, as a list."""
+    """Return the value of a key as a list."""
     found = keys.get(name, [])
     return found if isinstance(found, list) else [found]

@@ -50,7 +50,10 @@ host   replication  all  all  scram-sha-256
 
 
 async def create(configuration: Configuration, group: str, node: str, tell: Callable[[str], None]) -> str:
-    """Make it, if this is the group's first member and nobody has data; what was done, or why nothing. Raises QuorateError."""
+    """Create the database if this is the group's first member and no member has data.
+
+    Return a message that says what was done, or why nothing was. Raises QuorateError.
+    """
     section = configuration.groups[group]
     if section.engine != "postgres" or node not in section.members:
         raise UsageError(f"{node} is not a Postgres member of group {group}")
@@ -85,12 +88,15 @@ def _data_dirs(configuration: Configuration) -> set[Path]:
 
 
 def first_member(section: Group, default: str) -> str:
-    """The only member that may create the group's database."""
+    """Return the only member that may create the group's database: the first that can be promoted."""
     return next((name for name, member in section.members.items() if member.priority and not member.nofailover), default)
 
 
 def why_not_new(entries: Mapping[str, Entry], group: str, others: Collection[str]) -> str:
-    """Empty: there never was a lease, and each other member says that it has no data. Raises CoordinationError while one is silent."""
+    """Return why the group is not new, or "" if it never had a lease and all other members confirm that they have no data.
+
+    Raises CoordinationError while a member has not reported.
+    """
     if lease_key(group) in entries:
         return f"{group} is already bootstrapped"
     said = {name: decode(ConsentValue, entries[key].value) for name in others if (key := formation_key(group, name)) in entries}
@@ -104,7 +110,7 @@ def why_not_new(entries: Mapping[str, Entry], group: str, others: Collection[str
 async def ask_coordinator(
     configuration: Configuration, group: str, why_not: Callable[[Mapping[str, Entry]], str], tell: Callable[[str], None]
 ) -> str:
-    """Apply `why_not` to the group's keys. It is repeated for as long as it raises CoordinationError, up to WAIT_S."""
+    """Return the result of `find_obstacle` for the group's keys. Retry for up to TIMEOUT_S while it raises CoordinationError."""
     coordinator = await open_coordinator(configuration, SystemClock())
     try:
         return await _ask(coordinator, group, why_not, tell)
@@ -121,19 +127,20 @@ async def _ask(coordinator: Coordinator, group: str, why_not: Callable[[Mapping[
                     return why_not((await coordinator.read(group_folder(group), ANSWER_S)).entries)
                 except CoordinationError as error:
                     if str(error) != hindrance:
-                        tell(f"waiting: {(hindrance := str(error))}")
+                        hindrance = str(error)
+                        tell(f"waiting: {hindrance}")
                 await asyncio.sleep(LOOK_S)
     raise CoordinationError(f"no database was created within {WAIT_S} s: {hindrance}")
 
 
 async def _make(final: PostgresInstance, section: Postgres) -> None:
-    """Beside its place, where nobody reaches it, and moved there when it is whole."""
+    """Create the cluster in a staging directory next to data_dir, without a TCP listener, and rename it when it is complete."""
     if final.data_dir.exists() and any(final.data_dir.iterdir()):
         raise ActionError("the directory has no database, but is not empty. Empty it, or use a subdirectory as data_dir")
     draft = final.data_dir.with_name(f"{final.data_dir.name}.quorate.new")
     instance = replace(final, data_dir=draft)
     where = ("-D", str(draft))
-    await asyncio.to_thread(kill_tree, str(draft), os.geteuid(), ANSWER_S)  # of a run that was cut short
+    await asyncio.to_thread(kill_tree, str(draft), os.geteuid(), ANSWER_S)  # left over from an interrupted run
     shutil.rmtree(draft, ignore_errors=True)
     await _run(instance, "initdb", *where, "-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums")
     with (draft / "postgresql.conf").open("a", encoding="utf-8") as file:

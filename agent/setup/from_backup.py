@@ -36,7 +36,7 @@ from agent.toolkit.mounts import missing_mount
 from agent.toolkit.time_text import format_time
 
 QUIET_S = 2.0
-"""The least time between two lines of progress."""
+"""The shortest interval between two progress lines."""
 COPY_SETTINGS = {"archive_mode": "off", "max_logical_replication_workers": "0"}
 """A copy must neither archive into the original's stanza, nor consume the changes that the original subscribes to."""
 COPY_NOTE = (
@@ -61,7 +61,7 @@ class Request:
 
 
 async def create(configuration: Configuration, group: str, node: str, request: Request, tell: Callable[[str], None]) -> str:
-    """Returns what was restored, and what to do next. Raises QuorateError."""
+    """Restore the group's first database, and return a message on what was restored and what to do next. Raises QuorateError."""
     _check_usage(configuration, group, node, request)
     section = configuration.groups[group]
     stanza = stanza_of(configuration, group, node)
@@ -116,7 +116,7 @@ def next_step(group: str, node: str, *, has_lease: bool) -> str:
 
 @contextlib.contextmanager
 def alone(directory: Path) -> Iterator[None]:
-    """A second command would delete the first one's staged copy."""
+    """Lock the directory against a second restore, which would delete the first one's staged copy."""
     handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         try:
@@ -129,7 +129,10 @@ def alone(directory: Path) -> Iterator[None]:
 
 
 def _who_has_data(entries: Mapping[str, Entry], group: str, members: Collection[str]) -> str:
-    """For a group that the coordinator still knows. Raises CoordinationError while a member has not reported."""
+    """Return a message that names a member with data, or "" if none has any. For a group that the coordinator still knows.
+
+    Raises CoordinationError while a member has not reported.
+    """
     for name in members:
         entry = entries.get(member_key(group, name))
         heartbeat = None if entry is None else decode(MemberValue, entry.value)
@@ -158,7 +161,10 @@ async def _restore(
     takeover: Takeover | None,
     tell: Callable[[str], None],
 ) -> tuple[list[str], list[str]]:
-    """What was restored, and what is wrong with it. After the loss of everything, incomplete data is better than none."""
+    """Restore and install the backup. Return the lines that describe it, and the problems with the restored data.
+
+    Such problems do not prevent the installation, because after a total loss, incomplete data is better than none.
+    """
     instance = stanza.instance
     data_dir = stanza.instance.data_dir
     search = Search(request.target, request.repository, request.timeline, request.backup)
@@ -193,7 +199,7 @@ async def _restore(
 
 
 def _install(instance: PostgresInstance, staged: Path, settings: Mapping[str, str]) -> None:
-    """The member keeps the backup's own configuration files. `settings` override them, as ALTER SYSTEM would."""
+    """Move the staged data into place. It keeps the backup's configuration files, which `settings` override as ALTER SYSTEM would."""
     files.write_auto_conf(staged, [*files.read_auto_conf(staged), *(files.setting_line(*setting) for setting in settings.items())])
     files.write_role_settings(staged, {**standby_settings(instance, None), "synchronous_standby_names": ""})
     files.write_durably(install.hand_over(instance, staged) / rejoin.COMPLETE, b"")
@@ -204,13 +210,15 @@ def _install(instance: PostgresInstance, staged: Path, settings: Mapping[str, st
 
 def progress_lines(tell: Callable[[str], None]) -> Callable[[str, float | None], None]:
     clock = SystemClock()
-    last_line, last_told = "", clock.now()
+    last_line = ""
+    last_told = clock.now()
 
     def progress(text: str, fraction: float | None) -> None:
         nonlocal last_line, last_told
         line = f"{text}, {fraction:.0%}" if fraction else text
         if line != last_line and (not last_line or observer_elapsed_s(last_told, clock.now()) >= QUIET_S):
-            last_line, last_told = line, clock.now()
+            last_line = line
+            last_told = clock.now()
             tell(line)
 
     return progress

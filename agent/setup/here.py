@@ -38,16 +38,16 @@ class RunningPostgres:
     socket_dir: str
     owner_uid: int
     password: str | None = field(default=None, repr=False)
-    """Its superuser's, where a file of another tool has it."""
+    """The superuser's password, if another tool's configuration file provides it."""
 
 
 def running_postgres() -> tuple[RunningPostgres, ...]:
-    """Each Postgres of this host. Its first process stands in the data directory, whose lock file has its number."""
+    """Return the Postgres servers on this host. A postmaster is a process whose working directory has a postmaster.pid with its pid."""
     found = {}
     for process in PROC.iterdir():
         if process.name.isdecimal():
             with contextlib.suppress(OSError, ValueError, IndexError):
-                data_dir = Path(os.readlink(process / "cwd"))  # noqa: PTH115 - a folder that is gone keeps its name
+                data_dir = Path(os.readlink(process / "cwd"))  # noqa: PTH115 - readlink also works for a deleted directory
                 lines = (data_dir / "postmaster.pid").read_text().splitlines()
                 if lines[0] == process.name:
                     program = Path(os.readlink(process / "exe"))  # noqa: PTH115
@@ -58,13 +58,13 @@ def running_postgres() -> tuple[RunningPostgres, ...]:
 
 @contextlib.contextmanager
 def session(server: RunningPostgres, database: str = "postgres") -> Iterator[psycopg.Connection]:
-    """As its superuser over the local socket, by the name of its system user. Raises NotHere."""
+    """Connect as a superuser over the Unix socket, trying `postgres` and then the system user's name. Raises ServerUnavailable."""
     own = os.geteuid()
     why = ""
     for user in dict.fromkeys((SUPERUSER, pwd.getpwuid(server.owner_uid).pw_name)):
         try:
             if own == 0:
-                os.seteuid(server.owner_uid)  # for `peer`, which asks the kernel who connects
+                os.seteuid(server.owner_uid)  # for peer authentication, which checks the client's uid
             connection = psycopg.connect(
                 host=server.socket_dir,
                 port=server.port,
@@ -91,7 +91,7 @@ def session(server: RunningPostgres, database: str = "postgres") -> Iterator[psy
 
 
 def places_of(server: RunningPostgres) -> Keys:
-    """Where its data, its socket, its programs and its configuration are. Raises NotHere."""
+    """Return the keys for the server's data, socket, program and configuration paths. Raises ServerUnavailable."""
     with session(server) as connection:
         ((config_file,),) = connection.execute("SHOW config_file").fetchall()
     keys: Keys = {"data_dir": str(server.data_dir), "socket_dir": server.socket_dir}
@@ -103,7 +103,7 @@ def places_of(server: RunningPostgres) -> Keys:
 
 
 def read_replication(server: RunningPostgres, group: str) -> Reading:
-    """Whether the server replicates synchronously. Raises NotHere."""
+    """Import the group's durability from whether the server replicates synchronously. Raises ServerUnavailable."""
     with session(server) as connection:
         ((names, is_standby),) = connection.execute("SELECT current_setting('synchronous_standby_names'), pg_is_in_recovery()").fetchall()
     reading = Reading()
@@ -115,7 +115,10 @@ def read_replication(server: RunningPostgres, group: str) -> Reading:
 
 
 def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Reading:
-    """The primary and the standbys that stream from it. Raises NotHere, also on a standby: only the primary knows the others."""
+    """Import the primary and the standbys that stream from it.
+
+    Raises ServerUnavailable, also if the server is a standby, because only the primary knows all members.
+    """
     with session(server) as connection:
         row = connection.execute(
             "SELECT pg_is_in_recovery(), current_setting('listen_addresses'),"
@@ -153,13 +156,16 @@ def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Re
 
 
 def _name_of_standby(application: str, address: str) -> str:
-    """Its own name where that can be a node's; many are all called walreceiver, or 15/main."""
+    """Return the standby's application_name if that is usable as a node name, or else a name derived from its address.
+
+    Many standbys share a default name, such as walreceiver or 15/main.
+    """
     is_own = re.fullmatch(NAME_PATTERN, application) and application not in ("walreceiver", "main")
     return application if is_own else name_at(address)
 
 
 def own_address_towards(other: str | None) -> str:
-    """By which this host reaches another one, and so is reached; nothing is sent. Raises NotHere."""
+    """Return the local address that this host uses to reach `peer`. No packet is sent. Raises ServerUnavailable."""
     try:
         family, kind, _, _, target = socket.getaddrinfo(other or "192.0.2.1", 9, type=socket.SOCK_DGRAM)[0]
         with socket.socket(family, kind) as tried:

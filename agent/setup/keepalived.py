@@ -130,7 +130,7 @@ def _read_members(reading: Reading, group: str, blocks: Sequence[Block], own: st
 
 
 def _vips(reading: Reading, instance: Block) -> Iterator[Value]:
-    """One entry for each interface and label. An address without a prefix length is a host address."""
+    """Yield one `vip` entry for each interface and label. An address without a prefix length is a host address."""
     found: dict[tuple[str | None, str | None], list[Value]] = {}
     default = instance.value("interface")
     for line in (*instance.lines("virtual_ipaddress"), *instance.lines("virtual_ipaddress_excluded")):
@@ -140,7 +140,9 @@ def _vips(reading: Reading, instance: Block) -> Iterator[Value]:
         except ValueError:
             raise ConfigurationError((f"{line.place}: expected an IP address with an optional prefix, such as 192.0.2.100/24",)) from None
         words = iter(rest)
-        options = {word.lower(): next(words, None) if word.lower() in ADDRESS_OPTIONS else None for word in words}
+        options: dict[str, str | None] = {}
+        for word in words:
+            options[word.lower()] = next(words, None) if word.lower() in ADDRESS_OPTIONS else None
         found.setdefault((options.pop("dev", None) or default, options.pop("label", None)), []).append(address)
         if options:
             reading.remark(f"{', '.join(options)} of {address}", NOT_IMPORTED)
@@ -152,7 +154,7 @@ def _vips(reading: Reading, instance: Block) -> Iterator[Value]:
 
 
 def _hooks(reading: Reading, group: str, blocks: Sequence[Block]) -> Iterator[Value]:
-    """One entry for each instance or sync group that has scripts. The words after a script are its user and group."""
+    """Yield one `hook` entry for each instance or sync group that has scripts. The arguments after a script are its user and group."""
     for block in blocks:
         hook: Keys = {}
         for line in (line for keyword in HOOKS if (line := block.last(keyword))):
@@ -177,7 +179,7 @@ class _Scripts:
         self._checks: dict[tuple[str, str], str | None] = {}
 
     def tracked_by(self, blocks: Sequence[Block]) -> list[Value]:
-        """The names of the checks for the scripts that these instances track."""
+        """Return the names of the checks for the scripts that these instances track."""
         names = []
         for line in (line for block in blocks for line in block.lines("track_script")):
             name = line.words[0]
@@ -218,7 +220,7 @@ class _Scripts:
 
 
 def _literal(command: str) -> str:
-    """The command with those dollar signs doubled that quorate.yaml would expand."""
+    """Return the command with its dollar signs doubled if quorate.yaml would otherwise expand one."""
     return command.replace("$", "$$") if re.search(r"\$[${]", command) else command
 
 

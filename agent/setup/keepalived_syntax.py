@@ -34,7 +34,7 @@ class Block:
 
     @property
     def arguments(self) -> list[str]:
-        """The words after the keyword, of which there must be one."""
+        """The tokens after the keyword. Raises ConfigurationError if there are none."""
         if len(self.words) < 2 or not self.words[1].strip():
             hint = "; if the braces are a placeholder, render the template first" if self.inside else ""
             raise ConfigurationError((f"{self.place}: {self.keyword} needs a value{hint}",))
@@ -46,39 +46,39 @@ class Block:
         return resolved(self.arguments[0], self.place)
 
     def all(self, keyword: str) -> list[Block]:
-        """The lines directly inside that begin with the keyword."""
+        """Return the direct children that begin with the keyword."""
         return [each for each in self.inside if each.keyword == keyword]
 
     def last(self, keyword: str) -> Block | None:
         return next(reversed(self.all(keyword)), None)
 
     def value(self, keyword: str) -> str | None:
-        """The first argument of the keyword's last line."""
+        """Return the first argument of the keyword's last line, or None if there is no such line."""
         return None if (line := self.last(keyword)) is None else line.name
 
     def number(self, keyword: str, default: int) -> int:
         return default if (line := self.last(keyword)) is None else integer(line.name, line.place)
 
     def duration_s(self, keyword: str, default_s: float) -> float:
-        """A time in seconds. As in keepalived, 0 selects the default."""
+        """Return the keyword's value in seconds. As in keepalived, 0 selects the default."""
         line = self.last(keyword)
         if line is not None and not re.fullmatch(r"[0-9]{0,7}\.[0-9]{1,6}|[0-9]{1,7}", line.name):
             raise ConfigurationError((f"{line.place}: {keyword} must be a number of seconds",))
         return default_s if line is None else float(line.name) or default_s
 
     def lines(self, keyword: str) -> list[Block]:
-        """The lines inside all blocks of the keyword."""
+        """Return the lines inside all blocks that begin with the keyword."""
         return [line for block in self.all(keyword) for line in block.inside]
 
     def walk(self) -> Iterator[Block]:
-        """This line, and all lines inside it at any depth."""
+        """Yield this line, and all lines inside it at any depth."""
         yield self
         for each in self.inside:
             yield from each.walk()
 
 
 def parse(text: str) -> Block:
-    """The whole file. Raises ConfigurationError with one line for braces or quotes that do not match."""
+    """Parse the file into a root block. Raises ConfigurationError if braces or quotes do not match."""
     open_blocks = [Block(["file"])]
     for count, (number, item) in enumerate(_items(text)):
         here = open_blocks[-1]
@@ -98,7 +98,7 @@ def parse(text: str) -> Block:
 
 
 def _items(text: str) -> Iterator[tuple[int, str | list[str]]]:
-    """Each brace and the words of each statement, with the line number."""
+    """Yield each brace and the tokens of each statement, with the line number."""
     for number, line in enumerate(text.split("\n"), 1):
         words: list[str] = []
         for piece in (*_TOKEN.findall(line), ";"):

@@ -20,7 +20,7 @@ POOLER_PORT = 6432
 
 
 def add_redis_directories(draft: Draft, node: str) -> None:
-    """Sentinel does not know where Redis keeps its data, so take that from the local member and assume it for the others."""
+    """Add the data directory of the local Redis to each Sentinel group and assume it for all members, since Sentinel does not know it."""
     for name, access in draft.redis_access.items():
         port = below(draft.groups()[name], "members").get(node, {}).get("port")
         for server in () if port is None else redis_here.running_redis():
@@ -29,7 +29,7 @@ def add_redis_directories(draft: Draft, node: str) -> None:
 
 
 def add(draft: Draft, node: str, port: int) -> None:
-    """Add the servers beside the one on `port`, from which the groups were made."""
+    """Add this host's other servers, apart from the one on `port` from which the groups were derived."""
     covered = {port, *(below(group, "members").get(node, {}).get("port") for group in draft.groups().values())}
     for postgres in here.running_postgres():
         if postgres.port not in covered:
@@ -45,7 +45,7 @@ def add(draft: Draft, node: str, port: int) -> None:
 
 
 def _of_redis(draft: Draft, server: redis_here.RunningRedis) -> Keys:
-    """The keys of its checks. Raises NotHere."""
+    """Return the keys for the checks of this server. Raises ServerUnavailable."""
     keys: Keys = {"type": "sentinel" if server.is_sentinel else "redis", "host": server.host, "port": server.port}
     try:
         facts = redis_here.ask(server, None)
@@ -61,7 +61,7 @@ def _of_redis(draft: Draft, server: redis_here.RunningRedis) -> Keys:
 
 
 def running_poolers() -> Iterator[tuple[str, int]]:
-    """The address and port of each PgBouncer that listens on TCP."""
+    """Yield the address and port of each PgBouncer that listens on TCP."""
     for pid in all_pids():
         process = here.PROC / str(pid)
         with contextlib.suppress(OSError, ConfigurationError):

@@ -20,12 +20,12 @@ ORDER = ("state_dir", "coordination", "api", "nodes", "defaults", "checks", "gro
 WIDTH = 140
 COMMENT_AT = 44
 FLAT_KEYS = 4
-"""A section with so few plain values stands on one line."""
+"""A section with at most this many scalar values is written on one line."""
 _schema = cache(schema)
 
 
 def page(keys: Keys) -> str:
-    """The whole file."""
+    """Return the text of quorate.yaml for these keys."""
     words = _schema()
     rank = {name: number for number, name in enumerate(ORDER)}
     ordered = dict(sorted(keys.items(), key=lambda each: rank.get(each[0], len(rank))))
@@ -49,7 +49,7 @@ def _section(keys: Keys, place: Schema, words: Schema, depth: int) -> Iterator[s
 
 
 def _is_flat(value: Keys, depth: int) -> bool:
-    """Short sections are read at a glance: a node, a member, a login."""
+    """Return whether a section is short enough for one line, as a node, a member or a login usually is."""
     return depth > 0 and len(value) <= FLAT_KEYS and not any(isinstance(each, (dict, list)) for each in value.values())
 
 
@@ -66,13 +66,13 @@ def _with_comment(line: str, indent: str, place: Schema) -> Iterator[str]:
 
 
 class _Plain(yaml.SafeDumper):
-    """Quotes only what would else end or mean something: quorate.yaml has no numbers that look like 12:30."""
+    """Quotes only where YAML syntax requires it. quorate's parser never reads text such as 12:30 as a number."""
 
-    yaml_implicit_resolvers = {}  # noqa: RUF012 - as the base class has it
+    yaml_implicit_resolvers = {}  # noqa: RUF012 - overrides the attribute of the base class
 
 
 def _flat(value: Value) -> str:
-    """On one line."""
+    """Return the value as YAML on one line."""
     listed = yaml.dump([_text(value)], Dumper=_Plain, default_flow_style=True, width=math.inf, allow_unicode=True, sort_keys=False)
     return listed.strip()[1:-1]
 
@@ -86,7 +86,7 @@ def _text(value: Value) -> Value:
 
 
 def _step(place: Schema, key: str, value: Value, words: Schema) -> Schema:
-    """What the schema says of a key below a place."""
+    """Return the schema of `key` within `subschema`, or an empty one if the key is unknown."""
     for each in _meanings(place, words):
         if key in each.get("properties", {}):
             return _chosen(each["properties"][key], value, words)
@@ -97,7 +97,7 @@ def _step(place: Schema, key: str, value: Value, words: Schema) -> Schema:
 
 
 def _chosen(place: Schema, value: Value, words: Schema) -> Schema:
-    """A check's own keys are those of its type."""
+    """Return the schema branch for a check's type. For any other value, return `subschema` itself."""
     for each in _meanings(place, words):
         for branch in each.get("allOf", ()):
             kind = branch.get("if", {}).get("properties", {}).get("type", {}).get("const")
@@ -108,7 +108,7 @@ def _chosen(place: Schema, value: Value, words: Schema) -> Schema:
 
 
 def _meanings(place: Schema, words: Schema) -> Iterator[Schema]:
-    """The place itself, what it refers to, and each of its alternatives."""
+    """Yield the schema itself, the definition that it refers to, and each of its alternatives."""
     yield place
     if (name := place.get("$ref")) is not None:
         yield from _meanings(words["$defs"][str(name).rsplit("/", 1)[-1]], words)

@@ -42,7 +42,7 @@ WARNINGS: Mapping[str, str] = {
 
 
 def read(tree: Mapping[str, Tree], host: ThisHost) -> Reading:
-    """Import one member's file. Raises ConfigurationError with one line that names the place."""
+    """Import one member's file. Raises ConfigurationError with one line that names the setting."""
     settings = Settings(tree)
     reading = Reading()
     if settings.has("citus"):
@@ -50,7 +50,8 @@ def read(tree: Mapping[str, Tree], host: ThisHost) -> Reading:
     scope = settings.text("scope")
     data_dir = settings.text("postgresql.data_dir")
     if scope is None or data_dir is None:
-        missing, variable = ("scope", "SCOPE") if scope is None else ("postgresql.data_dir", "POSTGRESQL_DATA_DIR")
+        missing = "scope" if scope is None else "postgresql.data_dir"
+        variable = "SCOPE" if scope is None else "POSTGRESQL_DATA_DIR"
         raise ConfigurationError((f"`{missing}` is missing; if it comes from PATRONI_{variable}, add it to a copy of the file",))
     name = settings.text("name")
     if name is None and not host.is_source:
@@ -83,7 +84,7 @@ def _read_addresses(settings: Settings, reading: Reading, group: str, node: str,
 
 
 def _endpoint(settings: Settings, section: str, port: int) -> tuple[str | None, int]:
-    """The address and port at which others connect. The address is None if the file has only a wildcard."""
+    """Return the address and port that other hosts connect to. The address is None if the file has only a wildcard."""
     listed = [host_and_port(each, port, f"{section}.listen") for each in settings.texts(f"{section}.listen")]
     hosts = sorted((host for host, _ in listed), key=lambda host: host in ("127.0.0.1", "::1", "localhost") or host in WILDCARDS)
     port = listed[-1][1] if listed else port  # one port follows the list of addresses

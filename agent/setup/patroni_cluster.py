@@ -21,7 +21,7 @@ from agent.toolkit.units import format_size
 
 DYNAMIC_FILE = "patroni.dynamic.json"
 DEFAULTS, BOOTSTRAP, CURRENT = range(3)
-"""The authority of the places that the settings can come from."""
+"""The sources of the settings, in order of increasing authority."""
 ROLES = ("primary", "replica", "standby_leader")
 IN_FILES = "not imported; Postgres keeps reading these from the files that Patroni wrote"
 HBA = "not imported; pg_hba.conf stays in effect, and must also admit quorate's roles (docs/install.md#postgres)"
@@ -59,12 +59,16 @@ WARNINGS: Mapping[str, str] = {
 
 
 def read(local: Settings, group: str, data_dir: str) -> tuple[int, Reading]:
-    """The authority of the best available copy, and its settings. `local` is patroni.yml. Raises ConfigurationError."""
+    """Import the most authoritative copy of the settings, and return its authority with the result.
+
+    `local` is patroni.yml. Raises ConfigurationError.
+    """
     reading = Reading()
     path = Path(data_dir, DYNAMIC_FILE)
     initial = local.section("bootstrap.dcs")
     try:
-        authority, settings = CURRENT, Settings(read_foreign_document(read_text(path)), f"{DYNAMIC_FILE}:")
+        settings = Settings(read_foreign_document(read_text(path)), f"{DYNAMIC_FILE}:")
+        authority = CURRENT
         reading.remark("bootstrap.dcs", f"not used; the current cluster-wide settings were read from {path}")
     except (ConfigurationError, UnreadableDocument) as error:
         authority = BOOTSTRAP if initial else DEFAULTS
@@ -83,7 +87,8 @@ def read(local: Settings, group: str, data_dir: str) -> tuple[int, Reading]:
         reading.put(("groups", group, "lease", "failsafe"), value=False)
     if settings.has("maximum_lag_on_failover"):
         reading.put(("groups", group, "max_lag"), format_size(max(settings.number("maximum_lag_on_failover", 0), 0)))
-    if (restart_s := settings.number("primary_start_timeout", settings.number("master_start_timeout", 0))) > 0:
+    restart_s = settings.number("primary_start_timeout", settings.number("master_start_timeout", 0))
+    if restart_s > 0:
         reading.put(("groups", group, "on_crash"), "restart")
         reading.put(("groups", group, "restart_timeout"), f"{restart_s}s")
     _read_durability(settings, reading, group)
@@ -98,7 +103,8 @@ def read(local: Settings, group: str, data_dir: str) -> tuple[int, Reading]:
 def read_postgresql(settings: Settings, reading: Reading, group: str) -> None:
     """Read the keys of a `postgresql` section that decide whether data can be lost."""
     for parameters in ("parameters", "parameters_primary"):
-        if settings.verbatim(place := f"postgresql.{parameters}.synchronous_standby_names"):
+        place = f"postgresql.{parameters}.synchronous_standby_names"
+        if settings.verbatim(place):
             put_synchronous(reading, group, settings.prefix + place)
     for name in ("use_pg_rewind", "remove_data_directory_on_rewind_failure", "remove_data_directory_on_diverged_timelines"):
         if settings.flag(f"postgresql.{name}") is False:
@@ -110,7 +116,7 @@ def read_postgresql(settings: Settings, reading: Reading, group: str) -> None:
 
 
 def socket_dir(settings: Settings, data_dir: str) -> str | None:
-    """The first of unix_socket_directories, which may be relative to the data directory."""
+    """Return the first of unix_socket_directories, resolved against the data directory, or None if it is not set."""
     directories = settings.texts("postgresql.parameters.unix_socket_directories")
     return posixpath.normpath(posixpath.join(data_dir, directories[0])) if directories else None
 

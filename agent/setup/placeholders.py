@@ -27,7 +27,7 @@ def refuse_template(text: str) -> None:
 
 
 def resolved(value: str, place: str) -> str:
-    """The value with `${NAME}` replaced from the environment. Raises ConfigurationError for any placeholder that remains."""
+    """Return the value with `${NAME}` replaced from the environment. Raises ConfigurationError for any placeholder that remains."""
     if len(value) > LONGEST_VALUE:
         raise ConfigurationError((f"{place}: the value is longer than {LONGEST_VALUE} characters",))
     if "${" in value:
@@ -41,5 +41,5 @@ def resolved(value: str, place: str) -> str:
 
 
 def is_password_placeholder(password: str) -> bool:
-    """Whether it reads like `<password>` or `$DB_SECRET`. A real password can contain any character, so the test is narrow."""
+    """Return whether it looks like `<password>` or `$DB_SECRET`. A real password can contain any character, so the test is narrow."""
     return bool(PLACEHOLDER.fullmatch(password) and re.search("pass|secret|token", password, re.IGNORECASE))

@@ -47,7 +47,7 @@ class Role:
 
 
 def roles(section: Mapping[str, object]) -> tuple[Role, ...]:
-    """Those that the group's section names, each with its password file."""
+    """Return the roles for the logins of the group's section that have a password file."""
     made = []
     for key, (options, grants) in RIGHTS.items():
         login = section.get(key)
@@ -57,7 +57,10 @@ def roles(section: Mapping[str, object]) -> tuple[Role, ...]:
 
 
 def script(wanted: Iterable[Role]) -> Iterator[str]:
-    """For psql on the primary. It contains no password, and prompts for one whose file cannot be read."""
+    """Yield a psql script that creates the roles on the primary.
+
+    It contains no plain-text password, and prompts for one whose file cannot be read.
+    """
     for role in wanted:
         name = '"' + role.user.replace('"', '""') + '"'
         try:
@@ -71,9 +74,9 @@ def script(wanted: Iterable[Role]) -> Iterator[str]:
 
 
 def make(connection: psycopg.Connection, wanted: Iterable[Role]) -> Iterator[str]:
-    """Make those that are missing, and give each its rights; a sentence for each.
+    """Create the missing roles and grant each its privileges, yielding a message for each.
 
-    Raises NotHere, before any change, for one that has another password: standbys and backups may log in by it.
+    Raises ServerUnavailable, before any change, if a role already has a different password, because standbys and backups may be using it.
     """
     logins = {role: Login(role.user, read_secret(role.password_file)) for role in wanted}
     for role, login in logins.items():
@@ -100,7 +103,7 @@ def make_role(connection: psycopg.Connection, login: Login, options: LiteralStri
 
 
 def lines(wanted: Iterable[Role], database: str, addresses: Iterable[str], *, requires_tls: bool = False) -> Iterator[str]:
-    """The pg_hba.conf entries for the roles. They belong at the top of the file, because the first match counts."""
+    """Yield the pg_hba.conf entries for the roles. They belong at the top of the file, because the first match counts."""
     kind = "hostssl" if requires_tls else "host"
     for role in wanted:
         where = "replication" if "REPLICATION" in role.options else database
@@ -112,20 +115,20 @@ def _as_network(address: str) -> str:
     try:
         return f"{address}/{ip_address(address).max_prefixlen}"
     except ValueError:
-        return address  # a name, which Postgres looks up
+        return address  # a host name, which Postgres resolves
 
 
 def with_lines(before: str, wanted: Iterable[str]) -> str:
-    """The file with these lines at its top, in place of those between the marks of an earlier time."""
+    """Return the file's text with the entries at the top, between markers. The entries of an earlier run are removed."""
     start, _, rest = before.partition(f"{BEGIN}\n")
     _, is_whole, end = rest.partition(f"{END}\n")
     return "\n".join((BEGIN, *wanted, END, "")) + (start + end if is_whole else before)
 
 
 def let_in(connection: psycopg.Connection, wanted: Iterable[str]) -> str:
-    """Put the lines at the top of pg_hba.conf, in place of those of an earlier time, and have them read; a sentence.
+    """Put the entries at the top of pg_hba.conf, replacing those of an earlier run, reload Postgres and return a message.
 
-    Raises NotHere when Postgres does not take them: then the file is as it was.
+    If Postgres rejects the file, restore it and raise ServerUnavailable.
     """
     row = connection.execute("SELECT current_setting('hba_file')").fetchone()
     assert row is not None
@@ -144,7 +147,7 @@ def let_in(connection: psycopg.Connection, wanted: Iterable[str]) -> str:
 
 
 def verify_logins(connection: psycopg.Connection, wanted: Iterable[Role]) -> None:
-    """Log in to the same server with each role over TCP, as the agents will. Raises NotHere."""
+    """Log in to the same server with each role over TCP, as the agents will. Raises ServerUnavailable."""
     ((setting,),) = connection.execute("SHOW listen_addresses").fetchall()
     addresses = [address.strip() for address in setting.split(",")]
     host = "127.0.0.1" if {"*", "0.0.0.0", "localhost", "127.0.0.1", ""} & set(addresses) else addresses[0]  # noqa: S104 - only compared

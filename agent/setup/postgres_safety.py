@@ -30,7 +30,7 @@ def put_synchronous(reading: Reading, group: str, what: str) -> None:
 
 
 def put_tls(reading: Reading, group: str, connections: Mapping[str, Mapping[str, str]]) -> None:
-    """Set postgres.tls from the strictest of the connections, which are libpq parameters by place. Raises ConfigurationError."""
+    """Set postgres.tls from the strictest of the connections, given as libpq parameters by setting. Raises ConfigurationError."""
     found: dict[str, Keys] = {}
     for place, parameters in connections.items():
         mode = parameters.get("sslmode", "prefer").lower()

@@ -37,7 +37,7 @@ NOT_IMPORTED = "not imported"
 
 @dataclass(frozen=True, slots=True)
 class ThisHost:
-    """The node on which `quorate init` runs. `is_source` says that the file is taken to be this host's, unless it shows otherwise."""
+    """The node on which `quorate init` runs. If `is_source`, the file is assumed to be this host's unless it shows otherwise."""
 
     name: str
     address: str | None = None
@@ -51,7 +51,7 @@ class ThisHost:
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """A note on a setting that was not imported, or that works differently. `what` names the setting as the source does."""
+    """A note on a setting that was not imported, or that works differently. `setting` is its name in the source."""
 
     what: str
     sentence: str
@@ -88,7 +88,7 @@ class Reading:
         found[last] = value
 
     def new_entry(self, section: str, text: str, entry: Keys) -> str:
-        """Add a node, group or check, and return its name. The name is numbered if `name_of(text)` is taken."""
+        """Add a node, group or check, and return its name. The name is numbered if `to_name(text)` is taken."""
         entries = self.keys.setdefault(section, {})
         assert isinstance(entries, dict)
         if len(entries) >= MOST_ENTRIES:
@@ -102,7 +102,7 @@ class Reading:
         return name
 
     def node_at(self, host: str, name: str | None = None, *, kind: str = "node", index: int = 0) -> str:
-        """The name of the host's node, which is added if it is new. `index` selects among several nodes on the host."""
+        """Return the name of the host's node, and add the node if it is new. `index` selects among several nodes on the host."""
         nodes = self.keys.get("nodes", {})
         assert isinstance(nodes, dict)
         known = [each for each, node in nodes.items() if isinstance(node, dict) and node.get("address") == host]
@@ -123,7 +123,7 @@ class Reading:
             seen[host] += 1
 
     def put_lease(self, group: str, what: str, ttl_s: float, renew_s: float) -> None:
-        """Set the nearest lease that quorate accepts. `what` names the source's settings."""
+        """Set the nearest lease that quorate accepts. `setting` names the source's settings."""
         if ttl_s <= 0:
             raise ConfigurationError((f"{what}: expected a time greater than 0",))
         ttl = max(ttl_s, SHORTEST_TTL_S)
@@ -145,7 +145,7 @@ class Reading:
         return f"{SECRETS_FOLDER}/{name}"
 
     def password(self, name: str, password: str | None) -> Keys:
-        """The keys for a password. A reference to an environment variable stays one."""
+        """Return the keys for a password. A reference to an environment variable is kept, and any other password goes into a file."""
         if password is None:
             return {}
         if REFERENCE.fullmatch(password):
@@ -153,7 +153,7 @@ class Reading:
         return {"password_file": self.keep_secret(f"{name}.password", password)}
 
     def login(self, name: str, user: str | None, password: str | None) -> Value | None:
-        """The keys for a user and password, or None if the source has neither."""
+        """Return the keys for a user and password, or None if the source has neither."""
         keys: Keys = {"user": user} if user else {}
         return keys | self.password(name, password) or None
 
@@ -165,7 +165,10 @@ class Reading:
         self.remarks.append(Remark(what, sentence, is_warning=True))
 
     def remark_rest(self, settings: Settings, instead: Mapping[str, str], warnings: Mapping[str, str]) -> None:
-        """Report the settings that were not read. The tables match a place or its beginning; an empty sentence means nothing is lost."""
+        """Report the settings that were not read.
+
+        The tables map a path or a path prefix to a message. An empty message means that nothing is lost.
+        """
         table = {place.lower(): (sentence, each is warnings) for each in (instead, warnings) for place, sentence in each.items()}
         places: dict[tuple[str, bool], list[str]] = {}
         for place in settings.unread(table):
@@ -173,22 +176,22 @@ class Reading:
             starts = (".".join(steps[:length]) for length in range(len(steps), 0, -1))
             entry = next((table[start] for start in starts if start in table), (NOT_IMPORTED, False))
             places.setdefault(entry, []).append(settings.prefix + place)
-        self.remarks += [Remark(", ".join(each), sentence, is_warning) for (sentence, is_warning), each in places.items() if sentence]
+        self.remarks += [Remark(", ".join(paths), sentence, is_warning) for (sentence, is_warning), paths in places.items() if sentence]
 
 
 def name_of(text: str) -> str:
-    """A name as quorate.yaml takes it: lower-case letters, digits, `-` and `_`."""
+    """Convert text to a valid name for quorate.yaml: lower-case letters, digits, `-` and `_`."""
     kept = re.sub(r"[^a-z0-9_-]+", "-", text.lower()).strip("-_")
     return kept[:LONGEST_NAME].rstrip("-_") or "node"
 
 
 def name_at(host: str, kind: str = "node") -> str:
-    """A name for the node at this host, if no source has one."""
+    """Return a node name derived from the host, for a node that no source names."""
     return name_of(f"{kind}-{host}" if is_number(host) else host)
 
 
 def host_of(text: str, place: str) -> str:
-    """The text as a host name or IP address. Raises ConfigurationError."""
+    """Return the text as a host name or IP address. Raises ConfigurationError."""
     host = resolved(text, place)
     if not is_host(host):
         raise ConfigurationError((f"{place}: expected a host name or an IP address, not {clean(host, 60) or 'an empty value'}",))
@@ -196,7 +199,7 @@ def host_of(text: str, place: str) -> str:
 
 
 def host_and_port(text: str, port: int, place: str) -> tuple[str, int]:
-    """The parts of `HOST:PORT` or `[ADDRESS]:PORT`. A host alone gets the given port. Raises ConfigurationError."""
+    """Split `HOST:PORT` or `[ADDRESS]:PORT`. A host alone gets the given port. Raises ConfigurationError."""
     if matched := re.fullmatch(r"(\[[^\]]+\]|[^:]+)(?::([0-9]{1,5}))?", text):
         text = matched[1].strip("[]")
         port = int(matched[2] or port)
@@ -204,5 +207,5 @@ def host_and_port(text: str, port: int, place: str) -> tuple[str, int]:
 
 
 def with_port(host: str, port: int) -> str:
-    """`HOST:PORT`, with brackets around an IPv6 address."""
+    """Return `HOST:PORT`, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

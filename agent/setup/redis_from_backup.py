@@ -35,7 +35,7 @@ INSTEAD = "To restore a running group, use `quorate restore`"
 
 
 async def create(configuration: Configuration, group: str, node: str, request: Request, tell: Callable[[str], None]) -> str:
-    """Returns what was restored, and what to do next. Raises QuorateError."""
+    """Restore a snapshot on this member, and return a message on what was restored and what to do next. Raises QuorateError."""
     members = configuration.groups[group].members
     if node not in members:
         raise UsageError(f"{node} is not a member of {group}; run this command on one of {', '.join(members)}")
@@ -46,7 +46,8 @@ async def create(configuration: Configuration, group: str, node: str, request: R
     search = Search(request.repository, request.target_wall_s, request.backup, is_new_group=True)
     try:
         restic = restic_of(configuration, group, node)
-        instance, progress = restic.instance, progress_lines(tell)
+        instance = restic.instance
+        progress = progress_lines(tell)
         others = {name: address_of(configuration, group, name, instance.local.tls) for name in members if name != node}
         await _require_no_data(instance, others)
         key = lease_key(group)
@@ -74,7 +75,10 @@ async def create(configuration: Configuration, group: str, node: str, request: R
 
 
 async def _require_other_owner(restic: Restic) -> None:
-    """Nothing marks a copy as one. Its agents stay out of a repository because that names other members."""
+    """Raise ActionError unless every repository names other members as its owner.
+
+    Nothing else marks a group as a copy, so only that keeps its agents from writing to the original's repositories.
+    """
     for number, catalog in (await read_catalogs(restic))[0].items():
         if catalog.lineage_naming(restic.members) is not None:
             cause = "it names one of these members as its owner. Give the copy other addresses or ports"

@@ -40,24 +40,25 @@ class RunningRedis:
 
 
 def running_redis() -> tuple[RunningRedis, ...]:
-    """Each server and each Sentinel of this host."""
+    """Return the Redis servers and Sentinels on this host, sorted by port."""
     found = []
     for pid in all_pids():
         if title := TITLE.fullmatch(title_of(pid)):
             with contextlib.suppress(OSError):
-                owner, directory = Path(f"/proc/{pid}").stat().st_uid, Path(f"/proc/{pid}/cwd")
+                owner = Path(f"/proc/{pid}").stat().st_uid
+                directory = Path(f"/proc/{pid}/cwd")
                 data_dir = directory.readlink() if os.access(directory, os.X_OK) else None
                 found.append(RunningRedis(EVERYWHERE.get(title[1], title[1]), int(title[2]), bool(title[3]), owner, data_dir))
     return tuple(sorted(found, key=lambda server: server.port))
 
 
 def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
-    """A master and its replicas, or all that a Sentinel watches. Raises NotHere, also on a replica."""
+    """Import a master and its replicas, or everything that a Sentinel monitors. Raises ServerUnavailable, also for a replica."""
     password = os.environ.get(PASSWORD_VARIABLE) or None
     facts = ask(server, password)
     if not facts["config_file"]:
         raise NotHere(f"Redis on port {server.port} was started without a configuration file, which quorate needs in order to start it")
-    if server.is_sentinel:  # it writes down what it has learnt
+    if server.is_sentinel:  # Sentinel records the servers that it discovers in its configuration file
         own = address or own_address_towards(first_master(facts).get("address", "").rpartition(":")[0] or None)
         return sentinel.read(read_text(Path(facts["config_file"])), ThisHost(node, own))
     if facts["role"] != "master":
@@ -68,7 +69,7 @@ def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
     reading.put(("groups", GROUP, "engine"), "redis")
     reading.add_members(GROUP, [(own, server.port), *((each["ip"], int(each["port"])) for each in replicas)], {own: node}, "redis")
     section: Keys = {"data_dir": facts["dir"], "config_file": facts["config_file"]}
-    if Path(facts["executable"]).is_file():  # one that was found on PATH says a path that is not there
+    if Path(facts["executable"]).is_file():  # a server that was started through PATH reports a path that does not exist
         section["bin_dir"] = str(Path(facts["executable"]).parent)
     if facts["unixsocket"]:
         section["socket"] = str(Path(facts["dir"], facts["unixsocket"]))
@@ -88,7 +89,7 @@ def first_master(facts: dict[str, str]) -> dict[str, str]:
 
 
 def ask(server: RunningRedis, password: str | None) -> dict[str, str]:
-    """Return the fields of INFO and, unless this is a Sentinel, the settings dir, unixsocket and bind. Raises NotHere."""
+    """Return the fields of INFO and, unless this is a Sentinel, the settings dir, unixsocket and bind. Raises ServerUnavailable."""
     where = f"{'Sentinel' if server.is_sentinel else 'Redis'} on port {server.port}"
     try:
         return asyncio.run(asyncio.wait_for(_query(server, password), ANSWER_S))

@@ -81,7 +81,8 @@ def read(text: str, host: ThisHost) -> Reading:
     parameters = {key: value if key == "sslpassword" else resolved(value, "conninfo") for key, value in parameters.items()}
     group = reading.new_entry("groups", settings.text("cluster") or GROUP, {"engine": "postgres"})
     node = name_of(name)
-    address = next((each for key in ("host", "hostaddr") if (each := parameters.get(key, "/"))[:1] != "/"), host.source_address)
+    hosts = (parameters.get(key, "/") for key in ("host", "hostaddr"))
+    address = next((each for each in hosts if not each.startswith("/")), host.source_address)  # a path is a socket directory
     reading.put(("nodes", node), {} if address is None else {"address": host_of(address, "conninfo")})
     member: Keys = {"port": integer(parameters.get("port", str(POSTGRES_PORT)), "port of conninfo"), **_candidacy(settings, "priority")}
     for ours, theirs, file in (
@@ -103,7 +104,7 @@ def read(text: str, host: ThisHost) -> Reading:
 
 
 def _parse(text: str) -> dict[str, str]:
-    """The settings by key. As in repmgr, the last of two equal keys counts."""
+    """Return the settings by key. As in repmgr, the last of two equal keys counts."""
     found = {}
     for number, line in enumerate(map(str.strip, text.split("\n")), 1):
         if not line or line.startswith("#"):
@@ -122,7 +123,9 @@ def _parse(text: str) -> dict[str, str]:
 
 def _candidacy(settings: Settings, place: str) -> Keys:
     priority = settings.number(place, 100)
-    return {"nofailover": True} if priority <= 0 else {} if priority == 100 else {"priority": priority}
+    if priority <= 0:
+        return {"nofailover": True}
+    return {} if priority == 100 else {"priority": priority}
 
 
 def _read_failover(settings: Settings, reading: Reading, place: str, default: str) -> None:

@@ -104,7 +104,7 @@ def read(text: str, host: ThisHost) -> Reading:
         sentinels: list[Value] = [with_port(*each) for each in dict.fromkeys((*own, *master.sentinels))]
         reading.put(("groups", group, "sentinel"), {"sentinels": sentinels, "master": name, **section})
         user, password = (file.logins.get((f"sentinel auth-{key}", name)) for key in ("user", "pass"))
-        with contextlib.suppress(ConfigurationError):  # a placeholder costs only the checks
+        with contextlib.suppress(ConfigurationError):  # a placeholder here only means that no checks are generated
             reading.redis_access[group] = ({"user": user} if user else {}) | reading.password(f"{group}-redis", password or None)
             if password:
                 reading.put(("groups", group, "sentinel", "redis"), dict(reading.redis_access[group]))
@@ -139,7 +139,10 @@ def _own_address(settings: Settings, host: ThisHost) -> str | None:
 
 
 def _login(file: _File, settings: Settings, reading: Reading) -> Keys:
-    """The default user's credentials if they work, then those with which the Sentinels log in to each other, then any other user's."""
+    """Return the keys for logging in to the Sentinels.
+
+    The default user is preferred, then the user with which the Sentinels log in to each other, then any other user.
+    """
     passwords = {
         user: next((rule[1:] for rule in reversed(rules) if rule.startswith(">")), None)
         for user, rules in file.users.items()

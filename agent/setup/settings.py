@@ -16,9 +16,9 @@ _Steps = tuple[str, ...]
 
 
 class Settings:
-    """A tree of mappings, lists and text. A place is a dotted path, as in `postgresql.listen`, and matches in any letter case.
+    """A tree of mappings, lists and text. A path is dotted, as in `postgresql.listen`, and matches in any letter case.
 
-    The accessors raise ConfigurationError for a value of the wrong type and for a placeholder. `prefix` precedes places in messages.
+    The accessors raise ConfigurationError for a value of the wrong type and for a placeholder. `prefix` precedes paths in messages.
     """
 
     def __init__(self, tree: Mapping[str, Tree], prefix: str = "") -> None:
@@ -27,11 +27,11 @@ class Settings:
         self._used: set[_Steps] = set()
 
     def has(self, place: str) -> bool:
-        """Whether the place has a value. This does not count as reading it."""
+        """Return whether the path has a value. This does not count as reading it."""
         return self._find(place) is not None
 
     def get(self, place: str) -> Tree:
-        """The value, or None. It counts as read, with everything below it."""
+        """Return the value, or None. It counts as read, with everything below it."""
         if (found := self._find(place)) is not None:
             self._used.add(_steps(place))
         return found
@@ -43,51 +43,51 @@ class Settings:
         return found
 
     def section(self, place: str) -> dict[str, Tree]:
-        """The mapping at the place, which is empty if there is none."""
+        """Return the mapping at the path, or an empty one if there is none."""
         found = self.get(place) or {}
         if not isinstance(found, dict):
             raise self.error(place, "expected keys and values")
         return found
 
     def verbatim(self, place: str) -> str | None:
-        """The text as it is written, for values that may contain a password."""
+        """Return the text exactly as written, for values that may contain a password."""
         found = self.get(place)
         if isinstance(found, (dict, list)):
             raise self.error(place, "expected a single value; if it is a placeholder, render the template first")
         return None if found in (None, "") else str(found)
 
     def text(self, place: str) -> str | None:
-        """The text, or None if it is missing or empty."""
+        """Return the text with variables expanded, or None if it is missing or empty."""
         return resolved(self.verbatim(place) or "", self.prefix + place).strip() or None
 
     def texts(self, place: str) -> tuple[str, ...]:
-        """The items of a text that are separated by commas, semicolons or whitespace."""
+        """Return the items of a text that are separated by commas, semicolons or whitespace."""
         return tuple(re.findall(r"[^\s,;]+", self.text(place) or ""))
 
     def flag(self, place: str) -> bool | None:
-        """The boolean, or None if it is missing."""
+        """Return the boolean, or None if it is missing."""
         text = self.text(place)
         if text is not None and text.lower() not in (*ON, *OFF):
             raise self.error(place, f"expected true or false, not {clean(text, 40)}")
         return None if text is None else text.lower() in ON
 
     def number(self, place: str, default: int) -> int:
-        """The integer, or the default if it is missing."""
+        """Return the integer, or the default if it is missing."""
         text = self.text(place)
         return default if text is None else integer(text, self.prefix + place)
 
     def error(self, place: str, sentence: str) -> ConfigurationError:
-        """The error to raise for the value at the place."""
+        """Return the error to raise for the value at the path."""
         return ConfigurationError((f"{self.prefix}{place}: {sentence}",))
 
     def skip_if_off(self, *places: str) -> None:
-        """Count these as read if they are false, because then nothing is lost."""
+        """Count these settings as read if they are false, because then nothing is lost."""
         for place in places:
             if isinstance(found := self._find(place), str) and found.lower() in OFF:
                 self.get(place)
 
     def unread(self, known: Collection[str] = ()) -> Iterator[str]:
-        """The places that were not read. A mapping is one place, unless a part of it was read or is among the `known` places."""
+        """Yield the paths that were not read. A mapping counts as one path, unless a part of it was read or is among `known_paths`."""
         split = {steps[:length] for steps in (*self._used, *map(_steps, known)) for length in range(len(steps))}
         return self._unread(self._tree, (), split | {()})
 
@@ -103,7 +103,7 @@ class Settings:
 
 
 def integer(text: str, place: str) -> int:
-    """The text as an integer. Raises ConfigurationError."""
+    """Parse the text as an integer. Raises ConfigurationError."""
     text = resolved(text, place)
     if not re.fullmatch(r"[-+]?[0-9]{1,18}", text):
         raise ConfigurationError((f"{place}: expected an integer, not {clean(text, 40) or 'an empty value'}",))

@@ -24,7 +24,7 @@ UNDECODABLE = "\ufffd"
 
 
 def read(path: Path, host: ThisHost) -> dict[str, Reading]:
-    """The file's readings by source: one, or one for each service of a Compose file. Raises ConfigurationError with one line."""
+    """Import a file and return the results by source: one, or one for each service of a Compose file. Raises ConfigurationError."""
     text = re.sub(r"\r+\n?", "\n", read_text(path, errors="replace").removeprefix("\ufeff"))
     try:
         if "\0" in text:
@@ -45,7 +45,7 @@ def read(path: Path, host: ThisHost) -> dict[str, Reading]:
 
 
 def _undecodable(text: str) -> str:
-    """Comments may be in any encoding, but values may not."""
+    """Return the message for a value that is not valid UTF-8. Comments are skipped, because they may be in any encoding."""
     lines = (number for number, line in enumerate(text.split("\n"), 1) if UNDECODABLE in without_comment(line, "#!"))
     number = next(lines, None)
     return f"line {number}: invalid UTF-8; save the file as UTF-8" if number else "an escape sequence in a value is not valid UTF-8"

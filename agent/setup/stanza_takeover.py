@@ -1,4 +1,4 @@
-"""`create --from-backup` continues a group's stanza, so it makes sure that the group is really lost."""
+"""Takes over a stanza for `create --from-backup`, after verifying that the group which used it is really lost."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ class Takeover:
         self._written_wall_s = 0.0
 
     async def begin(self, *, is_known_lost: bool) -> None:
-        """Watch the stanza until it has been silent for long enough. The owner need not wait if its coordinator shows the loss."""
+        """Watch the stanza until nothing has been written to it for long enough.
+
+        Its owner need not wait if the coordinator shows the loss.
+        """
         self._repositories = await readable_repositories(self._stanza)
         self._written_wall_s = await last_write_wall_s(self._stanza, self._repositories)
         if is_known_lost and await self._other_owner() is None:
@@ -42,6 +45,7 @@ class Takeover:
             await self.confirm()
 
     async def confirm(self) -> None:
+        """Raise ActionError if the stanza has been written to since `begin`."""
         if await last_write_wall_s(self._stanza, self._repositories) > self._written_wall_s:
             owner = await self._other_owner()
             raise ActionError(
@@ -50,7 +54,7 @@ class Takeover:
             )
 
     async def complete(self) -> None:
-        """A repository that fails now must not fail the recovery."""
+        """Write this group's claim to each repository. A failure is only a warning, because it must not fail the recovery."""
         for repository in self._repositories:
             try:
                 await write_claim(self._stanza, repository.number, replace(self._own, wall_s=self._clock.wall_s()))

@@ -20,7 +20,7 @@ _QUOTED = re.compile(r"""[^\S\n]*+(?:'([^']*+)'|"((?:\\.|[^"\\])*+)")[^\S\n]*+(?
 
 
 def read_file(text: str, reading: Reading) -> dict[str, str]:
-    """The variables of an environment file, as Compose and shells read them. Raises ConfigurationError with one line."""
+    """Return the variables of an environment file, as Compose and shells read them. Raises ConfigurationError with one line."""
     variables: dict[str, str] = {}
     known = ChainMap[str, str]({}, dict(os.environ))
     position = 0
@@ -45,18 +45,20 @@ def read_file(text: str, reading: Reading) -> dict[str, str]:
                 known[name] = value
         elif (line := text[position:end].strip()) and not line.startswith("#"):
             reading.warn(f"line {number}", "ignored, because it is not NAME=VALUE")
-        position, number = end, number + text.count("\n", position, end)
+        number += text.count("\n", position, end)
+        position = end
     return variables
 
 
 def read_compose(tree: Mapping[str, Tree]) -> Iterator[tuple[str, dict[str, str], Reading]]:
-    """The name, the variables and the remarks of each service. Raises ConfigurationError with one line."""
+    """Yield the name, the variables and the remarks of each service. Raises ConfigurationError with one line."""
     for name, definition in Settings(tree).section("services").items():
         service = Settings(definition if isinstance(definition, dict) else {})
         reading = Reading()
         written = service.get("environment")
         if isinstance(written, list):
-            written = {key: value for each in written if isinstance(each, str) for key, _, value in [each.partition("=")]}
+            assignments = (each.partition("=") for each in written if isinstance(each, str))
+            written = {key: value for key, _, value in assignments}
         variables = {}
         for key, value in written.items() if isinstance(written, dict) else ():
             if isinstance(value, str):
@@ -76,7 +78,7 @@ def refuse_templates(variables: Mapping[str, str]) -> None:
 
 
 def _expanded(reading: Reading, name: str, value: str, known: Mapping[str, str]) -> str:
-    """The value with `${NAME}` and `$$` replaced. It stays as written if a variable is not set, so that its reader can name it."""
+    """Return the value with `${NAME}` and `$$` replaced. If a variable is not set, it is unchanged, so that a later error can name it."""
     with contextlib.suppress(ValueError):
         if len(value) <= LONGEST_VALUE and len(expanded := expand(value, known)) <= LONGEST_VALUE:
             _literal(reading, name, REFERENCE.sub("", value.replace("$$", "")))
@@ -85,7 +87,7 @@ def _expanded(reading: Reading, name: str, value: str, known: Mapping[str, str])
 
 
 def _literal(reading: Reading, name: str, value: str) -> str:
-    """The value as written. `docker run --env-file` keeps a dollar sign, and other readers do not."""
+    """Return the value unchanged, with a warning if it is a secret that contains `$`, which only `docker run --env-file` keeps."""
     if "$" in value and is_secret_key(name) and not REFERENCE.fullmatch(value):
         reading.warn(name, "the `$` in this value is kept, though Compose and shells would expand it; check the password if it is used")
     return value

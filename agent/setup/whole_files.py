@@ -20,7 +20,7 @@ class NotWritten(QuorateError):
 
 
 def put_whole(path: Path, text: str, *, mode: int = 0o600, keeps_copy: bool = True) -> Path | None:
-    """Have `text` at `path`, with the owner and the mode that the file had; where the earlier text is now. Raises NotWritten."""
+    """Replace the file atomically, keeping its owner and mode. Return the path of the backup, if one was made. Raises FileWriteError."""
     copy = None
     try:
         path.parent.mkdir(mode=0o755 if mode & 0o004 else 0o750, parents=True, exist_ok=True)
@@ -30,7 +30,8 @@ def put_whole(path: Path, text: str, *, mode: int = 0o600, keeps_copy: bool = Tr
         if before is None:
             like = path.parent.stat()
         else:
-            like, mode = before, stat.S_IMODE(before.st_mode)
+            like = before
+            mode = stat.S_IMODE(before.st_mode)
             if keeps_copy:
                 copy = _free_name(path)
                 replace_file(copy, path.read_bytes(), like, mode)
@@ -41,12 +42,12 @@ def put_whole(path: Path, text: str, *, mode: int = 0o600, keeps_copy: bool = Tr
 
 
 def has_text(path: Path, text: str) -> bool:
-    """Whether `path` is a readable file with exactly this content."""
+    """Return whether `path` is a readable file with exactly this content."""
     return os.access(path, os.R_OK) and path.is_file() and path.read_bytes() == text.encode()
 
 
 def put_file(path: Path, text: str, mode: int) -> str:
-    """Write the file unless it is up to date, and return a message for the user. Raises NotWritten."""
+    """Write the file unless it is up to date, and return a message for the user. Raises FileWriteError."""
     if has_text(path, text):
         return f"{path} is unchanged"
     copy = put_whole(path, text, mode=mode)
@@ -56,11 +57,12 @@ def put_file(path: Path, text: str, mode: int) -> str:
 
 
 def _free_name(path: Path) -> Path:
-    return next(free for number in range(1, MOST_COPIES) if not (free := path.with_name(f"{path.name}.{number}")).exists())
+    candidates = (path.with_name(f"{path.name}.{number}") for number in range(1, MOST_COPIES))
+    return next(candidate for candidate in candidates if not candidate.exists())
 
 
 def owned_by(uid: int | None, paths: Iterable[Path]) -> None:
-    """What root makes is the agent's, which runs as the database's user. None: nobody knows who that is."""
+    """When run as root, give the files to the agent's user, which is the database's. Do nothing if `uid` is unknown (None)."""
     if uid is not None and os.geteuid() == 0:
         for path in paths:
             give_path(path, uid, pwd.getpwuid(uid).pw_gid)

@@ -1,4 +1,4 @@
-"""Splits configuration lines into words as Redis and keepalived do: whitespace separates, quotes group, and a backslash escapes."""
+"""Splits configuration lines into tokens as Redis and keepalived do: whitespace separates, quotes group, and a backslash escapes."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ _CONTROLS = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"a": b"\a", b"b": b"\b"}
 
 
 def words_of(line: str) -> list[str]:
-    """The words of a line. A quotation mark counts only at the start of a word, because passwords may contain one. Raises ValueError."""
+    """Split a line into tokens. A quote counts only at the start of a token, because passwords may contain one. Raises ValueError."""
     return [unquoted(found[0]) for found in _WORD.finditer(line)]
 
 
 def unquoted(word: str) -> str:
-    """The word without its quotes and escapes. Bytes that are not UTF-8 become U+FFFD. Raises ValueError if the quote is not closed."""
+    """Return the token without its quotes and escapes. Bytes that are not UTF-8 become U+FFFD. Raises ValueError for an open quote."""
     if word[0] not in "\"'":
         return word
     if not re.fullmatch(QUOTED, word):
@@ -28,7 +28,7 @@ def unquoted(word: str) -> str:
 
 
 def without_comment(line: str, signs: str) -> str:
-    """The line up to its comment, which begins with one of the signs, at the start or after whitespace, and outside quotes."""
+    """Return the line without its comment, which begins with one of the characters, outside quotes, at the start or after whitespace."""
     quote = ""
     for at, character in enumerate(line):
         if quote:

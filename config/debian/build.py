@@ -21,7 +21,7 @@ from config.debian.pages import completion, manual
 ROOT = Path(__file__).resolve().parents[2]
 SOURCES = frozenset({"agent", "checks", "actions", "alerts", "grafana", "config", "pyproject.toml", "setup.py", "README.md", "LICENSE"})
 PYTHONS = ("3.11", "3.12", "3.13")
-"""Debian 12, Ubuntu 24.04, Debian 13."""
+"""The Python versions of Debian 12, Ubuntu 24.04 and Debian 13."""
 EXTRAS = "net,dns,route53,notify"
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 GLIBCS = ("2_28", "2_17")
@@ -36,7 +36,7 @@ sys.exit(main())
 
 
 def main() -> int:
-    """Build it; where it is."""
+    """Build the package and print its path."""
     parser = argparse.ArgumentParser(prog="make package", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--output", type=Path, default=ROOT / "build")
     parser.add_argument("--pythons", default=" ".join(PYTHONS), help="Python versions, separated by spaces")
@@ -60,10 +60,10 @@ def main() -> int:
 
 
 def _fill_environment(place: Path, scratch: Path, pythons: tuple[str, ...], machine: str) -> None:
-    """The program and its libraries, from wheels alone: nothing is compiled, and no Python of these versions has to be here."""
+    """Install quorate and its libraries from wheels only, so that nothing is compiled and the target Python versions are not needed."""
     wheels = scratch / "wheels"
     pip = (sys.executable, "-m", "pip", "--disable-pip-version-check", "-q")
-    source = scratch / "source"  # setuptools writes beside what it builds
+    source = scratch / "source"  # setuptools writes into the source tree
     shutil.copytree(ROOT, source, ignore=lambda folder, names: [each for each in names if Path(folder) == ROOT and each not in SOURCES])
     _said(*pip, "wheel", "--no-deps", "-w", str(wheels), str(source))
     wheel = next(wheels.glob("quorate-*.whl"))
@@ -73,7 +73,7 @@ def _fill_environment(place: Path, scratch: Path, pythons: tuple[str, ...], mach
         which = (*platforms, f"--python-version={python}", "--implementation=cp", "--only-binary=:all:")
         locked = ("--constraint", str(ROOT / "requirements.lock"))
         _said(*pip, "install", *which, *locked, "--no-compile", "--target", str(target), f"quorate[{EXTRAS}] @ {wheel.as_uri()}")
-        shutil.rmtree(target / "bin", ignore_errors=True)  # with the builder's Python in their first line
+        shutil.rmtree(target / "bin", ignore_errors=True)  # these scripts name the builder's Python in their shebang line
     _share(place / "lib")
     (place / "bin").mkdir()
     (place / "bin/python3").symlink_to("/usr/bin/python3")
@@ -83,7 +83,7 @@ def _fill_environment(place: Path, scratch: Path, pythons: tuple[str, ...], mach
 
 
 def _share(libraries: Path) -> None:
-    """Most files are the same for each Python: they are there once, under several names."""
+    """Replace identical files with hard links, because most files are the same for every Python version."""
     seen: dict[bytes, Path] = {}
     for path in sorted(libraries.rglob("*")):
         if path.is_file():
@@ -94,7 +94,7 @@ def _share(libraries: Path) -> None:
 
 
 def _place_files(tree: Path) -> None:
-    """What belongs elsewhere on a Debian host."""
+    """Add the files outside /opt/quorate: systemd units, logrotate configuration, bash completion and documentation."""
     program = tree / "usr/bin/quorate"
     program.parent.mkdir(parents=True)
     program.symlink_to("/opt/quorate/bin/quorate")
@@ -139,7 +139,7 @@ def _put(path: Path, text: str) -> None:
 
 
 def _said(*command: str) -> str:
-    """What a program printed; its complaint and the end of this one when it failed."""
+    """Run a command and return its standard output. If it fails, exit with its error output."""
     try:
         done = subprocess.run(command, check=False, capture_output=True, text=True, env=os.environ | {"LC_ALL": "C"})
     except FileNotFoundError:

@@ -16,7 +16,7 @@ FILES = {
 
 
 def manual(version: str) -> str:
-    """quorate(1)."""
+    """Return the manual page quorate(1) as roff source."""
     root = whole_command()
     lines = [
         f'.TH QUORATE 1 "" "quorate {version}"',
@@ -37,13 +37,14 @@ def manual(version: str) -> str:
 
 
 def completion() -> str:
-    """For bash. It knows the words by heart: asking the program would take a second at each key."""
+    """Return the bash completion script. It lists all commands and options, because running quorate would take a second each time."""
     commands = list(_commands(whole_command()))
     following: dict[str, list[str]] = {}
     for words, _ in commands:
         for place, word in enumerate(words):
             names = following.setdefault(" ".join(words[:place]), [])
-            names += [] if word in names else [word]
+            if word not in names:
+                names.append(word)
     rows = [f"""        "{before}") words="{" ".join(names)}" ;;""" for before, names in following.items()]
     for words, command in commands:
         options = [option for each in command.params for option in each.opts if option.startswith("--")]
@@ -60,7 +61,7 @@ complete -o default -F _quorate quorate
 
 
 def _commands(root: Any) -> Iterator[tuple[tuple[str, ...], Any]]:
-    """Each command with its words, in the order of the help."""
+    """Yield each command with the names that invoke it, in the order of the help text."""
     for name, command in root.commands.items():
         if inner := getattr(command, "commands", None):
             yield from (((name, word), each) for word, each in inner.items())
@@ -69,6 +70,6 @@ def _commands(root: Any) -> Iterator[tuple[tuple[str, ...], Any]]:
 
 
 def _plain(text: str | None) -> str:
-    """The first paragraph, as roff takes it."""
+    """Return the first paragraph, escaped for roff."""
     paragraph = " ".join((text or "").split("\n\n")[0].split())
     return paragraph.replace("\\", "\\\\").replace("-", "\\-").removeprefix(".").removeprefix("'")

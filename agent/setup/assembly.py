@@ -171,7 +171,7 @@ def _add_nodes(draft: Draft, wishes: InitOptions) -> None:
 
 
 def _apply_answers(draft: Draft, answers: Keys) -> None:
-    """A key that the answers set for a whole group also replaces the detected values of its members."""
+    """Merge the answers into the draft. A key that they set for a whole group also replaces the detected values of its members."""
     for name, group in draft.groups().items():
         for key in below(below(answers, "groups").get(name, {}).copy(), str(group["engine"])):
             for member in below(group, "members").values():

@@ -164,7 +164,7 @@ class Draft:
         return below(self.keys, "nodes")
 
     def call(self, address: str, name: str, keep: Collection[str] = ()) -> None:
-        """Rename the only node at this address, unless it is one of those to `keep`."""
+        """Rename the only node at this address, unless its name is in `keep`."""
         old = _only_node_by_address(self.keys).get(address, name)
         if old not in keep:
             _rename_node(self.keys, old, name)

@@ -93,7 +93,7 @@ def read(text: str, host: ThisHost, file_name: str) -> Reading:
 
 
 def _refuse_preprocessing(file: Block) -> None:
-    """Conditional lines, parameters and loops make one file serve several hosts, so it is a template."""
+    """Raise ConfigurationError for conditional lines, parameters and loops, which make the file a template for several hosts."""
     for top in file.inside:
         for line in top.walk() if top.keyword in IN_FILE else [top]:
             if line.keyword.startswith(("@", "$", "~")):

@@ -14,7 +14,7 @@ if not __package__:
 
 
 def main() -> int:
-    """Run the command line; its exit code."""
+    """Run the command line and return its exit code."""
     argv = sys.argv[1:]
     if argv[:1] == ["watchdog"]:
         from agent.watchdog.watchdog import main as watchdog  # noqa: PLC0415 - see above
@@ -30,7 +30,7 @@ def main() -> int:
     if argv == ["--version"]:
         from agent import __version__  # noqa: PLC0415 - see above
 
-        print(f"quorate {__version__}")  # noqa: T201 - without a second of imports
+        print(f"quorate {__version__}")  # noqa: T201 - avoids a second of imports
         return 0
     if argv[:1] == ["agent"]:
         from agent.cli.agent_start import start  # noqa: PLC0415 - see above

@@ -79,13 +79,19 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 
 THREADS_YIELD_S = 0.0002
-"""After so long a thread that computes lets the event loop go on. It asks for that after each call to the system: at Python's 5 ms a
-renewal that has to send and hear a dozen things beside a reload, among hundreds of clients, would take seconds."""
+"""The thread switch interval: how long a busy thread may keep the event loop waiting for the GIL.
+
+The event loop needs the GIL again after each system call. With Python's default of 5 ms, a lease renewal that takes a dozen sends and
+receives would last seconds during a reload with hundreds of clients connected.
+"""
 STOP_COMMANDS_S = 2.0
 """How long a stopping agent waits for its running command."""
 CLOSE_SESSIONS_S = 0.3
 CONNECTS = 2
-"""Tries to find the watchdog at the start. What it holds is the lease of the life before; without it a healthy primary seems astray."""
+"""How often to try to connect to the watchdog at startup.
+
+The watchdog has the lease deadline of the previous agent process. Without it, a healthy primary appears to be running without a lease.
+"""
 WATCHDOG_RETRY_S = 0.2
 SUPERVISION_S = 0.5
 FIRST_RENEWAL_S = 1.0
@@ -96,7 +102,7 @@ BEGIN_ANEW = 75
 
 
 def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[], None]) -> int:
-    """The command `quorate agent`. Returns the exit code, and raises QuorateError for a problem that the user has to fix.
+    """Run `quorate agent` and return its exit code. Raise QuorateError for a problem that the user has to fix.
 
     `on_started` is called once everything is loaded and running.
     """
@@ -105,8 +111,8 @@ def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[
     configure_logging()
     code = asyncio.run(App(configuration_path, node).run(on_started))
     if code == BEGIN_ANEW:
-        signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another reload must not end the new process before it has its handler
-        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - its own arguments
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another SIGHUP must not kill the new process before it installs its handler
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - re-executes the agent with the same arguments
     return code
 
 
@@ -124,7 +130,7 @@ class App:
         self._services: Services | None = None
 
     async def run(self, on_started: Callable[[], None]) -> int:
-        """Start, stay, stop."""
+        """Start the agent, run until it is asked to stop, and return the exit code or `RESTART_REQUIRED`."""
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._stop_for_good)
@@ -136,7 +142,7 @@ class App:
         if not is_in_a_group(configuration, node) and any(is_plugin(entry.type) for entry in configuration.checks.values()):
             configuration = load(self._path, self._environment)
         parts = await self._build(seen_from(configuration, node), node)
-        gc.freeze()  # what is there by now stays; to look through it again takes 100 ms, in which no renewal goes out
+        gc.freeze()  # these objects are permanent, and scanning them would block lease renewals for 100 ms
         gc.enable()
         try:
             await self._start_groups(parts)
@@ -160,7 +166,7 @@ class App:
         self._begins_anew = False
         self._stopping.set()
 
-    # ------------------------------------------------------------------ building
+    # ------------------------------------------------------------------ construction
 
     async def _build(self, configuration: Configuration, node: str) -> Parts:
         clock = SystemClock()
@@ -272,7 +278,7 @@ class App:
             tools.vips = Vips(routes, parts.clock, loop.vips_changed)
         return loop
 
-    # ------------------------------------------------------------------ living
+    # ------------------------------------------------------------------ running
 
     async def _start_groups(self, parts: Parts) -> None:
         """Start the control loops, and wait until they have renewed the leases that this node held before the restart."""
@@ -284,15 +290,16 @@ class App:
                 with contextlib.suppress(WatchdogError):
                     await parts.watchdog.connect(spawn=may_start_watchdog(self._environment))
                     break
-        inherited = await asyncio.gather(*(self._start_group(loop) for loop in parts.groups.values()))  # none waits for another's service
-        with contextlib.suppress(StorageError):  # on a full disk they are dropped by a later life
+        # No group waits for another's service.
+        inherited = await asyncio.gather(*(self._start_group(loop) for loop in parts.groups.values()))
+        with contextlib.suppress(StorageError):  # if the disk is full, they are dropped at a later start
             await self._drop(parts, cut_short)
         for sentinel in parts.sentinel_groups.values():
             await sentinel.start()
         await asyncio.gather(*map(self._await_first_renewal, parts.groups.values(), inherited))
 
     async def _start_group(self, loop: GroupLoop) -> Instant | None:
-        """Returns the deadline that the watchdog is counting down to, if any."""
+        """Start a group's control loop, and return the deadline that the watchdog is counting down to, if any."""
         knowledge = loop.tools.knowledge
         before = await loop.tools.remembered.note_shared(knowledge.group.shared)
         knowledge.shared_before = (before,) if before else ()
@@ -315,7 +322,10 @@ class App:
             await asyncio.sleep(FIRST_RENEWAL_POLL_S)
 
     async def _drop(self, parts: Parts, cut_short: tuple[JournalEntry, ...]) -> None:
-        """What an earlier life left in the journal is not resumed: the core decides anew from what it sees, which finishes or undoes it."""
+        """Close the journal entries of the commands that a previous agent process left unfinished.
+
+        They are not resumed. The decision core evaluates the current state, which either completes or undoes their work.
+        """
         for entry in cut_short:
             begun = entry.begun
             last = entry.steps[-1] if entry.steps else "begin"
@@ -327,7 +337,10 @@ class App:
             parts.audit.note(EventKind.COMMAND_FAILED, begun.group, begun.epoch, sentence)
 
     async def _stay(self, parts: Parts, services: Services) -> int:
-        """Until told to stop, or until a loop has ended by a bug: then the supervisor starts the agent anew."""
+        """Run until a stop is requested or a control loop fails, and return the exit code.
+
+        A loop fails only because of a bug. The service manager then restarts the agent.
+        """
         reloading = asyncio.create_task(self._reload_loop(services), name="reload")
         try:
             return await self._supervise(parts, reloading)
@@ -355,7 +368,7 @@ class App:
         return 0
 
     async def _find_watchdog(self, parts: Parts) -> None:
-        """Connect to the watchdog again, or start one. What an earlier one held is void."""
+        """Reconnect to the watchdog, or start one. The deadlines that a previous watchdog held are no longer valid."""
         assert parts.watchdog is not None
         try:
             await parts.watchdog.connect(spawn=may_start_watchdog(self._environment))
@@ -375,7 +388,7 @@ class App:
             loop.wake()
 
     async def _reload_loop(self, services: Services) -> None:
-        """Runs beside the supervision, because the file may be long and its disk slow."""
+        """Reload the configuration on request. This is a separate task, because a large file or a slow disk must not delay supervision."""
         reader = services.file_reader(self._path, self._environment)
         try:
             while True:
@@ -388,10 +401,10 @@ class App:
             reader.close()
 
     async def _stop(self, parts: Parts) -> None:
-        """Keep lease and session as they are; say what happens if nobody comes back."""
+        """Stop all components, keeping each held lease and its session, and log what will happen if the agent is not restarted."""
         if self._services is not None:
             await self._services.stop()
-        for leads in (False, True):  # a lease here has to last until the next agent renews it
+        for leads in (False, True):  # leaders stop last, because their leases must last until the next agent renews them
             loops = [loop for loop in parts.groups.values() if (loop.tools.knowledge.tenure is not None) is leads]
             await asyncio.gather(*(loop.stop(STOP_COMMANDS_S) for loop in loops))
         for sentinel in parts.sentinel_groups.values():
@@ -401,7 +414,7 @@ class App:
             parts.watchdog.on_death = None
             await parts.watchdog.close()
         idle = [(loop.tools.coordinator, loop.tools.knowledge.session) for name, loop in parts.groups.items() if last_words[name] is None]
-        with contextlib.suppress(TimeoutError):  # they end by themselves, too
+        with contextlib.suppress(TimeoutError):  # the sessions also expire by themselves
             async with asyncio.timeout(CLOSE_SESSIONS_S):
                 closing = [coordinator.close_session(session) for coordinator, session in idle if session is not None]
                 await asyncio.gather(*closing, return_exceptions=True)

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 TIMEOUT_S = 5.0
 POLL_S = 0.2
 INTENT_S = 120.0
-"""Longer than the rules let a request wait."""
+"""How long to wait for the outcome of an operator request. It is longer than the rules let a request stay pending."""
 CHANGING = frozenset(
     {
         *(Situation.PAUSED, Situation.PROMOTING, Situation.CRASHED, Situation.HUNG, Situation.UNFENCED, Situation.STEPPING_DOWN),
@@ -48,11 +48,11 @@ CHANGING = frozenset(
         Situation.RECOVERING,
     }
 )
-"""A group in one of these is paused, or about to change its leader."""
+"""A group in one of these states is paused, or about to change its leader."""
 
 
 class Groups:
-    """The groups that this node knows. Both mappings may yet be filled. `followed`: those that Sentinel fails over."""
+    """The groups that this node belongs to. Both mappings may be filled after construction."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class Groups:
         self._sentinel_groups = sentinel_groups
 
     def busy(self, node: str) -> str:
-        """Why a group of the node must not be disturbed now; empty: nothing speaks against it."""
+        """Return why one of the node's groups must not be disturbed now, or an empty string if there is no such reason."""
         for name, loop in self._loops.items():
             decision = loop.decision
             view = loop.view
@@ -82,32 +82,35 @@ class Groups:
         return next((f"Sentinel is failing over group {name}" for name in changing), "")
 
     def has(self, group: str) -> bool:
-        """Whether this node is a member or a witness of the group."""
+        """Return whether this node is a member or a witness of the group."""
         return group in self._loops or group in self._sentinel_groups
 
     def coordinator_of(self, group: str) -> Coordinator:
-        """The coordinator that has the group's keys. It follows the group to another site."""
+        """Return the coordinator that has the group's keys. It changes when the group moves to another site."""
         return self._loops[group].tools.coordinator if group in self._loops else self._coordinator
 
     def active_site(self, group: str) -> str | None:
-        """None unless each of the group's two sites has its own coordinator."""
+        """Return the group's active site, or None unless the group has two sites with a coordinator each."""
         return self._loops[group].tools.knowledge.group.active_site if group in self._loops else None
 
     async def history(self, group: str) -> tuple[HistoryEntry, ...]:
-        """With two sites, each coordinator has the epochs in which its site was active. One that is unreachable is left out."""
+        """Return the group's leadership history, oldest first.
+
+        With two sites, each coordinator has the epochs in which its site was active. An unreachable coordinator is left out.
+        """
         coordinators = self._reachable_coordinators(group)
         found = await asyncio.gather(*(read_history(each, group, TIMEOUT_S) for each in coordinators))
         return tuple(sorted(chain(*found), key=lambda entry: (entry.epoch, entry.ended_wall_s)))
 
     def _reachable_coordinators(self, group: str) -> tuple[Coordinator, ...]:
-        """At least one, so that its error is reported."""
+        """Return the group's reachable coordinators. If there is none, return the active one, so that its error is reported."""
         loop = self._loops.get(group)
         if loop is None or not sites.is_reachable(view := loop.fresh_view(), now := self._clock.now()):
             return (self.coordinator_of(group),)
         return loop.tools.coordinators[0 if sites.has_answered(view.coordination, view.group, now) else 1 :]
 
     def open_job(self, group: str) -> JobMarker | None:
-        """A job stays in the site in which it began, which may be the standby site by now."""
+        """Return the marker of the group's open job, if any. A job stays in the site where it began, which may now be the standby site."""
         knowledge = self._loops[group].tools.knowledge
         view = self._loops[group].view
         readings = [knowledge.reading]
@@ -116,13 +119,13 @@ class Groups:
         return next(filter(None, (marker_in(group, reading.entries) for reading in readings if reading is not None)), None)
 
     def is_primary_here(self, group: str, *, or_unresponsive: bool = False) -> bool:
-        """Whether this node holds the group's lease and runs its primary."""
+        """Return whether this node holds the group's lease and runs its primary."""
         view = self._loops[group].view if group in self._loops else None
         states = (ServiceState.PRIMARY, *((ServiceState.HUNG, ServiceState.UNKNOWN) if or_unresponsive else ()))
         return view is not None and view.tenure is not None and view.service.state in states
 
     def led_by(self, node: str) -> tuple[str, ...]:
-        """The groups that the node leads, as far as this one can tell."""
+        """Return the groups that the node leads, according to this node's view."""
         return tuple(sorted(self._led_by(node)))
 
     def _led_by(self, node: str) -> Iterator[str]:
@@ -133,7 +136,7 @@ class Groups:
         yield from (name for name, loop in self._sentinel_groups.items() if loop.verdict.leader == node)
 
     async def switch_over(self, group: str, node: str) -> str:
-        """Switch over if `node` leads, and return the verified result. Raises CoordinationRefused if any group fails."""
+        """Switch over if `node` is the leader, and return the verified result. Raise CoordinationRefused if any group fails."""
         led = self.led_by(node)
         wanted = led if group == ALL else (group,)
         if not wanted:
@@ -159,7 +162,7 @@ class Groups:
         return True, f"switched over {group}: {intent.sentence}"
 
     async def verify_clients(self, group: str, former_leader: str | None = None) -> str:
-        """Wait until clients can use the group, with another leader than `former_leader`, and return the problem that remains.
+        """Wait until clients can use the group with a leader other than `former_leader`, and return the problem that remains, if any.
 
         A Sentinel switchover verifies itself.
         """
@@ -183,7 +186,7 @@ class Groups:
         return group in self._sentinel_groups or (loop is not None and loop.view is not None and loop.view.lease.record is not None)
 
     async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str:
-        """Store a wish, or hand it to a Sentinel; its identity. It speaks of the epoch that this node sees now."""
+        """Store an operator request, or pass it to Sentinel, and return its ID. It applies to the epoch that this node sees now."""
         if group in self._sentinel_groups:
             return await self._sentinel_groups[group].submit(kind, node, who, why)
         loop = self._loops.get(group)
@@ -203,7 +206,7 @@ class Groups:
         return None if entry is None else decode(StoredIntent, entry.value)
 
     async def outcome_of(self, group: str, identity: str, waiting: Callable[[], None] = lambda: None) -> StoredIntent:
-        """Poll until a request has finished, calling `waiting` each time. Raises CoordinationRefused if it is lost or takes too long."""
+        """Poll until a request has finished, calling `on_poll` each time. Raise CoordinationRefused if it is lost or takes too long."""
         for _ in range(round(INTENT_S / POLL_S)):
             try:
                 intent = await self.intent(group, identity)
@@ -219,14 +222,14 @@ class Groups:
         raise CoordinationRefused(f"the outcome of request {identity} is unknown. See: quorate status {group}")
 
     def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
-        """Pass on a Sentinel's event about `master` (empty: about the Sentinel itself), and return the groups that now poll again."""
+        """Forward a Sentinel event about `master` (empty if it is about the Sentinel itself), and return the groups that now poll again."""
         concerned = {name: loop for name, loop in self._sentinel_groups.items() if master in ("", loop.settings.master)}
         for loop in concerned.values():
             loop.hear_of(sentence)
         return tuple(sorted(concerned))
 
     def restart(self, group: str, who: str, why: str) -> None:
-        """Have the rules restart this node's standby. Raises CoordinationRefused."""
+        """Ask the control loop to restart this node's standby. Raise CoordinationRefused if that is not possible."""
         loop = self._loops.get(group)
         view = None if loop is None else loop.view
         if loop is None or view is None or view.lease.record is None or loop.tools.knowledge.node not in view.group.members:
@@ -239,10 +242,10 @@ class Groups:
         self._audit.note(EventKind.INTENT_SUBMITTED, group, view.lease.record.epoch, f"restart of {view.node} requested by {who}: {why}")
         loop.wake()
 
-    # -------------------------------------------------------------- orders, which only operators give
+    # -------------------------------------------------------------- operator orders: failover, recover, reinit
 
     def plan(self, group: str, request: OrderRequest, site: str = "") -> OrderPlan:
-        """Plan an order from this node's last turn. With `site`, its best member takes the place of the request's."""
+        """Plan an order from this node's latest decision. With `site`, the best member of that site replaces the requested node."""
         if group in self._sentinel_groups:
             raise CoordinationRefused(f"Redis Sentinel fails over {group}, so {request.kind.value} does not apply to it")
         decision = self._loops[group].decision
@@ -261,7 +264,10 @@ class Groups:
     async def submit_order(
         self, group: str, request: OrderRequest, token: str, who: str, why: str, *, accepts_loss: bool, loss: str = ""
     ) -> Order:
-        """Store an order, if its plan is still the one that the operator confirmed. `loss` replaces the plan's words for the history."""
+        """Store an order if its plan is still the one that the operator confirmed.
+
+        `loss`, if given, replaces the plan's description of the data loss in the history.
+        """
         planned = self.plan(group, request)
         if planned.refusal is not None:
             raise CoordinationRefused(planned.refusal.sentence)
@@ -282,7 +288,7 @@ class Groups:
         return (await self._find_order(group, identity))[1]
 
     async def outcome_of_order(self, group: str, order: Order, waiting: Callable[[], None] = lambda: None) -> Order:
-        """Poll until the order is closed, calling `waiting` each time. The caller enforces the deadline, since a rebuild may take hours."""
+        """Poll until the order is closed, calling `on_poll` each time. The caller enforces the deadline, since a rebuild may take hours."""
         while order.outcome is None:
             await asyncio.sleep(POLL_S)
             waiting()
@@ -300,7 +306,7 @@ class Groups:
         return coordinator, order
 
     async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None:
-        """A rebuild would continue after its order was closed, so it cannot be withdrawn."""
+        """Withdraw an open order and return it. A rebuild cannot be withdrawn, because it would continue after its order was closed."""
         coordinator, before = await self._find_order(group, identity)
         if before is None or before.outcome is not None:
             return before

@@ -1,4 +1,4 @@
-"""What a group's nodes tell each other about its backups, through the coordinator.
+"""The reports about a group's backups that its nodes exchange through the coordinator.
 
 The leader writes the status, and may ask one member at a time for WAL files. Each member writes whether it is set up for backups.
 """
@@ -25,7 +25,10 @@ STALE_S = 120.0
 
 @dataclass(frozen=True, slots=True)
 class FileRequest:
-    """Asks `node` to archive those of `files` that it has. Two members that sent one file at once could damage it."""
+    """A request that `node` archive those of `files` that it has.
+
+    Only one member is asked at a time, because two members that sent the same file at once could damage it.
+    """
 
     may_grow: ClassVar[bool] = True
     identity: str
@@ -35,7 +38,7 @@ class FileRequest:
 
 @dataclass(frozen=True, slots=True)
 class LeaderReport:
-    """Rewritten well within `STALE_S`."""
+    """The backup status that the leader publishes. It is rewritten well within `STALE_S`."""
 
     may_grow: ClassVar[bool] = True
     status: BackupStatus
@@ -45,7 +48,7 @@ class LeaderReport:
 
 @dataclass(frozen=True, slots=True)
 class MemberReport:
-    """`answered` is the last request that the member has completed, and `supplied` the number of files that it archived for it."""
+    """A member's report: its setup problem, the ID of the last request that it completed, and how many files it archived for that."""
 
     may_grow: ClassVar[bool] = True
     problem: str = ""
@@ -54,7 +57,7 @@ class MemberReport:
 
 
 class Board:
-    """One group's reports, as last read."""
+    """One group's backup reports, as last read from the coordinator."""
 
     def __init__(self, group: str, coordinator: Coordinator, clock: Clock) -> None:
         self._coordinator = coordinator
@@ -90,10 +93,12 @@ class Board:
         if leader is not None and leader != self.leader:
             # Only a report that was there before this agent started has to be dated by the wall clock.
             is_old = self.leader is None and self._clock.wall_s() - leader.wall_s > STALE_S
-            self.leader, self._changed = leader, None if is_old else self._clock.now()
+            self.leader = leader
+            self._changed = None if is_old else self._clock.now()
 
     async def write_leader(self, report: LeaderReport) -> bool:
-        self.leader, self._changed = report, self._clock.now()
+        self.leader = report
+        self._changed = self._clock.now()
         return await self._write("leader", report)
 
     async def write_member(self, node: str, report: MemberReport) -> bool:

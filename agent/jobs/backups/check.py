@@ -28,7 +28,7 @@ log = structlog.get_logger()
 POLL_S = 0.5
 INSPECT_S = 60.0
 INSPECT_AGAIN_S = 5.0
-"""While this member is not set up correctly, or its server does not respond."""
+"""The interval between inspections while this member is not set up correctly, or its server does not respond."""
 AFTER_BUG_S = 60.0
 STOP_S = 1.0
 
@@ -49,7 +49,7 @@ class BackupCheck:
 
     @property
     def status(self) -> BackupStatus:
-        """From memory."""
+        """Return the status from the leader's latest report, without any I/O."""
         report = self._board.leader
         if report is None:
             group = self._host.group(self._group)
@@ -84,7 +84,7 @@ class BackupCheck:
         await _end(*tasks)
 
     async def _watch_active_site(self) -> None:
-        """Watch the board until the group moves, and then begin again: a wait in the former site's coordinator would see no change."""
+        """Watch the reports, and start over when the group moves, because a watch on the former site's coordinator would see no change."""
         while True:
             site = self._host.groups.active_site(self._group)
             task = asyncio.create_task(self._board.watch())
@@ -115,6 +115,7 @@ class BackupCheck:
                 await _end(task)
 
     async def _accompany(self, survey: Survey, task: asyncio.Task[None]) -> None:
+        """Pass finished jobs and new member reports on to the survey, until this node is no longer the primary."""
         ended = self._ended_jobs()
         members = self._board.members
         while self._host.groups.is_primary_here(self._group, or_unresponsive=True):
@@ -152,7 +153,7 @@ class BackupCheck:
             await asyncio.sleep(delay_s)
 
     async def _access_problem(self, tool: BackupTool) -> str:
-        """Only for repositories that the leader can read, so the cause is on this member."""
+        """Return why this member cannot use a repository that the leader can read, or an empty string if it can use them all."""
         status = self.status
         for repository in status.repositories if status.node != self._host.node else ():
             if not repository.problem and (problem := await tool.access_problem(repository.number)):
@@ -182,7 +183,7 @@ class BackupCheck:
         return request if request is not None and request.node == self._host.node else None
 
     async def _supply(self, tool: BackupTool, request: FileRequest) -> int:
-        """It stops when the leader withdraws the request, because another member is asked next."""
+        """Archive the requested files and return their number. Stop if the leader withdraws the request, as it then asks another member."""
         task = asyncio.create_task(tool.supply(request.files))
         try:
             while self._request() == request:

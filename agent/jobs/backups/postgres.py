@@ -22,13 +22,16 @@ from agent.toolkit.time_text import format_time
 from agent.toolkit.words import size_text
 
 STALLED_S = 3600.0
-"""A repository is given up after this time without progress. The backup begins with a checkpoint, which may be spread over many minutes."""
+"""The backup to a repository is aborted after this time without progress.
+
+A backup begins with a checkpoint, which may be spread over many minutes.
+"""
 LEADER_WAIT_S = 300.0
 LOCKED_ATTEMPTS = 20
 LOCKED_DELAY_S = 3.0
 FAILOVER_NOTICED_S = 2.0
 RETENTION_HOLD_S = 7 * 24 * 3600.0
-"""How long nothing expires after a restore, whose target may turn out to be wrong."""
+"""How long no backup expires after a restore, because the restore's target may turn out to be wrong."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +55,7 @@ class StoredBackup:
 
 @dataclass(frozen=True, slots=True)
 class BackupResults:
-    """After a failover, the new leader continues with the repositories that are not in `backups`."""
+    """The backups completed so far. After a failover, the new leader continues with the remaining repositories."""
 
     may_grow: ClassVar[bool] = True
     backups: tuple[StoredBackup, ...] = ()
@@ -76,7 +79,7 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
     results_type = BackupResults
     step_names = ("back_up",)
     follows_restore = False
-    """The new timeline may not be in the archive yet."""
+    """Whether this backup directly follows a restore, whose new timeline may not be in the archive yet."""
 
     async def plan(self, *, is_scheduled: bool) -> Plan[BackupResults]:  # noqa: ARG002
         self._refuse_unconfigured()
@@ -151,10 +154,12 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         return StoredBackup(number, new.label, new.type, new.size_bytes, new.ended_wall_s - new.started_wall_s, new.has_damaged_pages)
 
     async def _holds_retention(self, repository: Repository, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
-        """Whether a restore was recent. pgBackRest counts the backups of abandoned timelines, and would expire those of a second attempt.
+        """Return whether expiry must be suspended because of a recent restore.
 
-        The repository itself shows a restore, so the hold survives the loss of the coordinator. If it cannot be listed, the retention
-        applies, because an archive that is too large to list would otherwise never shrink.
+        pgBackRest counts the backups of abandoned timelines, and would expire those that a second restore attempt needs.
+
+        The restore is detected from the repository itself, so the suspension survives the loss of the coordinator. If the repository cannot
+        be listed, retention applies, because an archive that is too large to list would otherwise never shrink.
         """
         now_wall_s = self.host.clock.wall_s()
         restored_wall_s = now_wall_s if self.follows_restore else await _last_restore_wall_s(repository, stanza)

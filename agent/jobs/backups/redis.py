@@ -46,7 +46,7 @@ class StoredSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class Results:
-    """`node` is the member that was copied."""
+    """The results of a Redis backup. `node` is the member that was copied."""
 
     may_grow: ClassVar[bool] = True
     node: str = ""
@@ -54,7 +54,7 @@ class Results:
 
 
 class RedisBackup(Kind[BackupParameters, Results]):
-    """It runs on a replica whose link is up, or else on the leader."""
+    """Back up a Redis group from a replica whose link is up, or else from the leader."""
 
     parameters_type = BackupParameters
     results_type = Results
@@ -83,7 +83,7 @@ class RedisBackup(Kind[BackupParameters, Results]):
 async def take_snapshot(
     host: Host, group: str, context: JobContext[Any], only: int | None = None, *, prunes: bool = True
 ) -> tuple[tuple[StoredSnapshot, ...], str]:
-    """Back up this member. Returns what was stored, and why the other repositories failed."""
+    """Back up this member. Return the stored snapshots, and why the other repositories failed."""
     restic = restic_of(host.configuration, group, host.node)
     keep_s = restic_section(host.configuration, group).keep
     await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
@@ -99,7 +99,7 @@ async def take_snapshot(
     for number in restic.numbers(only):
         context.progress(f"storing the snapshot in repository {number}")
         try:
-            catalog = await restic.catalog(number)  # this also gives up early on an unreachable repository
+            catalog = await restic.catalog(number)  # this also fails early if the repository is unreachable
             lineage = restic.require_lineage(catalog)
             stored.append(StoredSnapshot(number, await restic.store(number, file, Entry(snapshot, restic.members, lineage))))
             if snapshot.wall_s < (until_wall_s := catalog.held_until_wall_s(lineage)):
@@ -117,7 +117,7 @@ async def take_snapshot(
 
 
 async def _wait_until_current(host: Host, restic: Restic, context: JobContext[Any]) -> None:
-    """A failover or a full synchronisation may be under way."""
+    """Wait until this member is the primary or its link is up, because a failover or a full synchronisation may be under way."""
     try:
         async with asyncio.timeout(WAIT_S):
             while not host.groups.is_primary_here(restic.group):
@@ -131,7 +131,7 @@ async def _wait_until_current(host: Host, restic: Restic, context: JobContext[An
 
 
 async def _prune(restic: Restic, number: int, snapshots: tuple[Snapshot, ...], context: JobContext[Any]) -> None:
-    """A failure does not fail the backup. The backup check reports it if it persists."""
+    """Delete expired snapshots. A failure does not fail the backup; the backup check reports it if it persists."""
     if not snapshots:
         return
     context.progress(f"deleting {counted(len(snapshots), 'expired snapshot')} from repository {number}")

@@ -1,6 +1,7 @@
-"""Whether the members see the same repositories. A directory on a local disk has the same name on each of them, but another restic ID.
+"""Checks that all members see the same repositories.
 
-Each member notes in the coordinator which ID it has last seen.
+A directory on a local disk has the same name on each member, but a different restic ID. Each member therefore records in the coordinator
+which ID it last saw.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from agent.wiring import open_coordinator
 
 ANSWER_S = 3.0
 FRESH_S = 900.0
-"""A running agent looks at least every five minutes."""
+"""Older observations are ignored. A running agent refreshes its observation at least every five minutes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,13 +39,13 @@ class Sighting:
 
 
 def differing(own: Sighting, others: Mapping[str, Sighting]) -> list[str]:
-    """What a member saw before the repository was replaced proves nothing."""
+    """Return the members that see a different repository ID, ignoring observations from before the repository was replaced."""
     since_wall_s = max(own.changed_wall_s, own.wall_s - FRESH_S)
     return sorted(name for name, each in others.items() if each.identity != own.identity and each.wall_s > since_wall_s)
 
 
 async def exchange(coordinator: Coordinator, folder: str, node: str, own: Sighting) -> list[str]:
-    """Note this member's sighting, and return the members that see another repository. Raises CoordinationError."""
+    """Store this member's observation, and return the members that see another repository. May raise CoordinationError."""
     entries = (await coordinator.read(folder, ANSWER_S)).entries
     sightings = {key.removeprefix(folder): found for key, entry in entries.items() if (found := decode(Sighting, entry.value))}
     if (last := sightings.pop(node, None)) is not None:
@@ -54,7 +55,10 @@ async def exchange(coordinator: Coordinator, folder: str, node: str, own: Sighti
 
 
 async def sharing_problem(configuration: Configuration, group: str, node: str, number: int) -> str:
-    """Empty if no member is known to differ. Backups and restores must also work without the coordinator. Raises ActionError."""
+    """Return a message if another member is known to see a different repository, or else an empty string.
+
+    Coordinator errors are ignored, because backups and restores must also work without the coordinator. May raise ActionError.
+    """
     if configuration.coordination.local is not None:  # all members are on one host
         return ""
     clock = SystemClock()
@@ -72,7 +76,7 @@ async def sharing_problem(configuration: Configuration, group: str, node: str, n
 
 
 class SharedRedisBackups(RedisBackups):
-    """Adds the comparison between the members, for which an engine has no coordinator."""
+    """Redis backups that also compare the repositories between members, which the engine cannot do because it has no coordinator."""
 
     async def prepare(self) -> bool:
         await super().prepare()

@@ -31,7 +31,7 @@ log = structlog.get_logger()
 
 READ_S = 300.0
 RETRY_S = 30.0
-"""Between reads of a repository that is not in order."""
+"""The interval between reads of a repository that has a problem or no backup."""
 FIRST_REPAIR_S = 1.0
 REPAIR_S = 120.0
 """How long a hole may be under repair before the check is unhealthy."""
@@ -39,7 +39,7 @@ SUPPLY_S = 60.0
 MAX_REQUESTED = 256
 HEARD_S = 5.0
 NEXT_BACKUP_S = 900.0
-"""The least time between two backups that one repository's holes cause."""
+"""The minimum time between two backups that are started because of holes in the same repository."""
 MEASURE_S = 5.0
 REPUBLISH_S = 30.0
 
@@ -56,7 +56,7 @@ class _Repository:
 
 
 class Survey:
-    """One term of this node as the group's leader. It begins with what the previous leader published."""
+    """Monitors the repositories during one term of this node as leader, starting from what the previous leader published."""
 
     def __init__(self, host: Host, tool: BackupTool, board: Board, control: Callable[[], Awaitable[JobControl]]) -> None:
         self._host = host
@@ -80,7 +80,7 @@ class Survey:
         self._changed.set()
 
     async def run(self) -> None:
-        """Returns when the list of repositories has changed."""
+        """Monitor the repositories, and return when the list of repositories has changed."""
         try:
             await self._tool.archive_now()
         except ActionError as error:
@@ -134,7 +134,7 @@ class Survey:
         return status
 
     async def _repair(self, repository: _Repository, status: RepositoryStatus) -> bool:
-        """Whether the repair is unfinished, so that the repository should be read again soon."""
+        """Try to repair the archive. Return whether the repair is unfinished, so that the repository should be read again soon."""
         try:
             repair = await self._tool.repair(repository.number)
         except ActionError as error:
@@ -149,7 +149,7 @@ class Survey:
         return False
 
     async def _ask_members(self, wanted: tuple[str, ...]) -> bool:
-        """Whether one of them has archived a file."""
+        """Ask the other members in turn for WAL files, and return whether one of them archived any."""
         async with self._asking:
             try:
                 for node in self._group.members:
@@ -177,7 +177,7 @@ class Survey:
         return node in self._board.members and any(age is not None and age < HEARD_S + self._group.lease.ttl for age in ages)
 
     async def _back_up(self, repository: _Repository) -> None:
-        """If another job is open, its end causes the next attempt."""
+        """Start a backup to make up for a hole in the archive. If another job is open, its end triggers the next attempt."""
         clock = self._host.clock
         started = repository.backup_started
         if started is not None and observer_elapsed_s(started, clock.now()) < NEXT_BACKUP_S:

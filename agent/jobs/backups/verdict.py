@@ -1,4 +1,4 @@
-"""Decides the status of the backup check. Pure."""
+"""Decides the status of the backup check. It does no I/O."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ KEPT_PERIODS = 10
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What the leader knows."""
+    """The leader's observations, from which the status of the backup check is derived."""
 
     group: str
     leader: str
     rpo_s: float
     repositories: tuple[RepositoryStatus, ...] = ()
     unread: tuple[int, ...] = ()
-    """Repositories of which nothing is known yet."""
+    """The repositories that have not been read yet."""
     repairing: frozenset[int] = frozenset()
     archive_lag_s: float | None = None
     member_problems: Mapping[str, str] = field(default_factory=dict)
     problem: str = ""
-    """Why the leader cannot tell which repositories there are."""
+    """Why the leader cannot list the repositories, or empty if it can."""
 
 
 def assess(evidence: Evidence) -> tuple[Status, str]:
@@ -87,13 +87,13 @@ def _repository_findings(repository: RepositoryStatus, evidence: Evidence) -> It
 
 
 def overdue_before_wall_s(schedules: Sequence[Schedule], now_wall_s: float) -> float:
-    """The last scheduled time but one. The backup for the last one may still be running."""
+    """Return the second most recent scheduled time. The backup for the most recent one may still be running."""
     latest = max((each.around(now_wall_s)[0] for each in schedules), default=0)
     return max((each.around(latest - 1)[0] for each in schedules), default=0) if latest else 0
 
 
 def abridged(repository: RepositoryStatus) -> RepositoryStatus:
-    """For the status document. It keeps the newest usable backup, and the beginning of the restorable time."""
+    """Return a shortened copy for the status document, keeping the newest usable backup and the start of the restorable period."""
     older = [each for each in repository.backups[:-KEPT_BACKUPS] if each is repository.newest]
     restorable = (*repository.restorable[:1], *repository.restorable[1:][1 - KEPT_PERIODS :])
     backups = (*older, *repository.backups[-KEPT_BACKUPS:])

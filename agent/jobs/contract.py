@@ -1,4 +1,4 @@
-"""What a kind of job implements, and what the runner offers to its steps. `kinds.py` lists the kinds."""
+"""The interface between the job runner and each kind of job. `kinds.py` lists the kinds."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class JobAborted(JobFailed):
 
 
 class JobUndecided(JobFailed):
-    """The job cannot find out its result."""
+    """The job's result cannot be determined."""
 
     outcome = JobOutcome.UNDECIDED
 
@@ -61,9 +61,9 @@ class Plan(Generic[R]):
     undo: tuple[Step, ...] = ()
     """Run after a failure or an abort, unless the job is past its point of no return."""
     lines: tuple[str, ...] = ()
-    """What the job will do, for a dry run. Default: the titles of the steps."""
+    """A description of what the job will do, for a dry run. By default, the titles of the steps are shown."""
     turn: str = ""
-    """Jobs with the same turn run one after the other, even for different subjects."""
+    """A mutual exclusion key. Jobs with the same key run one at a time, even for different subjects."""
     is_disruptive: bool = False
     """The job interrupts the service on purpose, so remediations wait for it."""
     moves_group: bool = False
@@ -71,23 +71,25 @@ class Plan(Generic[R]):
 
 
 class JobContext(Protocol[R]):
-    """What a step can do with its job. A step is cancelled on an abort, at its limit, and when its agent loses the job or stops.
+    """The interface through which a step reads and updates its job.
 
-    A program that a step starts with `actions.program.run_to_end` waits for `ensure_owner`, runs at low priority, and is treated as
-    `adopt` describes.
+    A step is cancelled on an abort, when its time limit expires, and when its agent loses ownership of the job or stops.
+
+    A program that a step starts with `actions.program.run_to_end` waits for `ensure_owner`, runs at low priority, and is treated as `adopt`
+    describes.
     """
 
     @property
     def job(self) -> Job:
-        """The record, with this step's latest changes."""
+        """The job record, including this step's latest changes."""
 
     @property
     def results(self) -> R:
-        """What the steps have recorded so far."""
+        """The results that the steps have recorded so far."""
 
     @property
     def resources(self) -> AsyncExitStack:
-        """Closed when the job has ended or this agent stops. Use it for a server or a task that outlives a step."""
+        """An exit stack that is closed when the job ends or this agent stops. Use it for a server or a task that outlives a step."""
 
     @property
     def local(self) -> dict[str, object]:
@@ -97,34 +99,34 @@ class JobContext(Protocol[R]):
         """Replace the results. They are stored with the next heartbeat, and at the latest when the step ends."""
 
     def progress(self, text: str, fraction: float | None = None) -> None:
-        """Say what the step is doing or waiting for."""
+        """Report what the step is doing or waiting for."""
 
     def event(self, sentence: str) -> None:
         """Add a line to the job's timeline, which commands print as it grows."""
 
     def conclude(self, sentence: str, report: tuple[str, ...] = ()) -> None:
-        """Set the sentence for a success, and the lines that follow the sentence with any outcome."""
+        """Set the message for a successful job, and the report lines that follow the message whatever the outcome."""
 
     async def ensure_owner(self) -> None:
-        """Call this immediately before an effect. It waits until this agent is known to own the step."""
+        """Wait until this agent is known to own the step. Call this immediately before any side effect."""
 
     async def save(self) -> None:
         """Wait until the results are stored."""
 
     async def confirmation(self, question: str) -> str:
-        """Wait until an operator confirms, and return who did. A job has at most one question. The step's limit applies."""
+        """Wait until an operator confirms, and return their name. A job asks at most one question. The step's time limit applies."""
 
     def offer(self, file: Path) -> None:
         """Let operators download this file from this node while the step runs. A download counts as progress."""
 
     async def wait_until(self, condition: Callable[[], bool], what: str) -> None:
-        """Poll the condition, with the progress "waiting for WHAT". The step's limit applies."""
+        """Poll the condition, showing the progress "waiting for DESCRIPTION". The step's time limit applies."""
 
     async def scratch(self, parent: Path) -> Path:
-        """The path of this job's temporary directory in `parent`, which the caller creates. It is deleted when the job has ended."""
+        """Return the path of this job's temporary directory in `parent`. The caller creates it, and it is deleted when the job ends."""
 
     async def adopt(self, pid: int) -> None:
-        """Kill this process and its process group when the job has ended, or when the agent stops or restarts."""
+        """Register a process, so that it and its process group are killed when the job ends or the agent stops or restarts."""
 
 
 class Kind(ABC, Generic[P, R]):
@@ -145,7 +147,7 @@ class Kind(ABC, Generic[P, R]):
 
     @abstractmethod
     async def plan(self, *, is_scheduled: bool) -> Plan[R]:
-        """Plan the job without changing anything, on any member or witness, within a few seconds. Raises `JobRefused`.
+        """Plan the job without changing anything, or raise `JobRefused`. This must work on any member or witness within a few seconds.
 
-        A refused scheduled job is planned again every few seconds, until its time has passed.
+        A refused scheduled job is planned again every few seconds, until its scheduled time has passed.
         """

@@ -35,7 +35,7 @@ OfferReader = Callable[[str, int, int], Awaitable[bytes | None]]
 
 
 async def kind_of(host: Host, subject: str, name: str, parameters: Mapping[str, object]) -> Kind[Any, Any]:
-    """Raises JobRefused if this agent does not know the kind or its parameters."""
+    """Return the job kind with its validated parameters. Raise JobRefused if this agent does not know the kind or its parameters."""
     if not host.has(subject):
         raise JobRefused(f"{host.node} is neither a member nor a witness of {subject}")
     engine = TRAFFIC if subject in host.splits else host.configuration.groups[subject].engine
@@ -60,7 +60,7 @@ def note_end(audit: EventLog, report: Job) -> None:
 
 
 class JobControl:
-    """Implements web.source.JobSource. `changed` tells this node's runner to read the open jobs."""
+    """Implements web.source.JobSource. `on_change` makes this node's runner read the open jobs again."""
 
     def __init__(self, host: Host, stores: JobStores, changed: Callable[[], None], read_offered: OfferReader) -> None:
         self._host = host
@@ -143,7 +143,7 @@ class JobControl:
         return await self._change(identity, change)
 
     async def _change(self, identity: str, change: Callable[[Job], Job]) -> JobStatus | None:
-        """None if the job is unknown."""
+        """Apply `change` to an open job, retrying on a write conflict. Return the new status, or None if the job is unknown."""
         if (known := await self._stores.find(identity)) is None:
             return None
         store, _ = known
@@ -165,7 +165,7 @@ class JobControl:
         return await self._read_offered(identity, offset, most_bytes)
 
     async def listing(self, subject: str, kind: str, limit: int) -> JobList:
-        """An empty `subject` or `kind` selects all, and the kind `drill` selects all drills."""
+        """List the open jobs and recent reports. An empty `subject` or `kind` selects all, and the kind `drill` selects all drills."""
 
         def is_selected(of_subject: str, of_kind: str) -> bool:
             return subject in ("", of_subject) and (kind in ("", of_kind) or (kind == "drill" and of_kind.endswith("-drill")))

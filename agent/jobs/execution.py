@@ -33,13 +33,16 @@ log = structlog.get_logger()
 
 POLL_S = 0.1
 WRITE_GAP_S = 0.5
-"""Changes of the progress are written at most this often."""
+"""Progress updates are written at most this often."""
 CANCEL_S = 30.0
 MAX_REPORT_LINES = 30
 
 
 class Execution:
-    """Implements `JobContext`. `claim` is the record that names this agent as the runner, to be written over `index`."""
+    """One run of a step; implements `JobContext`.
+
+    `claim` is the job record that names this agent as the runner. It is written with a check-and-set on `index`.
+    """
 
     def __init__(self, kind: Kind[Any, Any], store: JobStore, workspace: Workspace, claim: Job, index: int) -> None:
         assert claim.current is not None
@@ -63,7 +66,7 @@ class Execution:
         self._is_stopping = False
         self._offered: Path | None = None
 
-    # -------------------------------------------------------------- for the step
+    # -------------------------------------------------------------- methods for the step
 
     @property
     def results(self) -> object:
@@ -76,7 +79,8 @@ class Execution:
         text = clean(text, rules.MAX_SENTENCE)
         fraction = None if fraction is None or math.isnan(fraction) else min(1.0, max(0.0, fraction))
         if (text, fraction) != (self.job.progress, self.job.fraction):
-            self.job, self._progressed = replace(self.job, progress=text, fraction=fraction), self._host.clock.now()
+            self.job = replace(self.job, progress=text, fraction=fraction)
+            self._progressed = self._host.clock.now()
 
     def event(self, sentence: str) -> None:
         self.job = rules.with_event(self.job, sentence, self._host.node, self._host.clock.wall_s())
@@ -110,7 +114,7 @@ class Execution:
             await self._poll(condition)
 
     async def before_start(self) -> None:
-        """A step that is being cancelled may run programs to clean up."""
+        """Wait for ownership before a program starts, unless the step is being cancelled and runs the program to clean up."""
         if not self._is_stopping:
             await self.ensure_owner()
 
@@ -122,15 +126,15 @@ class Execution:
         while not condition():  # noqa: ASYNC110 - conditions have no events; the step's limit bounds the wait
             await asyncio.sleep(POLL_S)
 
-    # -------------------------------------------------------------- for the runner
+    # -------------------------------------------------------------- methods for the runner
 
     def hear(self, stored: Job) -> None:
-        """Take an operator's abort or confirmation from the stored record."""
+        """Copy an operator's abort or confirmation from the stored record."""
         job = self.job
         self.job = replace(job, aborted_by=job.aborted_by or stored.aborted_by, confirmed_by=job.confirmed_by or stored.confirmed_by)
 
     async def read_offered(self, offset: int, most_bytes: int) -> bytes | None:
-        """A part of the file that the step offers. None if it offers none."""
+        """Return a part of the file that the step offers for download, or None if it offers none."""
         file = self._offered
         if file is None or self._is_stopping:
             return None
@@ -180,7 +184,7 @@ class Execution:
         return rules.advanced
 
     async def _supervise(self, work: asyncio.Task[Callable[[Job], Job]]) -> Callable[[Job], Job]:
-        """Wait until the step has ended, or stop it. Returns the change to the record."""
+        """Wait until the step ends, or stop it. Return the function that applies its outcome to the job record."""
         while not work.done():
             if (end := self._reason_to_stop()) is not None:
                 self._is_stopping = True
@@ -215,7 +219,7 @@ class Execution:
     def _failure(self, outcome: JobOutcome, sentence: str) -> Callable[[Job], Job]:
         return lambda job: rules.failed(job, outcome, sentence, self._host.node, self._host.clock.wall_s())
 
-    # -------------------------------------------------------------- the record
+    # -------------------------------------------------------------- writing the job record
 
     def _since_write_s(self) -> float:
         return math.inf if self._confirmed is None else holder_elapsed_s(self._confirmed, self._host.clock.now())
@@ -231,7 +235,10 @@ class Execution:
                 await self._write(self.job)
 
     async def _write_until_known(self, change: Callable[[Job], Job]) -> bool:
-        """While the coordinator is down, no other agent can end the job, so this waits for as long as that lasts."""
+        """Write the change, retrying until it is stored or the job is lost, and return whether it was stored.
+
+        There is no time limit, because no other agent can end the job while the coordinator is down.
+        """
         while not self._is_lost:
             if await self._write(change(self.job)):
                 return True
@@ -258,7 +265,10 @@ class Execution:
 
 
 def _read_part(file: Path, offset: int, most_bytes: int) -> bytes:
-    """The directory belongs to the server's user, who could otherwise make a link to a file that only the agent can read."""
+    """Read a part of a file without following a symbolic link.
+
+    The directory belongs to the server's user, who could otherwise link to a file that only the agent can read.
+    """
     handle = os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
         return os.pread(handle, most_bytes, offset)

@@ -38,15 +38,15 @@ class Host:
     """The control loops of the groups that quorate fails over."""
     status: Callable[[], StatusDocument]
     group: Callable[[str], GroupStatus | None]
-    """Cheaper than `status`. None if the group is unknown or has not been evaluated yet."""
+    """Returns one group's status more cheaply than `status`, or None if the group is unknown or has not been evaluated yet."""
     splits: Mapping[str, TrafficSplit] = field(default_factory=dict)
 
     def has(self, subject: str) -> bool:
-        """Whether this node takes part in the jobs of this group or traffic split."""
+        """Return whether this node takes part in the jobs of this group or traffic split."""
         return self.groups.has(subject) or subject in self.splits
 
     def repositories(self, group: str) -> list[RepositoryStatus]:
-        """As the group's backup check has last reported them."""
+        """Return the group's repositories, as its backup check last reported them."""
         return [each for status in self.status().backups if status.group == group for each in status.repositories]
 
     def knows(self, subject: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 TRAFFIC = "traffic"
-"""Stands in place of the engine for the jobs of a traffic split."""
+"""Used instead of an engine name for the jobs of a traffic split."""
 KINDS: Mapping[tuple[str, str], str] = {
     ("restart", "postgres"): "agent.jobs.restart:Restart",
     ("restart", "redis"): "agent.jobs.restart:Restart",
@@ -33,4 +33,4 @@ KINDS: Mapping[tuple[str, str], str] = {
     ("restore", "redis"): "agent.jobs.restores.redis:RedisRestore",
     ("restore-drill", "redis"): "agent.jobs.restores.redis_drill:RedisRestoreDrill",
 }
-"""The class for a kind's name and an engine."""
+"""Maps a kind's name and an engine to the class that implements the job."""

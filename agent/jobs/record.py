@@ -1,6 +1,6 @@
-"""A job as it is stored in the coordinator. Pure.
+"""A job as it is stored in the coordinator. No I/O is done here.
 
-The record contains the job's steps, so any agent can tell whose turn it is and when a job has stalled, without knowing its kind.
+The record contains the job's steps, so any agent can tell which node must run next and when a job has stalled, without knowing its kind.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from typing import Annotated, ClassVar
 from agent.reporting.job_status import JobEvent, JobOutcome
 
 JobId = Annotated[str, re.compile(r"[0-9a-f]{8,32}")]
-"""It becomes part of the names of files, and of directories that are deleted."""
+"""Restricted, because it becomes part of the names of files, and of directories that are deleted."""
 KeySegment = Annotated[str, re.compile(r"[a-z0-9_-]*")]
-"""It becomes part of a key, and so of a request to the coordinator."""
+"""Restricted, because it becomes part of a key, and so of a request to the coordinator."""
 
 
 class Place(StrEnum):
@@ -37,9 +37,9 @@ class Step:
     may_grow: ClassVar[bool] = True
     name: str
     title: str
-    """For people: "back up to repository 2"."""
+    """A description for display, such as "back up to repository 2"."""
     place: str
-    """A `Place`, or the name of a node."""
+    """Where the step runs: a `Placement`, or the name of a node."""
     limit_s: float
     """The step fails after this time without progress. Only `JobContext.progress` with new values counts as progress."""
     once: bool = False
@@ -47,11 +47,11 @@ class Step:
     wait_s: float = 15.0
     """How long the step may be without a runner, for example because its node is down or the group has no leader."""
     if_unclaimed: JobOutcome = JobOutcome.FAILED
-    """The job's outcome after `wait_s`."""
+    """The job's outcome if no runner has claimed the step within `wait_s`."""
     no_return: bool = False
     """From the start of this step on, the job is not undone, and only a forced abort is accepted."""
     way_back: str = ""
-    """What an operator can do if the job is stuck in this step, or ends in it."""
+    """Advice on how an operator can recover if the job is stuck in this step, or ends in it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class Job:
     steps: tuple[Step, ...] = ()
     undo: tuple[Step, ...] = ()
     turn: KeySegment = ""
-    """No two open jobs have the same turn, whatever their subjects."""
+    """A mutual exclusion key. No two open jobs have the same non-empty key, whatever their subjects."""
     is_disruptive: bool = False
     moves_group: bool = False
     epoch: int = 0
@@ -89,6 +89,7 @@ class Job:
     attempt: int = 0
     runner: Runner | None = None
     beat: int = 0
+    """A heartbeat counter, which the runner increments while the step runs."""
     progress: str = ""
     fraction: float | None = None
     question: str = ""
@@ -105,13 +106,13 @@ class Job:
 
     @property
     def current(self) -> Step | None:
-        """None if no step is left, and the job only has to be closed."""
+        """Return the current step, or None if no step is left and the job only has to be closed."""
         steps = self.steps if self.outcome is None else self.undo
         return steps[self.step] if self.step < len(steps) and self.ended_wall_s is None else None
 
     @property
     def is_aborting(self) -> bool:
-        """An operator has asked for an abort, and the job has not begun to undo yet."""
+        """Return whether an operator has requested an abort and the job has not begun to undo yet."""
         return bool(self.aborted_by) and self.outcome is None
 
     @property
@@ -122,7 +123,7 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """What every agent knows about the past jobs of one kind and subject."""
+    """A summary of the past jobs of one kind and subject, which every agent reads."""
 
     may_grow: ClassVar[bool] = True
     last: Job | None = None
@@ -136,4 +137,4 @@ class Summary:
     missed: int = 0
     """Scheduled times that have passed without success since the last success."""
     slots: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
-    """For each schedule, the times that were used last. This is a set, so a node with a wrong clock cannot block later times."""
+    """For each schedule, the scheduled times that were used last. It is a set, so a node with a wrong clock cannot block later times."""

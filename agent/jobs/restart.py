@@ -17,7 +17,7 @@ from agent.reporting.status import GroupStatus, lasting
 
 POLL_S = 0.1
 WAIT_S = 600.0
-"""A standby may have much WAL to replay before it streams again."""
+"""How long to wait for a state change. A standby may have much WAL to replay before it streams again."""
 LIMIT_S = WAIT_S + 10
 AGENT_WAIT_S = 60.0
 
@@ -32,7 +32,7 @@ class RestartParameters(Section):
 
 @dataclass(frozen=True, slots=True)
 class RestartResults:
-    """`intent`: the ID of the switchover request, if one was needed."""
+    """The results of a restart. `intent` is the ID of the switchover request, if one was needed."""
 
     may_grow: ClassVar[bool] = True
     intent: KeySegment = ""

@@ -16,7 +16,10 @@ from agent.toolkit.tls_options import TlsOptions
 
 
 def servers_for(configuration: Configuration, group: str) -> tuple[Server, ...]:
-    """`drills.client`, or else the members. It reads files, so call it in a thread. Raises ConfigurationError."""
+    """Return the servers for the drill's client: `drills.client`, or else the members.
+
+    It reads files, so call it in a thread. May raise ConfigurationError.
+    """
     section = configuration.groups[group]
     if section.drills is not None and section.drills.client is not None:
         return _configured(section.drills.client)
@@ -31,11 +34,11 @@ def _configured(client: DrillClient) -> tuple[Server, ...]:
 
         return servers_of(client.dsn, password)
     if client.url is not None:
-        from actions.workload.http import HttpServer  # noqa: PLC0415 - the same
+        from actions.workload.http import HttpServer  # noqa: PLC0415 - only for this engine
 
         return (HttpServer(client.url, (client.tls or TlsOptions()).client_tls.context() if client.url.startswith("https:") else None),)
-    from actions.redis.instance import Address  # noqa: PLC0415 - the same
-    from actions.workload.redis import RedisServer  # noqa: PLC0415 - the same
+    from actions.redis.instance import Address  # noqa: PLC0415 - only for this engine
+    from actions.workload.redis import RedisServer  # noqa: PLC0415 - only for this engine
 
     assert client.host is not None
     tls = None if client.tls is None else replace(client.tls.client_tls, server_name=client.tls.tls_server_name or client.host).context()
@@ -45,7 +48,7 @@ def _configured(client: DrillClient) -> tuple[Server, ...]:
 def _postgres_member(configuration: Configuration, group: str, name: str) -> Server:
     from psycopg.conninfo import make_conninfo  # noqa: PLC0415 - only for this engine
 
-    from actions.workload.postgres import servers_of  # noqa: PLC0415 - the same
+    from actions.workload.postgres import servers_of  # noqa: PLC0415 - only for this engine
 
     instance = postgres_of(configuration.groups[group], name)
     user, password = read_login(instance.monitor)
@@ -55,7 +58,7 @@ def _postgres_member(configuration: Configuration, group: str, name: str) -> Ser
 
 def _redis_member(configuration: Configuration, group: str, name: str) -> Server:
     from actions.redis.instance import Address  # noqa: PLC0415 - only for this engine
-    from actions.workload.redis import RedisServer  # noqa: PLC0415 - the same
+    from actions.workload.redis import RedisServer  # noqa: PLC0415 - only for this engine
 
     instance = redis_of(configuration.groups[group], name)
     host = configuration.nodes[name].address

@@ -1,4 +1,4 @@
-"""The steps of the switchover and kill drills. The client runs on a node that does not lead, from the warm-up to the end of the job."""
+"""The steps of the switchover and kill drills. The client runs on a node other than the leader, from warm-up to the end of the job."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Parameters(BaseModel):
 
 
 class FailoverDrill(Kind[Parameters, Results]):
-    """What the drills share. They differ in how they interrupt the service."""
+    """The base class of the failover drills, which differ in how they interrupt the service."""
 
     parameters_type: type[Parameters] = Parameters
     results_type = Results
@@ -65,15 +65,15 @@ class FailoverDrill(Kind[Parameters, Results]):
 
     @abstractmethod
     def _action(self, leader: str) -> str:
-        """The title of the step that interrupts the service."""
+        """Return the title of the step that interrupts the service."""
 
     @abstractmethod
     async def _interrupt(self, context: Context) -> None:
-        """Interrupt the service, at once."""
+        """Interrupt the service immediately."""
 
     @abstractmethod
     def _summary(self, results: Results) -> str:
-        """The sentence for a drill that has passed."""
+        """Return the message for a drill that has passed."""
 
     @property
     def _section(self) -> Group:
@@ -135,7 +135,11 @@ class FailoverDrill(Kind[Parameters, Results]):
         return steps
 
     def _client_node(self, group: GroupStatus) -> str:
-        """A witness is disturbed least, but may not have Redis' admin password. Sentinel does not know which agents are running."""
+        """Choose the node that runs the client.
+
+        A witness is disturbed least, but may not have the Redis admin password. In a Sentinel group it is not known which other agents are
+        running, so this node is preferred.
+        """
         if self._section.is_led_elsewhere and (self.host.node != group.leader or self.host.configuration.coordination.local):
             return self.host.node
         prefers_witness = self._section.engine == "postgres" or self._settings.client is not None
@@ -175,10 +179,10 @@ class FailoverDrill(Kind[Parameters, Results]):
     # ------------------------------------------------------------------ steps
 
     async def create_table(self, context: Context) -> None:
-        """Without `drills.client`, the client logs in as the monitoring role, which may not create tables."""
+        """Create the client's table. Without `drills.client`, the client logs in as the monitoring role, which may not create tables."""
         from actions.postgres.session import PostgresSession  # noqa: PLC0415 - only for this engine
-        from actions.workload.postgres import create_table_for  # noqa: PLC0415 - the same
-        from agent.engines.postgres.configured import instance_and_upstreams  # noqa: PLC0415 - the same
+        from actions.workload.postgres import create_table_for  # noqa: PLC0415 - only for this engine
+        from agent.engines.postgres.configured import instance_and_upstreams  # noqa: PLC0415 - only for this engine
 
         instance, _ = await in_thread(partial(instance_and_upstreams, self.host.configuration, self.subject, self.host.node))
         await context.ensure_owner()
@@ -238,7 +242,7 @@ class FailoverDrill(Kind[Parameters, Results]):
         return None if member is None else member.incarnation
 
     def _client(self, context: Context) -> tuple[Writer, asyncio.Task[None], float]:
-        """The running client, its task, and the end of its warm-up."""
+        """Return the running client, its task, and the time at which its warm-up ended."""
         match context.local.get(CLIENT):
             case (Writer() as writer, asyncio.Task() as writing, float(warm_s)) if not writing.done():
                 return writer, writing, warm_s
@@ -339,7 +343,7 @@ class SwitchoverDrill(FailoverDrill):
 
 
 class KillDrill(FailoverDrill):
-    """Kill the leader's service. The group's loop is not told, so that detection is part of the test."""
+    """Kill the leader's service. The group's control loop is not notified, so that detection is part of the test."""
 
     is_kill = True
 
@@ -367,7 +371,7 @@ class KillDrill(FailoverDrill):
         context.event(f"sent SIGKILL to the service on {self.host.node} (main process {pids[0]})")
 
     def _target(self) -> Target | None:
-        """The processes that fencing would kill."""
+        """Return the processes that fencing would kill."""
         service = self.host.loops[self.subject].tools.service
         if isinstance(service, HasOwnTarget):
             return service.target
@@ -377,7 +381,7 @@ class KillDrill(FailoverDrill):
 
 
 def _loss_warnings(group: GroupStatus | None) -> tuple[str, ...]:
-    """The drill's own client may lose nothing while clients on other routes do."""
+    """Return the group's data loss warnings. The drill's own client may lose nothing while clients on other routes do."""
     return tuple(f"warning: {each}" for each in group.warnings) if group is not None and group.switchover_loses_writes else ()
 
 
@@ -387,7 +391,7 @@ async def stop_client(writing: asyncio.Task[None]) -> None:
 
 
 def outage_since(since_s: float, writer: Writer, seen: Observation) -> float:
-    """A lower bound if the writes have not resumed."""
+    """Return the longest outage since `since_s`, in seconds. It is a lower bound if writes have not resumed."""
     return round(max(writer.ledger.outage_s(min(since_s, writer.ledger.last_s)), 0.0 if seen.has_resumed else seen.silent_s), 3)
 
 
@@ -405,7 +409,7 @@ def _with_history(results: Results, history: tuple[HistoryEntry, ...], started_w
 
 
 async def _read_back(results: Results, writer: Writer) -> Results:
-    """Count the lost writes, and remove the others. Raises ActionError."""
+    """Count the lost writes, and delete the drill's remaining rows. May raise ActionError."""
     for attempts_left in reversed(range(READ_BACK_ATTEMPTS)):
         try:
             missing = await writer.missing()
@@ -414,7 +418,7 @@ async def _read_back(results: Results, writer: Writer) -> Results:
             if not attempts_left:
                 raise
             await asyncio.sleep(1.0)
-    with contextlib.suppress(ActionError):  # the next drill also begins with it
+    with contextlib.suppress(ActionError):  # the next drill also starts with a reset
         await writer.reset()
     if missing is None:
         return results

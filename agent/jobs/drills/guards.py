@@ -1,4 +1,4 @@
-"""The conditions under which a failover drill may interrupt a group. Pure. A condition that is unknown does not hold."""
+"""The conditions under which a failover drill may interrupt a group. A condition that is unknown does not hold. No I/O is done."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Guard:
 
 @dataclass(frozen=True, slots=True)
 class Conditions:
-    """What the request and the configuration add to the guards."""
+    """The options from the request and the configuration that affect the guards."""
 
     gate: str | None = None
     has_backups: bool = False
@@ -35,13 +35,13 @@ class Conditions:
     is_kill: bool = False
     allows_data_loss: bool = False
     move_refusal: str | None = None
-    """Only for a site drill: why the group cannot move, or empty. It needs no failover inside the site."""
+    """Set only for a site drill: why the group cannot move, or empty if it can. It replaces the guard for failover within the site."""
 
 
 def evaluate(
     document: StatusDocument, group: GroupStatus, history: Sequence[HistoryEntry] | None, conditions: Conditions
 ) -> tuple[Guard, ...]:
-    """Every guard that applies. `history` is None if it could not be read."""
+    """Evaluate every guard that applies. `history` is None if it could not be read."""
     problems = {
         "coordinator": "" if document.coordination.up and history is not None else "the coordinator is unreachable",
         "writes": writes_problem(group),
@@ -68,7 +68,7 @@ def evaluate(
 
 
 def refusal(guards: Sequence[Guard]) -> str:
-    """The guards that do not hold, as one message. Empty if all hold."""
+    """Return one message for all guards that do not hold, or an empty string if all hold."""
     return "; ".join(f'guard "{guard.name}" failed: {guard.problem}' for guard in guards if guard.problem)
 
 
@@ -93,7 +93,10 @@ def _lagging(group: GroupStatus) -> Iterator[str]:
 
 
 def _versions_problem(group: GroupStatus) -> str:
-    """The agents of a Sentinel group need not share a coordinator, and then do not know each other's versions."""
+    """Return a message if the agents' versions differ or are unknown.
+
+    The agents of a Sentinel group need not share a coordinator, and then do not know each other's versions.
+    """
     versions = {member.name: member.agent_version for member in group.members if member.agent_version or group.engine != "sentinel"}
     if len(set(versions.values())) <= 1 and all(versions.values()):
         return ""
@@ -102,7 +105,10 @@ def _versions_problem(group: GroupStatus) -> str:
 
 
 def _other_work(document: StatusDocument, group: GroupStatus, *, is_site_drill: bool) -> Iterator[str]:
-    """The site drills of several groups run together, so they take no turn as the other failover drills do."""
+    """Yield the running jobs, remediations and operator requests that conflict with the drill.
+
+    The site drills of several groups run together, so they have no mutual exclusion key, unlike the other failover drills.
+    """
     rivals = ("switchover-drill", "kill-drill") if is_site_drill else ("site-drill",)
     yield from (f"the {job.kind} {job.identity} of {job.subject} is running" for job in document.jobs.open if job.kind in rivals)
     for run in document.remediations.open if document.remediations else ():

@@ -21,10 +21,10 @@ from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 
 MOVE_S = 180.0
-"""Longer than the agents leave an order or a switchover request open."""
+"""The time limit for a move. It is longer than the agents keep an order or a switchover request open."""
 RETURN_GUARDS_S = 120.0
 RETURN_GUARDS = ("coordinator", "writes", "not paused", "site", "members", "lag")
-"""The others could only keep the group away from its site. Broken routing there is a reason to return."""
+"""The guards for the move back. The others could only keep the group away from its home site; broken routing is a reason to return."""
 RETURNED = "returned"
 
 
@@ -35,7 +35,7 @@ class SiteParameters(Parameters):
 
 
 class SiteDrill(FailoverDrill):
-    """The site drills of several groups run at the same time, and each group returns by itself."""
+    """Move a group to another site and back. The site drills of several groups run concurrently, and each group returns independently."""
 
     parameters_type = SiteParameters
     parameters: SiteParameters
@@ -155,7 +155,7 @@ class SiteDrill(FailoverDrill):
         return group
 
     async def _move(self, context: Context, site: str) -> None:
-        """The guards have just held, with no wait since, so the plan is the one that they saw."""
+        """Move the group to `site`. There has been no await since the guards were checked, so the plan is the one that they saw."""
         group = self._group()
         groups = self.host.groups
         job = context.job

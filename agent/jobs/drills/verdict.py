@@ -1,4 +1,4 @@
-"""The results of a failover drill, when it has seen enough, and whether it has passed. Pure."""
+"""The results of a failover drill, and the rules for when it ends and whether it has passed. No I/O is done."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SHORTEST_PATIENCE_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class Visit:
-    """What a site drill has found in the site to which it moved the group."""
+    """The observations of a site drill in the site to which it moved the group."""
 
     may_grow: ClassVar[bool] = True
     site: str
@@ -83,9 +83,9 @@ class Observation:
 
 
 def waiting_for(seen: Observation, rto_objective_s: float) -> str:
-    """What the drill is still waiting for. Empty if it has seen enough.
+    """Return what the drill is still waiting for, or an empty string if it can end.
 
-    The group gets the whole time to recover. Client routing gets twice the objective, after which the drill has clearly failed.
+    The group has the whole of `MAX_WATCH_S` to recover. Client routing has twice the objective, after which the drill has clearly failed.
     """
     patience_s = max(2 * rto_objective_s, SHORTEST_PATIENCE_S)
     if seen.elapsed_s >= LONGEST_WATCH_S:
@@ -102,7 +102,7 @@ def waiting_for(seen: Observation, rto_objective_s: float) -> str:
 
 
 def failures(results: Results) -> tuple[str, ...]:
-    """The reasons why the drill has failed."""
+    """Return the reasons why the drill has failed."""
     return tuple(_failures(results))
 
 
@@ -130,12 +130,12 @@ def _meets_rto(results: Results) -> bool:
 
 
 def _meets_rpo(results: Results) -> bool:
-    """The client only samples, so bytes that the history reports as lost also count against an objective of zero."""
+    """Return whether the RPO was met. The client only samples, so lost bytes in the history also count against an objective of zero."""
     return (results.rpo_s or 0.0) <= results.rpo_objective_s and not (results.lost_bytes and results.rpo_objective_s == 0)
 
 
 def report(results: Results) -> tuple[str, ...]:
-    """The measurements next to their objectives."""
+    """Return the report lines, which show each measurement next to its objective."""
     history = "" if results.failover_s is None else f"; history: {_seconds(results.failover_s)}"
     outage = f"{'>' * bool(results.client_error)}{_seconds(results.rto_s or 0)}"
     lines = [_row("outage (RTO)", outage, results.rto_objective_s, f"client: {results.client}{history}", is_met=_meets_rto(results))]
@@ -147,7 +147,7 @@ def report(results: Results) -> tuple[str, ...]:
 
 
 def outages(visit: Visit | None) -> tuple[str, ...]:
-    """A line for each move of a site drill that has been measured."""
+    """Return a line for each measured move of a site drill."""
     moves = {} if visit is None else {f"to {visit.site}": visit.outage_there_s, f"back to {visit.home_site}": visit.outage_back_s}
     return tuple(f"{name:<15} {_seconds(outage_s):>8}" for name, outage_s in moves.items() if outage_s is not None)
 

@@ -32,7 +32,7 @@ def directory_text(settings: RestoreDrill) -> str | None:
 
 
 def last_tested(jobs: JobsStatus, group: str) -> int:
-    """The repository of the last drill, or 0. A scheduled drill tests the next one."""
+    """Return the number of the repository that the last drill tested, or 0. A scheduled drill tests the next one."""
     last = next((each.last for each in jobs.kinds if (each.subject, each.kind) == (group, "restore-drill")), None)
     tested = None if last is None else last.results.get("repo")
     return tested if isinstance(tested, int) else 0
@@ -41,7 +41,7 @@ def last_tested(jobs: JobsStatus, group: str) -> int:
 def choose_node(
     group: str, status: GroupStatus | None, members: Collection[str], gates: Sequence[GateStatus], gate: str | None, is_scheduled: bool
 ) -> str:
-    """A standby, unless the group has only one member. Raises JobRefused."""
+    """Return the node for the drill: a standby, unless the group has only one member. Raise JobRefused if the drill cannot run."""
     if status is None or not has_primary(status):
         raise JobRefused(f"{group} has no primary. See: quorate status {group}")
     if is_scheduled and status.paused:
@@ -57,13 +57,13 @@ def choose_node(
 
 
 def choose_standby(status: GroupStatus) -> str | None:
-    """A streaming standby, if possible one for which commits do not wait."""
+    """Return a healthy streaming standby, preferably not a synchronous one, or None if there is none."""
     standbys = [each.name for each in status.members if each.state is ServiceState.STANDBY and each.receiving and each.healthy]
     return min(standbys, key=lambda name: (name in (status.sync_set or ()), name), default=None)
 
 
 def verdict(rto_s: float, rto_objective_s: float, rpo_s: float, rpo_objective_s: float) -> tuple[str, tuple[str, ...]]:
-    """What was missed (empty if nothing was), and the lines of the report."""
+    """Return a description of the missed objectives (empty if all were met), and the lines of the report."""
     rows = (("restore time", "RTO", rto_s, rto_objective_s), ("backup delay", "RPO", rpo_s, rpo_objective_s))
     missed = [f"the {short} of {value:.2f} s exceeds its objective of {most:g} s" for _, short, value, most in rows if value > most]
     lines = (

@@ -48,7 +48,7 @@ class InstallationParameters(Section):
 
     assume_down: Annotated[tuple[Name, ...], Field(max_length=64)] = ()
     stage_only: Annotated[bool, Field(exclude=True)] = False
-    """Only the plan sees it. It is not stored with the job, because older agents would then refuse their steps."""
+    """Used only for planning. It is not stored with the job, because older agents would then refuse their steps."""
 
 
 class RestoreParameters(InstallationParameters):
@@ -66,7 +66,7 @@ class RestoreResults:
 
     may_grow: ClassVar[bool] = True
     node: str
-    """The member that stages the data, and leads afterwards."""
+    """The member that stages the data, and is the leader afterwards."""
     restored_wall_s: float | None = None
     """The time of the newest write in the restored data."""
     has_paused: bool = False
@@ -75,7 +75,7 @@ class RestoreResults:
     stopped_wall_s: float | None = None
     outage_s: float | None = None
     kept: tuple[str, ...] = ()
-    """Where the replaced data is, as NODE:PATH."""
+    """Where each member keeps its replaced data, as NODE:PATH."""
 
 
 R = TypeVar("R", bound=RestoreResults)
@@ -83,7 +83,7 @@ R = TypeVar("R", bound=RestoreResults)
 
 @contextlib.contextmanager
 def refusing(where: str = "") -> Iterator[None]:
-    """Around the steps that leave the group untouched."""
+    """Turn an ActionError into JobRefused. Use it around work that leaves the group unchanged."""
     try:
         yield
     except ActionError as error:
@@ -95,19 +95,19 @@ class GroupRestore(Kind[P, R]):
 
     @abstractmethod
     async def describe_staged(self, context: JobContext[R]) -> str:
-        """Tell the operator how to inspect the staged data. Its server may have to be started again, after a restart of the agent."""
+        """Return instructions for inspecting the staged data, first starting its server again if the agent was restarted."""
 
     @abstractmethod
     async def protect(self, context: JobContext[R]) -> None:
-        """A step on each member, before the pause: check the disk space, and arrange that this member's data will be kept."""
+        """Check the disk space, and arrange for this member's data to be kept. This step runs on each member before the pause."""
 
     @abstractmethod
     async def release(self, context: JobContext[R]) -> None:
-        """An undo step on each member: revert `protect`."""
+        """Revert `protect`. This undo step runs on each member."""
 
     @abstractmethod
     async def finish_staged(self, context: JobContext[R]) -> None:
-        """A step on the staging member, in the pause: stop the staged server. The restore can still be aborted."""
+        """Stop the staged server. This step runs on the staging member during the pause, when the restore can still be aborted."""
 
     @abstractmethod
     async def replace_data(self, context: JobContext[R], on_stop: Callable[[], None]) -> None:
@@ -120,7 +120,7 @@ class GroupRestore(Kind[P, R]):
     # ------------------------------------------------------------------ planning
 
     def staging_node(self) -> str:
-        """The leader. Raises JobRefused unless the group can be restored."""
+        """Return the node that stages the data, which is the leader. Raise JobRefused unless the group can be restored."""
         status = self.host.group(self.subject)
         if self.subject not in self.host.loops:
             raise JobRefused(f"quorate does not fail over {self.subject}, so it cannot restore it")
@@ -132,14 +132,14 @@ class GroupRestore(Kind[P, R]):
         return status.leader
 
     def _obstacle(self, request: OrderRequest) -> str:
-        """Why the recovery would be refused now, without the command that applies only to `quorate recover`."""
+        """Return why the recovery would be refused now, without the suggested command, which applies only to `quorate recover`."""
         refusal = self.host.groups.plan(self.subject, request).refusal
         if refusal is None:
             return ""
         return refusal.sentence if refusal.suggested is None else refusal.cause
 
     def _recovery(self, results: R) -> OrderRequest:
-        """A node that was assumed down takes part if it has returned."""
+        """Return the request for `recover --restored`. A node that was assumed down takes part if it has returned."""
         decision = self.host.loops[self.subject].decision
         present = () if decision is None else reachable(decision.context)
         return OrderRequest(
@@ -156,7 +156,7 @@ class GroupRestore(Kind[P, R]):
         return tuple(name for name in self.host.configuration.groups[self.subject].members if name not in self.assumed_down)
 
     def _others_by_eligibility(self, leader: str) -> tuple[str, ...]:
-        """The failover candidates come first, and the members that are never elected come last."""
+        """Return the other members in the order of their rebuild: failover candidates first, members that are never elected last."""
         decision = self.host.loops[self.subject].decision
         if decision is None or decision.context.record is None:
             raise JobRefused(f"{self.host.node} cannot read the lease of {self.subject}. Try again")
@@ -176,7 +176,7 @@ class GroupRestore(Kind[P, R]):
         return tuple(sorted((name for name in state.group.members if name in self.members and name != leader), key=rank))
 
     def plan_with(self, results: R, staging: tuple[Step, ...], afterwards: tuple[Step, ...] = (), source: str = "") -> Plan[R]:
-        """The engine's steps, with the shared ones between them. `source` is the backup that the job is expected to use."""
+        """Combine the engine's steps with the shared ones. `source` describes the backup that the job is expected to use."""
         group = self.subject
         node = results.node
         others = self._others_by_eligibility(node)
@@ -215,7 +215,7 @@ class GroupRestore(Kind[P, R]):
         commands = ", ".join(f"quorate reinit {self.subject} {name}" for name in waiting)
         return f"The group serves the restored data. To finish: {commands}, quorate backup run {self.subject}"
 
-    # ------------------------------------------------------------------ the steps
+    # ------------------------------------------------------------------ steps
 
     async def confirm(self, context: JobContext[R]) -> None:
         context.event(await self.describe_staged(context))
@@ -228,7 +228,8 @@ class GroupRestore(Kind[P, R]):
 
     async def pause(self, context: JobContext[R]) -> None:
         await self.wait_until_known(context)
-        while obstacle := self._obstacle(self._recovery(context.results)):  # a brief absence must not cost the staged data
+        # Wait, so that a node's brief absence does not discard the staged data.
+        while obstacle := self._obstacle(self._recovery(context.results)):
             context.progress(f"waiting: {obstacle}")
             await asyncio.sleep(POLL_S)
         if not self.record.paused:
@@ -280,10 +281,10 @@ class GroupRestore(Kind[P, R]):
         if problem := await self.host.groups.verify_clients(self.subject):
             raise JobFailed(f"{self.subject} was restored, but {problem}. See: quorate status {self.subject}")
 
-    # ------------------------------------------------------------------ the group
+    # ------------------------------------------------------------------ access to the group
 
     async def wait_until_known(self, context: JobContext[R]) -> None:
-        """An agent that has just started has no `view` and no `record` yet."""
+        """Wait until `view` and `record` are available, which they are not just after the agent has started."""
         await context.wait_until(self._is_known, "the state of the group")
 
     def _is_known(self) -> bool:
@@ -305,14 +306,14 @@ class GroupRestore(Kind[P, R]):
         return record
 
     def _recovered_epoch(self, results: R) -> int | None:
-        """The epoch in which the restored data became the group's, through this job's order or an operator's."""
+        """Return the epoch in which the group adopted the restored data, by this job's order or an operator's, or None."""
         since = math.inf if results.epoch is None else results.epoch
         return next(
             (each.epoch for each in self.record.overrides if each.epoch > since and each.copy_all and each.node == results.node), None
         )
 
     def _is_recovered(self, results: R) -> bool:
-        """Raises JobFailed if an operator has returned to the replaced data."""
+        """Return whether the group has adopted the restored data. Raise JobFailed if an operator has gone back to the replaced data."""
         if self._recovered_epoch(results) is not None:
             return True
         if (
@@ -350,7 +351,10 @@ class GroupRestore(Kind[P, R]):
             raise JobFailed(f"cannot {kind.value} {self.subject}: {intent.sentence}")
 
     async def _order(self, context: JobContext[R], wanted: Callable[[], OrderRequest], is_done: Callable[[], bool]) -> None:
-        """Wait, within the step's limit, until the order can be given. Repeat it if it fails, as it does when an agent restarts."""
+        """Submit an order as soon as it is possible, and wait for it. Repeat it if it fails, as it does when an agent restarts.
+
+        The step's time limit applies.
+        """
         await self.wait_until_known(context)
         failures = 0
         while not is_done():

@@ -36,14 +36,14 @@ class Parameters(SourceParameters, InstallationParameters):
 
 @dataclass(frozen=True, slots=True)
 class Results(RestoreResults):
-    """`source` is known once the repository has been read."""
+    """The results of a Postgres restore. `source` is set once the repository has been read."""
 
     may_grow: ClassVar[bool] = True
     source: Source | None = None
     staged_s: float | None = None
     is_stage_only: bool = False
     obstacle: str = ""
-    """Why a copy that was staged only to be read cannot replace the group's data."""
+    """Why a copy that was staged with `--stage-only` could not replace the group's data."""
     backup: BackupResults = field(default_factory=BackupResults)
 
 
@@ -51,7 +51,7 @@ Context = JobContext[Results]
 
 
 class PostgresRestore(GroupRestore[Parameters, Results]):
-    """The data is staged on the member that leads when the job starts."""
+    """Restore a Postgres group. The data is staged on the member that is the leader when the job starts."""
 
     parameters_type = Parameters
     results_type = Results
@@ -136,7 +136,10 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         context.record(replace(context.results, source=staged.source, restored_wall_s=staged.restored_wall_s, staged_s=staged_s))
 
     async def _require_databases(self, context: Context, unreadable: Mapping[str, str]) -> None:
-        """A database that an interrupted DROP has left invalid in the group as well does not block the restore of the others."""
+        """Raise ActionError if a database of the restored copy is unreadable.
+
+        A database that an interrupted DROP has also left invalid in the running group does not block the restore of the others.
+        """
         for database in unreadable:
             (is_invalid,) = await query(self._stanza.instance, IS_INVALID, (database,))
             if not is_invalid:
@@ -155,7 +158,10 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         return max([0, *known, *(each.timeline for each in self.record.promotions)])
 
     async def _refresh_stage(self, context: Context) -> None:
-        """While the job has waited, a password may have changed, or a failover may have taken the number of the copy's timeline."""
+        """Bring the staged copy up to date.
+
+        While the job waited, a password may have changed, or a failover may have used its timeline ID.
+        """
         await self.wait_until_known(context)
         stage = await self._stage(context)
         is_finished = await stage.is_finished()
@@ -217,7 +223,7 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
 
 
 class _ForBackup:
-    """The restore's context, as the step of a backup job expects it."""
+    """Presents the restore's context as the context that the step of a backup job expects."""
 
     def __init__(self, context: Context) -> None:
         self._context = context

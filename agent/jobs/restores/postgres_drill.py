@@ -47,7 +47,7 @@ class Results:
     directory: str | None
     database: str
     sql: str | None
-    """These three are for the report and for older agents. A step reads them from its own node's configuration."""
+    """`directory`, `database` and `sql` are for the report and for older agents. A step reads them from its own node's configuration."""
     after_repo: int = 0
     """A scheduled drill tests the repository after the one that was tested last."""
     repo: int | None = None
@@ -64,7 +64,7 @@ Context = JobContext[Results]
 
 
 class PostgresRestoreDrill(Kind[Parameters, Results]):
-    """It runs on a standby's host, unless the group has only one member."""
+    """Test a Postgres restore on a standby's host, or on the only member if there is no standby."""
 
     parameters_type = Parameters
     results_type = Results
@@ -97,7 +97,10 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         return own_stanza(self.host, self.subject)
 
     async def mark(self, context: Context) -> None:
-        """The WAL segment is not switched, so the wait is what an application's write would see."""
+        """Create a restore point and measure how long it takes to be archived.
+
+        No WAL switch is forced at first, so the delay is the same as for an application's write.
+        """
         instance = self._stanza.instance
         name = f"quorate-{context.job.identity}-{context.job.attempt}"
         started = self.host.clock.now()
@@ -165,7 +168,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         return source
 
     async def _stage(self, context: Context, stanza: Stanza, source: Source, parent: Path) -> Stage:
-        """The drill begins only if a tenth of the disk will stay free, and ends if less than a twentieth is."""
+        """Return the stage for the drill. The drill starts only if 10% of the disk will stay free, and ends if less than 5% is free."""
         has_standbys = len(self.host.configuration.groups[self.subject].members) > 1
 
         def require_standby() -> None:
@@ -174,7 +177,7 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
 
         total_bytes = await file_system_bytes(parent, self.host.node)
         stage = await job_stage(context, stanza, parent, require_standby, total_bytes // 20)
-        await stage.discard()  # of an earlier attempt
+        await stage.discard()  # left by an earlier attempt
         try:
             needed_bytes = staged_bytes(source.backup.size_bytes) + total_bytes // 10
             await asyncio.to_thread(require_space, parent, needed_bytes, "the restored copy and a tenth of the disk")

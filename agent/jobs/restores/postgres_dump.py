@@ -32,7 +32,7 @@ Identifier = Annotated[str, Field(pattern=r"^[^\x00-\x1f]{1,300}$")]
 
 
 class DumpParameters(SourceParameters):
-    """The options of `quorate restore --dump`. The file's name stays with the command."""
+    """The options of `quorate restore --dump`. The name of the output file is known only to the CLI."""
 
     database: Identifier
     tables: Annotated[tuple[Identifier, ...], Field(max_length=100)] = ()
@@ -40,7 +40,7 @@ class DumpParameters(SourceParameters):
 
 @dataclass(frozen=True, slots=True)
 class Results:
-    """`node` stages the copy and holds the file. The rest is known once the file is complete."""
+    """The results of a dump. `node` stages the copy and holds the file; the other fields are set once the file is complete."""
 
     may_grow: ClassVar[bool] = True
     node: str
@@ -56,7 +56,7 @@ Context = JobContext[Results]
 
 
 class PostgresDump(Kind[DumpParameters, Results]):
-    """It runs on a standby's host if there is a healthy one, and changes nothing in the group."""
+    """Dump from a restored copy, on a standby's host if there is a healthy one. The group is not changed."""
 
     parameters_type = DumpParameters
     results_type = Results
@@ -101,7 +101,7 @@ class PostgresDump(Kind[DumpParameters, Results]):
             await archive_newest_wal(context, self._stanza)
 
     async def dump(self, context: Context) -> None:
-        """The member shares its disk with the copy, so the work ends before that is full."""
+        """Restore a copy and dump from it. The copy shares a disk with the member's data, so the work is aborted before that is full."""
         stanza = self._stanza
         parent = self._parent
         reserve_bytes = min(await file_system_bytes(parent, self.host.node) // 20, MAX_RESERVE_BYTES)

@@ -41,14 +41,14 @@ class SourceParameters(Section):
 
     @property
     def target(self) -> Target:
-        """Raises JobRefused."""
+        """Return the parsed recovery target. Raise JobRefused if there is none."""
         if self.to is None:
             raise JobRefused("a restore of Postgres needs a target; pass --to")
         return parse_target(self.to)
 
 
 def plan_source(host: Host, group: str, parameters: SourceParameters) -> str:
-    """Describe the source, going by the backup check's last report. Raises JobRefused if the target cannot be reached."""
+    """Describe the expected source from the backup check's last report. Raise JobRefused if the target cannot be reached."""
     target_wall_s = parameters.target.wall_s
     now_wall_s = host.clock.wall_s()
     repositories = host.repositories(group)
@@ -63,7 +63,10 @@ def plan_source(host: Host, group: str, parameters: SourceParameters) -> str:
 
 
 def expected_source(repositories: Sequence[RepositoryStatus], parameters: SourceParameters) -> str:
-    """The report has only the newest backups, and its last period may have grown since. Pure."""
+    """Describe the backup that the restore is expected to use.
+
+    This is an estimate: the report lists only the newest backups, and its last restorable period may have grown since.
+    """
     target = parameters.target
     label = target.backup or parameters.backup
     usable = [each for each in repositories if parameters.repo in (None, each.number) and each.restorable and not each.problem]
@@ -83,9 +86,10 @@ def expected_source(repositories: Sequence[RepositoryStatus], parameters: Source
 
 
 async def archive_newest_wal(context: JobContext[Any], stanza: Stanza) -> None:
-    """On the leader. Postgres recognises a target time by the first commit after it, so one is made.
+    """Commit a transaction on the leader, and archive its WAL segment.
 
-    An older target needs no working archiver.
+    Postgres recognises a target time by the first commit after it, which is why one is made. A failure to archive is only reported, because
+    an older target needs no working archiver.
     """
     stanza.command()
     await query(stanza.instance, "SELECT txid_current()")
@@ -110,7 +114,7 @@ async def locate_source(context: JobContext[Any], stanza: Stanza, search: Search
 async def stage_copy(
     context: JobContext[Any], host: Host, stage: Stage, search: Search, source: Source, highest_timeline: int
 ) -> tuple[StagedCopy, float]:
-    """The promoted copy, and the seconds that it took."""
+    """Restore and promote a copy. Return it, and the number of seconds that this took."""
     started = host.clock.now()
     staged = await restore_best(stage, search, source, highest_timeline, context.event)
     staged_s = observer_elapsed_s(started, host.clock.now())

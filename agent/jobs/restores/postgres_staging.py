@@ -1,4 +1,4 @@
-"""What the restore and the restore drill of Postgres share: the member's own server, and a stage that belongs to the job."""
+"""Helpers for the Postgres restore and restore drill: queries on the member's own server, and the job's staging area."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ def require_backups(host: Host, group: str) -> None:
 
 
 def own_stanza(host: Host, group: str) -> Stanza:
-    """On a member. Raises JobRefused if a reload has removed the group's backups."""
+    """Return this member's pgBackRest stanza. Raise JobRefused if a reload has removed the group's backups."""
     require_backups(host, group)
     return stanza_of(host.configuration, group, host.node)
 
 
 async def query(instance: PostgresInstance, statement: LiteralString, parameters: Sequence[object] = ()) -> TupleRow:
-    """The first row of a statement on the member's own server. Raises ActionError."""
+    """Run a statement on this member's server and return its first row. Raise ActionError if it fails."""
     session = PostgresSession(replace(instance, query_timeout_s=QUERY_TIMEOUT_S))
     try:
         return (await session.rows(statement, parameters))[0]
@@ -58,11 +58,12 @@ async def history_of(instance: PostgresInstance) -> History:
 
 
 async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) -> bool:
-    """On the primary: whether this segment has reached a repository within the time."""
+    """Wait on the primary until the WAL segment has reached a repository, and return whether it did within the timeout."""
     wal = stanza.instance.data_dir / "pg_wal"
 
     def is_archived() -> bool:
-        return (wal / "archive_status" / f"{segment}.done").exists() or not (wal / segment).exists()  # only then is it recycled
+        # A segment is recycled only after it has been archived.
+        return (wal / "archive_status" / f"{segment}.done").exists() or not (wal / segment).exists()
 
     async def wait_for_archiver() -> None:
         while not await asyncio.to_thread(is_archived):  # noqa: ASYNC110 (another process changes it)
@@ -84,7 +85,7 @@ async def wait_until_archived(stanza: Stanza, segment: str, timeout_s: float) ->
 
 
 async def _wait_for_repository(stanza: Stanza, number: int, segment: str) -> None:
-    """While another repository is down, the archiver never reports success."""
+    """Wait until one repository lists the segment. This is needed because the archiver reports no success while another one is down."""
     ready = stanza.instance.data_dir / "pg_wal" / "archive_status" / f"{segment}.ready"
     while True:
         await asyncio.sleep(LIST_S)
@@ -98,7 +99,7 @@ async def _wait_for_repository(stanza: Stanza, number: int, segment: str) -> Non
 async def job_stage(
     context: JobContext[Any], stanza: Stanza, parent: Path, check: Callable[[], None] = lambda: None, reserve_bytes: int = RESERVE_BYTES
 ) -> Stage:
-    """The job's stage in `parent`. Its server is stopped and its directory deleted when the job ends."""
+    """Return the job's staging area in `parent`. Its server is stopped and its directory deleted when the job ends."""
     stage = Stage(stanza, await context.scratch(parent), Supervision(context.progress, context.adopt, check, reserve_bytes))
     if "stage" not in context.local:
         context.local["stage"] = stage

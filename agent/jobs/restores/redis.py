@@ -36,7 +36,7 @@ from agent.toolkit.words import counted
 
 @dataclass(frozen=True, slots=True)
 class Results(RestoreResults):
-    """`repo` and `snapshot` are known once the repositories have been read."""
+    """The results of a Redis restore. `repo` and `snapshot` are set once the repositories have been read."""
 
     may_grow: ClassVar[bool] = True
     repo: int | None = None
@@ -47,7 +47,7 @@ Context = JobContext[Results]
 
 
 class RedisRestore(GroupRestore[RestoreParameters, Results]):
-    """The data is staged on the member that leads when the job starts."""
+    """Restore a Redis group. The data is staged on the member that is the leader when the job starts."""
 
     parameters_type = RestoreParameters
     results_type = Results
@@ -113,7 +113,7 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         return f"to read the restored copy, run on {self.host.node} as the server's user: {command}"
 
     async def protect(self, context: Context) -> None:
-        """Each member saves now, so that one that cannot is found while the restore can still be refused."""
+        """Save this member's data now, so that a member that cannot save is detected while the restore can still be refused."""
         instance = self._instance
         with refusing(f"on {instance.node}, "):
             needed_bytes = int((await local_info(instance))["used_memory"]) + 2 * _snapshot(context).size_bytes + RESERVE_BYTES
@@ -124,7 +124,11 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
             await self._hold_retention(context)
 
     async def _hold_retention(self, context: Context) -> None:
-        """Before the data is replaced, because the job may never reach its last step, and again then, for a repository that was down."""
+        """Record the restore in the repositories, which suspends the expiry of snapshots.
+
+        This is called before the data is replaced, because the job may never reach its last step, and again in that step, for a repository
+        that was down.
+        """
         restic = self._restic
         now_wall_s = self.host.clock.wall_s()
 
@@ -156,7 +160,7 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         return str(kept)
 
     async def back_up(self, context: Context) -> None:
-        """Otherwise the newest snapshot would be one of the replaced data."""
+        """Take a snapshot of the restored data, because the newest snapshot would otherwise be of the replaced data."""
         try:
             await self._hold_retention(context)
             stored, failures = await take_snapshot(self.host, self.subject, context, prunes=False)
@@ -169,7 +173,10 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
 
 
 def expected_source(repositories: Sequence[RepositoryStatus], search: Search) -> str:
-    """Going by the backup check, which reports only the newest snapshots. Empty if a better one may be among the others."""
+    """Describe the snapshot that the restore is expected to use, from the backup check's report.
+
+    The report lists only the newest snapshots. Return an empty string if a better one may be among the others.
+    """
     found = []
     for repository in (each for each in repositories if search.repository in (None, each.number) and not each.problem):
         suitable = [

@@ -42,7 +42,7 @@ class Results:
 
 
 class RedisRestoreDrill(Kind[Parameters, Results]):
-    """It runs on a replica's host, unless the group has only one member."""
+    """Test a Redis restore on a replica's host, or on the only member if there is no replica."""
 
     parameters_type = Parameters
     results_type = Results

@@ -1,4 +1,4 @@
-"""Find and fetch the snapshot for a restore, a drill or a new group, and note a restore in the repositories."""
+"""Finds and fetches the snapshot for a restore, a drill or a new group, and records a restore in the repositories."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Tell = Callable[[str], None]
 
 
 async def read_catalogs(restic: Restic, only: int | None = None) -> tuple[dict[int, Catalog], list[str]]:
-    """The repositories that can be read, and why the others cannot. Raises ActionError if restic cannot run at all."""
+    """Return the catalogs of the readable repositories, and why the others cannot be read. Raise ActionError if restic cannot run."""
     await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
 
     async def read(number: int) -> Catalog | str:
@@ -33,7 +33,10 @@ async def read_catalogs(restic: Restic, only: int | None = None) -> tuple[dict[i
 
 
 async def find_source(configuration: Configuration, restic: Restic, search: Search, tell: Tell) -> Source:
-    """A repository that the members do not share may lack the newest snapshots, so it is used only for a label. Raises ActionError."""
+    """Choose the snapshot to restore, or raise ActionError.
+
+    A repository that the members do not share may lack the newest snapshots, so it is used only if the search names a snapshot.
+    """
     catalogs, problems = await read_catalogs(restic, search.repository)
     for number in tuple(catalogs) if search.label is None else ():
         try:
@@ -54,7 +57,10 @@ async def find_source(configuration: Configuration, restic: Restic, search: Sear
 async def fetch_intact(
     restic: Restic, source: Source, only: int | None, fetch: Callable[[int, Snapshot], Awaitable[None]], tell: Tell
 ) -> Source:
-    """Fetch the snapshot, or else the same one from another repository. An older one is the operator's choice. Raises ActionError."""
+    """Fetch the snapshot, or else the same one from another repository. Raise ActionError if all fail.
+
+    Falling back to an older snapshot is left to the operator.
+    """
     untried = [source]
     failures = []
     for attempt in range(len(restic.repositories)):
@@ -75,7 +81,7 @@ async def fetch_intact(
 
 
 async def note_restore(restic: Restic, entry_for: Callable[[Catalog], Entry | None], tell: Tell) -> None:
-    """Store the entry in each repository for which there is one. A failure does not fail the restore."""
+    """Store the entry that `entry_for` returns, if any, in each repository. A failure does not fail the restore."""
 
     async def note(number: int) -> None:
         try:

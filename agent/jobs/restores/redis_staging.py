@@ -1,4 +1,4 @@
-"""What the jobs for Redis share."""
+"""Helpers that the Redis jobs share."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from agent.jobs.host import Host
 
 
 def require_backups(host: Host, group: str, repository: int | None) -> int:
-    """The number of repositories. Raises JobRefused."""
+    """Return the number of repositories. Raise JobRefused if the group has no backups or `repository` does not exist."""
     try:
         count = len(restic_section(host.configuration, group).repositories)
     except ActionError as error:
@@ -25,7 +25,7 @@ def require_backups(host: Host, group: str, repository: int | None) -> int:
 
 
 async def job_stage(context: JobContext[Any], restic: Restic, parent: Path) -> Stage:
-    """The job's stage in `parent`. Its server is stopped and its directory deleted when the job ends."""
+    """Return the job's staging area in `parent`. Its server is stopped and its directory deleted when the job ends."""
     stage = context.local.get("stage")
     if not isinstance(stage, Stage):
         stage = context.local["stage"] = Stage(restic, await context.scratch(parent))

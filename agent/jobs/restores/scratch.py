@@ -10,7 +10,7 @@ from agent.jobs.contract import JobRefused
 
 
 async def file_system_bytes(directory: Path, node: str) -> int:
-    """The size of its file system. Raises JobRefused if the directory does not exist."""
+    """Return the size of the directory's file system. Raise JobRefused if the directory does not exist."""
     if not await asyncio.to_thread(directory.is_dir):
         raise JobRefused(f"the directory {directory} does not exist on {node}. Create it, or change drills.restore.dir")
     return (await asyncio.to_thread(shutil.disk_usage, directory)).total

@@ -39,9 +39,9 @@ class Parts:
     journal: Journal
     records: RecordRing
     coordinator: Coordinator
-    """That of this node's own site."""
+    """The coordinator of this node's own site."""
     coordinators: Mapping[str, Coordinator]
-    """By site, if each has its own."""
+    """The coordinators by site, if each site has its own."""
     watchdog: WatchdogClient | None
     audit: EventLog
     metrics: Metrics

@@ -19,27 +19,30 @@ from agent.toolkit.threads import in_thread
 FILE_NAME = "reload.json"
 WRITE_S = 2.0
 WAIT_S = 75.0
-"""Longer than the agent may take to read its file, and shorter than systemd waits for a reload."""
+"""How long to wait for the result. It is longer than the agent may take to read its file, and shorter than systemd's reload timeout."""
 POLL_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
 class ReloadResult:
-    """Without `problems`, the configuration is in effect."""
+    """The result of a start or reload. The configuration is in effect if `problems` is empty."""
 
     began_wall_s: float
     problems: tuple[str, ...] = ()
 
 
 async def write_result(folder: Path, result: ReloadResult) -> None:
-    """If the disk fails, the waiting command reports that the outcome is unknown."""
+    """Write the result, ignoring disk errors. The waiting command then reports that the outcome is unknown."""
     with contextlib.suppress(StorageError, TimeoutError):
         async with asyncio.timeout(WRITE_S):
             await in_thread(lambda: replace_file(folder / FILE_NAME, to_json(result), durable=False), "reload result")
 
 
 async def request_reload(folder: Path, now_wall_s: float) -> ReloadResult | None:
-    """Signal the agent that uses `folder`. None if it does not report within WAIT_S. Raises QuorateError."""
+    """Signal the agent that uses `state_dir` to reload, and return its result, or None if it reports none in time.
+
+    Raise QuorateError if the agent cannot be signalled.
+    """
     before = _read_result(folder)
     _signal_agent(folder / "agent.lock")
     for _ in range(round(WAIT_S / POLL_S)):

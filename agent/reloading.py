@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 log = structlog.get_logger()
 READ_S = 60.0
 TOLD = 3
-"""Of what is wrong with a file, in `quorate status`; the log has all."""
+"""How many problems of a rejected file `quorate status` shows. The log has all of them."""
 BACK_WITHIN_S = 4.0
-"""An agent is back a second after it ended; on a busy host it may take three."""
+"""The minimum lease ttl with which a leader may restart its agent. A restart takes about a second, or three on a busy host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,9 +44,10 @@ class Fresh:
 
 
 def begins_anew(error: ConfigurationError, groups: Mapping[str, GroupLoop], refused: list[str]) -> bool:
-    """Whether the agent takes the file by beginning anew, with the old leases.
+    """Return whether the agent should restart itself, keeping its leases, to apply the file.
 
-    What is wrong with the file, or forbids that, is logged, and stands in `refused` until a file is taken: who reloads a unit sees no log.
+    If not, the problems are logged and stored in `reload_errors`, which the status shows until a file is accepted, because an operator who
+    reloads a systemd unit does not see the log.
     """
     leases = {name: loop.tools.knowledge.tenure for name, loop in groups.items()}
     short = [name for name, tenure in leases.items() if tenure is not None and tenure.record.terms.ttl_s < BACK_WITHIN_S]
@@ -64,7 +65,10 @@ def begins_anew(error: ConfigurationError, groups: Mapping[str, GroupLoop], refu
 
 
 def _needs_plugin_validation(running: Configuration, fresh: Configuration, node: str) -> bool:
-    """Unchanged checks are skipped, so that a faulty plugin does not block other changes, unless the agent is about to import them."""
+    """Return whether plugin checks must be validated.
+
+    Unchanged checks are skipped, so that a faulty plugin does not block other changes, unless the agent is about to import them.
+    """
     plugins = {name: entry for name, entry in fresh.checks.items() if is_plugin(entry.type)}
     return any(entry != running.checks.get(name) or not is_in_a_group(fresh, node) for name, entry in plugins.items())
 
@@ -80,7 +84,7 @@ class FileReader:
         self._worker = Worker("quorate-reload")
 
     async def read(self, running: Configuration) -> Fresh:
-        """The file as it is now. Raises ConfigurationError for a bad one, and for what a `running` agent cannot take from it."""
+        """Read the file again. Raise ConfigurationError if it is invalid, or has changes that the running agent cannot apply."""
 
         def fresh(_: Ticket) -> Fresh:
             configuration = seen_from(load(self.path, self._environment, skip_plugins=self._pool is not None), self._node)
@@ -91,7 +95,7 @@ class FileReader:
             try:
                 refuse_restart_only(running, configuration)
             except RestartNeeded:
-                if missing := lacking(configuration, self._node):  # an agent that does not come up again loses its leases
+                if missing := lacking(configuration, self._node):  # an agent that fails to restart would lose its leases
                     raise ConfigurationError(missing) from None
                 raise
             groups = {name: group_spec_of(configuration, name) for name in configuration.groups}

@@ -1,4 +1,4 @@
-"""How a job's record changes: who may claim a step, when a runner counts as lost, and how a job ends. Pure.
+"""How a job's record changes: which agent may claim a step, when a runner counts as lost, and how a job ends. No I/O is done.
 
 Every change is written with compare-and-set, so of several agents that make the same decision, only one succeeds.
 """
@@ -15,9 +15,9 @@ from agent.toolkit.words import clean
 BEAT_S = 2.0
 """Interval at which a runner rewrites the record."""
 OWNED_S = 6.0
-"""A runner starts no effect if its last confirmed write was sent longer ago."""
+"""A runner starts no side effect if its last confirmed write was sent longer ago than this."""
 LOST_S = 10.0
-"""A runner is lost once the record has been unchanged for this long while the coordinator was answering."""
+"""A runner counts as lost once the record has been unchanged for this long while the coordinator was reachable."""
 ORPHANED_S = 60.0
 MAX_ATTEMPTS = 3
 MAX_EVENTS = 40
@@ -30,7 +30,7 @@ NOT_RUN = frozenset({JobOutcome.REFUSED, JobOutcome.SKIPPED})
 
 @dataclass(frozen=True, slots=True)
 class Observer:
-    """An agent that looks at a job which it is not running."""
+    """The view of an agent that evaluates a job which it is not running."""
 
     runner: Runner
     wall_s: float
@@ -38,7 +38,7 @@ class Observer:
     is_member: bool = False
     is_leader: bool = False
     knows_step: bool = False
-    """An older agent may know neither the kind nor the step."""
+    """Whether this agent can run the step. An older agent may know neither the kind nor the step."""
     knows_subject: bool = True
 
     def can_run(self, step: Step) -> bool:
@@ -47,7 +47,7 @@ class Observer:
 
 
 def next_record(job: Job, observer: Observer) -> Job | None:
-    """The record that this agent should write, if any. It has to run the step if it is that record's runner."""
+    """Return the record that this agent should write, if any. If the record names this agent as the runner, it must run the step."""
     step = job.current
     node = observer.runner.node
     wall_s = observer.wall_s
@@ -72,7 +72,7 @@ def next_record(job: Job, observer: Observer) -> Job | None:
 
 
 def awaited(step: Step) -> str:
-    """What an unclaimed step is waiting for."""
+    """Describe what an unclaimed step is waiting for."""
     places = {Place.ANY: "an agent", Place.MEMBER: "the agent of a member", Place.LEADER: "the group to have a primary"}
     return next((text for place, text in places.items() if place == step.place), f"the agent on {step.place}")
 
@@ -83,7 +83,7 @@ def with_event(job: Job, sentence: str, node: str, wall_s: float) -> Job:
 
 
 def advanced(job: Job) -> Job:
-    """The current step is done."""
+    """Return the record after the current step has completed."""
     return _at_step(job, job.step + 1)
 
 
@@ -92,7 +92,7 @@ def _at_step(job: Job, step: int) -> Job:
 
 
 def interrupted(job: Job, cause: str, node: str, wall_s: float) -> Job:
-    """The current step was stopped at an unknown point. It is offered again if that is safe."""
+    """Return the record after the current step was stopped at an unknown point. The step can be claimed again if that is safe."""
     step = job.current
     assert step is not None
     if step.once:
@@ -107,7 +107,7 @@ def aborted(job: Job, node: str, wall_s: float) -> Job:
 
 
 def failed(job: Job, outcome: JobOutcome, sentence: str, node: str, wall_s: float) -> Job:
-    """Fix the outcome, and begin to undo. If an undo step fails, the others still run and the first outcome stays."""
+    """Set the outcome and begin to undo. If an undo step fails, the others still run and the first outcome is kept."""
     step = job.current
     way_back = (step and step.way_back) or job.way_back
     if job.outcome is not None:
@@ -120,12 +120,12 @@ def failed(job: Job, outcome: JobOutcome, sentence: str, node: str, wall_s: floa
 
 
 def ended(job: Job, wall_s: float) -> Job:
-    """The report."""
+    """Return the final report of the job."""
     return replace(_at_step(job, 0), outcome=job.outcome or JobOutcome.SUCCEEDED, ended_wall_s=wall_s, steps=(), undo=())
 
 
 def abort_refusal(job: Job, *, is_forced: bool) -> str:
-    """Why the job cannot be aborted; empty if it can."""
+    """Return why the job cannot be aborted, or an empty string if it can."""
     if job.outcome is not None or job.current is None:
         return f"job {job.identity} is already ending"
     if job.is_past_return and not is_forced:
@@ -134,7 +134,7 @@ def abort_refusal(job: Job, *, is_forced: bool) -> str:
 
 
 def after_move(job: Job, site: str) -> Job:
-    """The record once the group has moved to `site`, which has another coordinator. With an empty `site` it is unchanged."""
+    """Return the record after the group has moved to `site`, which has another coordinator. It is unchanged if `site` is empty."""
     if not site or job.moves_group or job.aborted_by or abort_refusal(job, is_forced=False):
         return job
     return replace(job, aborted_by=f"the move to site {site}")
@@ -147,7 +147,7 @@ def with_slot(summary: Summary, schedule: str, slot: int) -> Summary:
 
 
 def with_report(summary: Summary, report: Job) -> tuple[Summary, tuple[str, ...]]:
-    """The summary after a job has ended, and the IDs of the reports to delete. The newest success is always kept."""
+    """Return the summary after a job has ended, and the IDs of the reports to delete. The newest success is always kept."""
     if report.outcome is JobOutcome.SUCCEEDED:
         summary = replace(summary, success_identity=report.identity, success_wall_s=report.ended_wall_s, missed=0, has_failed=False)
     else:
@@ -160,12 +160,12 @@ def with_report(summary: Summary, report: Job) -> tuple[Summary, tuple[str, ...]
 
 
 def merged_summaries(by_store: Sequence[Mapping[tuple[str, str], Summary]]) -> Mapping[tuple[str, str], Summary]:
-    """One summary for each subject and kind, of those in the coordinators of two sites. It is for reading only."""
+    """Merge the summaries from the coordinators of two sites into one for each subject and kind. The result must not be stored."""
     return {key: merged([each[key] for each in by_store if key in each]) for summaries in by_store for key in summaries}
 
 
 def merged(summaries: Sequence[Summary]) -> Summary:
-    """A success in one site clears the earlier failures and missed times of the other."""
+    """Merge the summaries of one subject and kind. A success in one site clears the earlier failures and missed times of the other."""
     best, *others = sorted(summaries, key=lambda summary: -(summary.success_wall_s or 0))
     success_wall_s = best.success_wall_s or 0
     for other in others:

@@ -36,7 +36,7 @@ WATCH_S = 1.0
 """The longest wait for a change while a job is open."""
 REFRESH_S = 60.0
 SENTINEL_POLL_S = 3.0
-"""A Sentinel group has no keys that the agents read anyway, so no marker announces its drills."""
+"""The poll interval with a Sentinel group. It has no keys that the agents read anyway, so no marker announces its drills."""
 STOP_S = 1.0
 
 
@@ -48,7 +48,7 @@ class _Sighting:
 
 @dataclass(slots=True)
 class _Watch:
-    """What was last read from one store."""
+    """The state that was last read from one job store."""
 
     store: JobStore
     bell: asyncio.Event = field(default_factory=asyncio.Event)
@@ -57,7 +57,7 @@ class _Watch:
     sightings: dict[str, _Sighting] = field(default_factory=dict)
     answered: Instant | None = None
     is_read: bool = False
-    """Until then, a workspace of the previous agent process may belong to a job that is open in this store."""
+    """Until the first read, a workspace of the previous agent process may belong to a job that is open in this store."""
 
 
 class JobRunner:
@@ -92,7 +92,7 @@ class JobRunner:
         return JobsStatus(open_jobs, kind_statuses(mine, self.control.next_times))
 
     async def stop(self) -> None:
-        """The records stay as they are, so the next agent process or another node continues."""
+        """Stop running jobs on this node. The records are left unchanged, so the next agent process or another node continues them."""
         tasks = set(self._tasks)
         for task in tasks:
             task.cancel()
@@ -124,7 +124,7 @@ class JobRunner:
         while True:
             await wait_for_event(self._schedules_bell, min(REFRESH_S, max(0.05, await self._scheduler.start_due())))
             self._schedules_bell.clear()
-            if self.control.next_times:  # another agent may have skipped a time
+            if self.control.next_times:  # another agent may have skipped a scheduled time
                 self.wake()
 
     async def _watch(self, watch: _Watch) -> None:
@@ -145,7 +145,10 @@ class JobRunner:
                 await (wait_for_event(watch.bell, SENTINEL_POLL_S) if self._has_sentinel_drills() else watch.bell.wait())
 
     def _give_up_left_jobs(self, watch: _Watch) -> None:
-        """The store of a site that a group has left may never answer again. If it does, the jobs are ended there."""
+        """Clean up after jobs in the unreachable store of a site that their group has left.
+
+        That store may never respond again. If it does, the jobs are ended there.
+        """
         if watch.answered is not None and observer_elapsed_s(watch.answered, self._host.clock.now()) >= rules.ORPHANED_S:
             left = (s for s, each in watch.open.items() if self._stores.left_for(each.job, watch.store) and not each.job.is_past_return)
             for subject in tuple(left):
@@ -158,7 +161,7 @@ class JobRunner:
     async def _take(self, watch: _Watch, snapshot: Snapshot) -> None:
         host = self._host
         now = self._host.clock.now()
-        # A long gap between two answers may be a pause of this process or of the coordinator, in which no runner could write.
+        # A long gap between two reads may be a pause of this process or of the coordinator, during which no runner could write.
         elapsed_s = min(2 * WATCH_S, math.inf if watch.answered is None else observer_elapsed_s(watch.answered, now))
         found = {s: each for s, each in open_jobs_in(snapshot).items() if host.has(s) or not host.knows(s)}
         identities = {each.job.identity for each in found.values()}
@@ -203,7 +206,7 @@ class JobRunner:
             execution.hear(job)
             if job.runner is not None or job.current is None:
                 return
-            await asyncio.wait({task}, timeout=WATCH_S / 10)  # its last write may have been seen before its response
+            await asyncio.wait({task}, timeout=WATCH_S / 10)  # its last write may be visible here before it has received the response
             if not task.done():
                 return
         kind = await self._kind_for(job)
@@ -232,7 +235,10 @@ class JobRunner:
             await watch.store.write(changed, found.index)
 
     async def _kind_for(self, job: Job) -> Kind[Any, Any] | None:
-        """None unless the current step is free and this agent knows it. A node that cannot run it imports nothing."""
+        """Return the job's kind, or None unless the current step is unclaimed and this agent knows it.
+
+        A node that cannot run the step does not import the kind's module.
+        """
         step = job.current
         if step is None or job.runner is not None or (step.place in self._host.configuration.nodes and step.place != self._host.node):
             return None

@@ -1,4 +1,7 @@
-"""Starts the scheduled jobs of this node's groups. Every agent tries, and the transaction that uses the scheduled time lets one succeed."""
+"""Starts the scheduled jobs of this node's groups.
+
+Every agent tries. The transaction that marks the scheduled time as used lets only one succeed.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ WHO = "the schedule"
 
 @dataclass(slots=True)
 class _Period:
-    """From one scheduled time to the next."""
+    """The interval from one scheduled time to the next."""
 
     slot: int
     next_wall_s: float
@@ -40,7 +43,7 @@ class JobScheduler:
         self._periods: dict[Schedule, _Period] = {}
 
     async def start_due(self) -> float:
-        """Returns the number of seconds until it should be called again."""
+        """Start the jobs that are due, and return the number of seconds until the next call."""
         host = self._host
         wanted = [each for name, group in host.configuration.groups.items() if host.groups.has(name) for each in schedules_of(name, group)]
         self._periods = {each: self._periods.get(each) or _Period(*each.around(host.clock.wall_s())) for each in wanted}
@@ -63,13 +66,13 @@ class JobScheduler:
             period.is_settled = await self._settle(schedule, period, is_late=wall_s - period.slot > schedule.within_s)
 
     async def _settle(self, schedule: Schedule, period: _Period, *, is_late: bool) -> bool:
-        """Try to use the period's time. Returns whether it has been used, by any agent in either site."""
+        """Start or skip the job for the period's scheduled time. Return whether any agent in either site has now used that time."""
         store = self._stores.of(schedule.subject)
         slot = Slot(store, await store.summary(schedule.subject, schedule.kind), schedule.name, period.slot)
         elsewhere = [await other.summary(schedule.subject, schedule.kind) for other in self._stores.reachable() if other is not store]
         summary = merged([slot.stored.summary, *(each.summary for each in elsewhere)])
         used = summary.slots.get(schedule.name)
-        if used is None:  # a new schedule begins with its next time
+        if used is None:  # a new schedule first runs at its next time
             return await store.pass_over(slot, None)
         if period.slot in used:
             return True

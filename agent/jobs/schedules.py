@@ -1,4 +1,4 @@
-"""The schedules in a group's configuration, and their times. Pure."""
+"""The schedules in a group's configuration, and their times. No I/O is done."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ LONGEST_CLOCK_CHANGE_S = 7200
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """One cron expression for one kind of job. A job that cannot start is retried for `within_s`, or until the next time."""
+    """One cron expression for one kind of job. A job that cannot start is retried for `start_window_s`, or until the next time."""
 
     subject: str
     kind: str
@@ -31,11 +31,11 @@ class Schedule:
 
     @property
     def name(self) -> str:
-        """It changes with the schedule, so that an edit does not make a past time due."""
+        """Return a name that changes whenever the schedule does, so that an edit does not make a past time due."""
         return " ".join((*self.parameters.values(), self.cron, self.timezone))
 
     def around(self, wall_s: float) -> tuple[int, float]:
-        """The latest scheduled time up to `wall_s` (0 if there is none), and the first one after it."""
+        """Return the latest scheduled time up to `wall_s` (0 if there is none), and the first one after it."""
         zone = zone_named(self.timezone)
         now_s = math.floor(wall_s)
         earlier = CronSim(self.cron, datetime.fromtimestamp(now_s + LONGEST_CLOCK_CHANGE_S + 1, zone), reverse=True)
@@ -46,7 +46,7 @@ class Schedule:
 
 
 def schedules_of(name: str, group: Group) -> Iterator[Schedule]:
-    """In the order in which they start when several are due."""
+    """Yield the group's schedules, in the order in which they start when several are due."""
     for backup in () if group.backups is None else group.backups.effective_schedules:
         yield Schedule(name, "backup", backup.schedule, backup.timezone, {"type": backup.type})
     if group.drills is None:

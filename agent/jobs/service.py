@@ -56,7 +56,7 @@ class Jobs:
         return os.access(directory, os.R_OK) and any(directory.glob("*.json"))
 
     def look(self) -> None:
-        """Notice new jobs among the keys that the groups and traffic splits have read."""
+        """Wake the runner if the job markers that the groups and traffic splits have read have changed."""
         markers = (self.host.groups.open_job(name) for name in self.host.loops)
         announced = {marker.identity for marker in markers if marker is not None}
         announced |= {split.keys.shared.open_job for split in self.host.splits.values() if split.keys is not None} - {""}
@@ -80,12 +80,12 @@ class Jobs:
 
     @property
     def status(self) -> JobsStatus:
-        """From memory."""
+        """Return the last known status of the jobs, without any I/O."""
         return JobsStatus() if self._runner is None else self._runner.status()
 
     @property
     def backups(self) -> tuple[BackupStatus, ...]:
-        """From memory."""
+        """Return the last known status of the backups, without any I/O."""
         return tuple(check.status for _, check in sorted(self._backup_checks.items()))
 
     async def stop(self) -> None:

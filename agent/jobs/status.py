@@ -1,4 +1,4 @@
-"""Converts stored jobs to what the API shows. Pure."""
+"""Converts stored jobs to their API representation. No I/O is done."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def _activity(job: Job) -> str:
 
 
 def kind_statuses(summaries: Mapping[tuple[str, str], Summary], next_times: Mapping[tuple[str, str], float]) -> tuple[JobKindStatus, ...]:
-    """One for each kind of job that has run or is scheduled."""
+    """Return a status for each kind of job that has run or is scheduled."""
     found = []
     for key in sorted({*next_times, *(key for key, summary in summaries.items() if summary.last is not None)}):
         summary = summaries.get(key, Summary())

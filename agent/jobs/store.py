@@ -70,7 +70,7 @@ def _decode(kind: type[T], entry: Entry | None) -> T | None:
 
 
 def open_jobs_in(snapshot: Snapshot) -> dict[str, OpenJob]:
-    """By subject."""
+    """Return the open jobs in the snapshot, by subject."""
     decoded = ((_decode(Job, entry), entry.index) for entry in snapshot.entries.values())
     return {job.subject: OpenJob(job, index) for job, index in decoded if job is not None}
 
@@ -86,7 +86,7 @@ def _report_key(subject: str, kind: str, identity: str) -> str:
 
 
 class JobStore:
-    """Reads and transactions. A write returns False or None if another agent was faster."""
+    """Reads and writes the jobs in one coordinator. A write returns False or None if another agent wrote first."""
 
     def __init__(self, coordinator: Coordinator) -> None:
         self.coordinator = coordinator
@@ -99,7 +99,7 @@ class JobStore:
         return StoredSummary(subject, kind, _decode(Summary, entry) or Summary(), 0 if entry is None else entry.index)
 
     async def summaries(self) -> Mapping[tuple[str, str], Summary]:
-        """By subject and kind."""
+        """Return all summaries, by subject and kind."""
         found = {}
         for key, entry in (await self.coordinator.read(SUMMARIES, TIMEOUT_S)).entries.items():
             subject, _, kind = key.removeprefix(SUMMARIES).partition("/")
@@ -107,7 +107,7 @@ class JobStore:
         return found
 
     async def find(self, identity: str) -> Job | None:
-        """An open job or a report. The order of the reads finds a job that ends in between."""
+        """Return the open job or the report with this ID, if any. Open jobs are read first, so a job that ends meanwhile is still found."""
         for each in (await self.open_jobs()).values():
             if each.job.identity == identity:
                 return each.job
@@ -121,7 +121,7 @@ class JobStore:
         return await asyncio.to_thread(lambda: [job for entry in entries if (job := _decode(Job, entry)) is not None])
 
     async def open(self, job: Job, slot: Slot | None) -> bool:
-        """Store a new job, take its turn, and use its scheduled time."""
+        """Store a new job, acquire its mutual exclusion key, and mark its scheduled time as used. Return whether that succeeded."""
         operations = [
             Operation(Verb.CAS, f"{OPEN}{job.subject}", index=0, value=dumps(job)),
             Operation(Verb.SET, marker_key(job.subject, job.kind), value=dumps(JobMarker(job.identity, job.kind, job.is_disruptive))),
@@ -144,7 +144,7 @@ class JobStore:
         return await self._commit(unchanged, *deletions, *await self._filing(stored, stored.summary, report)) is not None
 
     async def pass_over(self, slot: Slot, report: Job | None) -> bool:
-        """Use a scheduled time without a job."""
+        """Mark a scheduled time as used without starting a job."""
         operations = [slot.stored.writing(slot.used)] if report is None else await self._filing(slot.stored, slot.used, report)
         return await self._commit(*operations) is not None
 

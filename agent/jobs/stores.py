@@ -31,19 +31,22 @@ class JobStores:
         self._own = next(store for store in self.all if store.coordinator is host.coordinator)
 
     def of(self, subject: str) -> JobStore:
-        """The store in which the subject's jobs begin now."""
+        """Return the store in which the subject's jobs now begin."""
         site = self._host.groups.active_site(subject)
         return self._own if site is None else self._by_site[site]
 
     def left_for(self, job: Job, store: JobStore) -> str:
-        """The site to which the job's group has moved since it began; empty if none. The epoch tells that from a move not yet seen."""
+        """Return the site to which the job's group has moved since the job began, or an empty string.
+
+        The epoch distinguishes such a move from an earlier one that this node has not seen yet.
+        """
         loop = self._moving.get(job.subject)
         if loop is None or self.of(job.subject) is store or loop.tools.knowledge.high.epoch <= job.epoch:
             return ""
         return self._host.groups.active_site(job.subject) or ""
 
     def reachable(self) -> tuple[JobStore, ...]:
-        """Without the store of a site that does not answer, for which every request would wait. All, if none answers."""
+        """Return the stores of the reachable sites, or all stores if none is reachable. A request to another store would only time out."""
         now = self._host.clock.now()
         answering = set()
         for view in (loop.view for loop in self._moving.values() if loop.view is not None):
@@ -54,7 +57,7 @@ class JobStores:
         return tuple(store for site, store in self._by_site.items() if site in answering) or self.all
 
     async def read(self, request: Callable[[JobStore], Awaitable[T]]) -> list[T]:
-        """The answers of the stores that give one. Raises CoordinationError if none does."""
+        """Send the request to each reachable store and return the results. Raise CoordinationError if no store responds."""
         errors: list[CoordinationError] = []
 
         async def attempt(store: JobStore) -> list[T]:
@@ -77,7 +80,7 @@ class JobStores:
         return merged_summaries(await self.read(JobStore.summaries))
 
     async def find(self, identity: str) -> tuple[JobStore, Job] | None:
-        """An open job or a report, and its store. Raises CoordinationError if only a store that does not answer can have it."""
+        """Return an open job or a report with its store, or None. Raise CoordinationError if it may be in a store that does not respond."""
         reachable = self.reachable()
         failure = None
         for store in sorted(self.all, key=lambda store: store not in reachable):

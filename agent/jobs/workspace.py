@@ -23,14 +23,14 @@ from agent.toolkit.processes import Life, is_over, life_of, own_life
 log = structlog.get_logger()
 
 NICENESS = 10
-"""Linux derives a process's I/O priority from this, too."""
+"""The nice value of a job's processes. Linux also derives their I/O priority from it."""
 CLOSE_S = 30.0
 DELETE_ATTEMPTS = 5
 
 
 @dataclass(frozen=True, slots=True)
 class Leftovers:
-    """The content of the file."""
+    """The content of the workspace file: the processes and directories to clean up."""
 
     may_grow: ClassVar[bool] = True
     processes: tuple[Life, ...] = ()
@@ -38,7 +38,7 @@ class Leftovers:
 
 
 class Workspace:
-    """One job's belongings on this node."""
+    """One job's processes, directories and resources on this node."""
 
     def __init__(self, path: Path, leftovers: Leftovers | None = None) -> None:
         self.resources = contextlib.AsyncExitStack()
@@ -92,7 +92,7 @@ class Workspace:
             self.kill_processes()
 
     async def remove(self) -> None:
-        """The job has ended."""
+        """Stop the workspace and delete its directories, after the job has ended."""
         await self.stop()
         for directory in map(Path, self._leftovers.directories):
             for _ in range(DELETE_ATTEMPTS):  # a killed process may still be writing
@@ -107,7 +107,7 @@ class Workspace:
 
 
 def earlier_workspaces(directory: Path) -> dict[str, Workspace]:
-    """Those of an earlier agent process, by job ID. Their processes are killed. Blocks."""
+    """Return the workspaces of a previous agent process by job ID, after killing their processes. This function blocks."""
     found = {}
     for path in directory.glob("*.json"):
         try:

@@ -1,4 +1,4 @@
-"""Finds ACL users and modules that differ between a Redis primary and its replicas. Redis replicates neither. Pure."""
+"""Finds ACL users and modules that differ between a Redis primary and its replicas. Redis replicates neither. No I/O is done."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ MAX_NAMES = 5
 
 
 def access_warnings(leader: str, primary: RedisAccess, replicas: Mapping[str, RedisAccess]) -> Iterator[str]:
-    """One message for each replica's users and modules, and one for whatever cannot be compared."""
+    """Yield a warning for each replica whose users or modules differ, and one for anything that cannot be compared."""
     if not replicas:
         return
     members = {leader: primary, **replicas}

@@ -1,6 +1,7 @@
-"""Moves a split's traffic to its other side in steps. The job only changes the wanted weights, which each node applies by itself.
+"""Moves a split's traffic to its other side in steps. The job only changes the desired weights, which each node applies by itself.
 
-Its weights are provisional until the last step. It renews them with a beat, and stops as soon as the record is no longer its own.
+The weights are provisional until the last step. The job renews them with a heartbeat, and stops as soon as the traffic record no longer
+belongs to it.
 """
 
 from __future__ import annotations
@@ -34,11 +35,11 @@ POLL_S = 0.25
 READY_S = 60.0
 """How long a rollout waits for both sides and all proxies. The checks of a side that was just deployed need time."""
 LIMIT_MARGIN_S = 3600.0
-"""A step ends by its own rules. Its limit only bounds the wait for a coordinator that is down."""
+"""Added to each step's time limit. A step ends by its own rules, so the limit only bounds the wait for a coordinator that is down."""
 
 
 class RolloutParameters(Section):
-    """Each replaces the configured value. `to` defaults to the side that is not active."""
+    """The options of `quorate rollout`. Each overrides the configured value. `to` defaults to the side that is not active."""
 
     to: Name | None = None
     steps: Steps | None = None
@@ -176,10 +177,10 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             await self._confirm_rollback(context, final)
         context.conclude("", (f"{results.old} has all traffic; every proxy confirmed that after {took_s:.1f} s",))
 
-    # -------------------------------------------------------------- their parts
+    # -------------------------------------------------------------- helpers for the steps
 
     async def _confirm_rollback(self, context: Context, record: TrafficRecord) -> None:
-        """Raises JobFailed unless every proxy serves its clients from the old side, and that side is healthy."""
+        """Raise JobFailed unless every proxy serves its clients from the old side, and that side is healthy."""
         results = context.results
         missing = await self._await_proxies(context, record)
         if outages := [f"{node} ({report.outage})" for node, report in reports_for(self._split, record).items() if report.outage]:
@@ -190,7 +191,11 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             raise JobFailed(f"{results.old} has all traffic, but is not healthy ({side.sentence})")
 
     def _rules(self, results: RolloutResults, percent: int) -> StepRules:
-        """The proof is needed before the new side gets all traffic. In a blue-green rollout it can only come afterwards."""
+        """Return the rules for the step that sends `percent` to the new side.
+
+        The last step below 100% must prove that the new side is no worse. A blue-green rollout has no such step, so the proof can only
+        follow the switch.
+        """
         proving = next((each for each in reversed(results.percents) if 0 < each < ALL), ALL)
         return StepRules(results.new, results.old, percent, results.hold_s, results.patience_s, results.margins, percent == proving)
 
@@ -204,7 +209,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
     async def _observe(
         self, context: Context, rules: StepRules, *, is_preparing: bool = False
     ) -> AsyncIterator[tuple[TrafficRecord, StepView]]:
-        """Set the step's weights, and then renew and watch them until the caller has seen enough."""
+        """Set the step's weights, then keep renewing them and yielding observations until the caller stops."""
         record = await self._write(context, None if is_preparing else rules.percent)
         clock = self.host.clock
         earlier = [step.counts.old for step in context.results.steps if step.percent < ALL and step.counts is not None]
@@ -224,7 +229,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             await asyncio.sleep(POLL_S)
 
     def _own_record(self, context: Context, keys: SplitKeys) -> TrafficRecord:
-        """Raises JobAborted if an operator has set the weights since the job was planned."""
+        """Return the traffic record if this rollout still owns it. Raise JobAborted if an operator has set the weights since the plan."""
         record = stored_record(self._split.spec, keys.shared)
         if keys.shared.open_job != context.job.identity or record.serial < context.results.serial:
             raise JobFailed("the coordinator has lost this rollout")
@@ -235,7 +240,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         return record
 
     async def _read(self, context: Context) -> SplitKeys:
-        """Waits for the coordinator."""
+        """Read the split's keys, retrying until the coordinator responds."""
         while True:
             await context.ensure_owner()
             with contextlib.suppress(CoordinationError):
@@ -243,7 +248,10 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             await asyncio.sleep(POLL_S)
 
     async def _write(self, context: Context, percent: int | None, *, is_final: bool = False) -> TrafficRecord:
-        """Store the new side's share, or with None keep the present one. A repeated step finds its record, and with it its counts."""
+        """Store the new side's share, or keep the current share if `percent` is None.
+
+        A repeated step reuses the record that it wrote before, which preserves its request counts.
+        """
         job = context.job
         results = context.results
         while True:
@@ -264,7 +272,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             await asyncio.sleep(POLL_S)
 
     async def _await_proxies(self, context: Context, record: TrafficRecord) -> str:
-        """Those that have not confirmed in time, with the reasons."""
+        """Wait for the proxies to confirm the record, and describe those that have not done so in time."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CONFIRM_S):
                 await context.wait_until(lambda: not unconfirmed(self._split, record), "the proxies")

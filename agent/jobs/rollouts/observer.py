@@ -1,4 +1,4 @@
-"""Collects what is known of one step of a rollout, from the proxies' reports, the checks and Prometheus."""
+"""Collects the observations for one step of a rollout, from the proxies' reports, the checks and Prometheus."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.traffic.split import TrafficSplit
 
 STALE_S = 10.0
-"""During a rollout, each node rewrites its report every second."""
+"""A report is stale after this time. During a rollout, each node rewrites its report every second."""
 QUERY_S = 2.0
 MAX_SAMPLES = 512
 
 
 def reports_for(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, ProxyReport]:
-    """By node, the reports that were made with this record."""
+    """Return the proxy reports that were made with this record, by node."""
     reports = {} if split.keys is None else split.keys.reports
     return {node: reports[node] for node in split.nodes if node in reports and reports[node].serial == record.serial}
 
 
 def unconfirmed(split: TrafficSplit, record: TrafficRecord) -> Mapping[str, str]:
-    """For each node whose proxy is not known to have the record's weights, the reason."""
+    """Return the reason for each node whose proxy is not known to have the record's weights."""
     reports = reports_for(split, record)
     reasons = {}
     for node in split.nodes:
@@ -56,7 +56,7 @@ def _unobserved(reports: Mapping[str, ProxyReport]) -> Iterator[str]:
 
 
 class StepObserver:
-    """`baseline` replaces the old side's counts while that side has no traffic."""
+    """Observes one step of a rollout. `baseline` replaces the old side's counts while that side has no traffic."""
 
     def __init__(self, split: TrafficSplit, clock: Clock, rules: StepRules, record: TrafficRecord, baseline: Counts | None) -> None:
         self._split = split

@@ -31,7 +31,10 @@ class _Answer(BaseModel):
 
 
 async def query_counts(section: PrometheusCounts, side: str, window_s: float) -> Counts:
-    """Raises ActionError. An empty result is an error, because missing data must not pass for the absence of errors."""
+    """Query the side's request counts, or raise ActionError.
+
+    An empty result is an error, because missing data must not be mistaken for the absence of errors.
+    """
     headers = await read_headers(section.headers_file, TIMEOUT_S)
     queries = {"requests": section.requests, "errors": section.errors, "slow": section.slow, "client_errors": section.client_errors}
     numbers = {}

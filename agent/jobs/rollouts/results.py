@@ -14,7 +14,7 @@ from agent.toolkit.words import counted
 
 @dataclass(frozen=True, slots=True)
 class StepResult:
-    """`counts` is None if nothing was counted."""
+    """The result of one step. `counts` is None if nothing was counted."""
 
     may_grow: ClassVar[bool] = True
     percent: int
@@ -24,7 +24,7 @@ class StepResult:
 
 @dataclass(frozen=True, slots=True)
 class RolloutResults:
-    """The settings at the start, and the steps so far. `serial` is that of the record on which the plan was based."""
+    """The settings at the start, and the results of the steps so far. `serial` identifies the traffic record that the plan was based on."""
 
     may_grow: ClassVar[bool] = True
     new: str
@@ -39,7 +39,7 @@ class RolloutResults:
     unobserved: tuple[str, ...] = ()
     """The failures that the proxies could not count."""
     open_requests: int | None = None
-    """Of the old side, after the drain. None if unknown."""
+    """The number of requests still open on the old side after the drain, or None if it is unknown."""
 
 
 def success_text(results: RolloutResults) -> str:

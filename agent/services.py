@@ -66,11 +66,11 @@ class Services:
         self._refused: list[str] = []
         """Why the last reload failed."""
         self._workers: WorkerPool | None = None
-        """None on a node that is in no group: its checks run in the agent."""
+        """The pool that runs the checks. None on a node that is in no group, where checks run in the agent itself."""
         self._serving: Serving | None = None
 
     async def start(self) -> None:
-        """Start everything, and listen last."""
+        """Start all services. The HTTP server starts last."""
         parts = self._parts
         began_wall_s = parts.clock.wall_s()
         await self._make_signposts()
@@ -133,11 +133,11 @@ class Services:
         parts.metrics.reloaded(parts.clock.wall_s(), is_taken=True)
 
     def file_reader(self, path: Path, environment: Mapping[str, str]) -> FileReader:
-        """A reader for `reload`, which the caller closes."""
+        """Return a reader for `reload`. The caller must close it."""
         return FileReader(path, environment, self._parts.node, self._workers)
 
     async def reload(self, reader: FileReader, stopping: asyncio.Event) -> bool:
-        """Apply the changed file; an invalid one changes nothing. Returns whether the agent must restart to apply it."""
+        """Apply the changed file, and return whether the agent must restart to do so. An invalid file changes nothing."""
         parts = self._parts
         began_wall_s = parts.clock.wall_s()
         try:
@@ -161,7 +161,7 @@ class Services:
         return False
 
     async def stop(self) -> None:
-        """Stop listening first. This also works after a start that failed halfway."""
+        """Stop all services, the HTTP server first. This also works after a start that failed halfway."""
         jobs = self._parts.jobs
         if self._serving is not None:
             await self._serving.close()

@@ -19,7 +19,7 @@ log = structlog.get_logger()
 
 POLL_S = 0.05
 TIMEOUT_S = 900.0
-"""For the whole shutdown. Each stop has its own, shorter timeout."""
+"""The time limit for the whole shutdown. Each stop command has its own, shorter timeout."""
 SYSTEMD_EXTENSION_S = 30
 
 

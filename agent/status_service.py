@@ -54,11 +54,11 @@ if TYPE_CHECKING:
     from agent.traffic.split import TrafficSplit
 
 HEARD_WITHIN_S = 10.0
-"""An agent that has not heard its coordinator for so long is not ready (for three renew periods, if those are longer)."""
+"""An agent is not ready if the coordinator has not responded for this long, or for three renew periods if that is longer."""
 
 
 class StatusService:
-    """One agent, as seen over HTTP."""
+    """Provides one agent's status to the HTTP API."""
 
     def __init__(
         self,
@@ -102,7 +102,7 @@ class StatusService:
         self.traffic: Traffic | None = None
 
     def status(self) -> StatusDocument:
-        """Everything this node has to say, as of now."""
+        """Return this node's complete status document, as of now."""
         now = self._clock.now()
         age_s = self._answered_age_s(now)
         gates = self.gates()
@@ -159,7 +159,10 @@ class StatusService:
         return None if self.traffic is None else self.traffic.splits.get(name)
 
     def _is_up(self, age_s: float | None) -> bool:
-        """A node without groups asks nothing of its coordinator. In one in which nothing happens a group hears once in a renew period."""
+        """Return whether the coordinator counts as reachable.
+
+        A node without groups sends it no requests. An idle group receives a response once per renew period.
+        """
         periods_s = (BLIND_PERIODS * loop.view.group.renew_s for loop in self._groups.values() if loop.view is not None)
         return not self._groups or (age_s is not None and age_s <= max([HEARD_WITHIN_S, *periods_s]))
 
@@ -190,7 +193,7 @@ class StatusService:
         return watch.judge(whole, view, decision.outlook.heirs, now, advice(decision.context, self._clock.wall_s()))
 
     def _as_heard(self, member: MemberStatus, now: Instant) -> MemberStatus:
-        """Whoever has said nothing since this agent began counts as silent for long; for how long nobody knows."""
+        """Clear the heartbeat age of a member that has not reported since this agent started, because its true age is unknown."""
         longest_s = observer_elapsed_s(self._began, now) + LONG_AGO_S / 2
         was_heard = member.heartbeat_age_s is not None and member.heartbeat_age_s <= longest_s
         return member if was_heard else replace(member, heartbeat_age_s=None)
@@ -222,7 +225,7 @@ class StatusService:
         )
 
     def readiness(self) -> tuple[bool, str]:
-        """Whether the agent runs and heard the coordinator."""
+        """Return whether the agent is running and can reach the coordinator, with a message."""
         for name, loop in self._groups.items():
             if loop.failed is not None:
                 return False, f"the control loop of group {name} has stopped"
@@ -264,12 +267,12 @@ class StatusService:
 
 
 def _own_coordinator(view: View) -> CoordinationView:
-    """With two sites, that of this node's site. The status of each group says whether the other one answers."""
+    """Return the view of the coordinator in this node's own site. Each group's status shows whether the other one is reachable."""
     return view.coordination if view.standby_site is None or view.node in view.group.voters else view.standby_site.coordination
 
 
 def _watchdog_status(watchdog: WatchdogClient) -> WatchdogStatus:
-    """As it said when it was greeted: none of that changes while it lives, but whether its device is fed."""
+    """Return the status from the watchdog's greeting. Only the state of its device changes while the watchdog runs."""
     said = watchdog.greeting
     if said is None:
         return WatchdogStatus(alive=False)

@@ -21,7 +21,7 @@ class BackupEntry:
     """The size of the data that a restore of it produces."""
     problem: str = ""
     is_usable: bool = True
-    """False if it cannot restore the group's data. `problem` then says why."""
+    """False if it cannot restore the group's data. `problem` then gives the reason."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,36 +35,36 @@ class TimeRange:
 
 @dataclass(frozen=True, slots=True)
 class RepositoryStatus:
-    """One repository. If it could not be read, `problem` says why, and the rest is what was last known."""
+    """One repository. If it could not be read, `problem` gives the reason, and the other fields have their last known values."""
 
     may_grow: ClassVar[bool] = True
     number: int
     backups: tuple[BackupEntry, ...] = ()
-    """Oldest first. The status document has only the newest few."""
+    """The backups, oldest first. The status document has only the newest few."""
     restorable: tuple[TimeRange, ...] = ()
     holes: tuple[TimeRange, ...] = ()
     problem: str = ""
     warning: str = ""
     is_broken: bool = False
-    """The present cannot be restored: a hole follows the newest backup, or the repository belongs to another cluster."""
+    """The current data cannot be restored: the archive has a hole after the newest backup, or the repository is another cluster's."""
     is_overdue: bool = False
     """The newest backup is older than two scheduled periods."""
     newest_timeline: int = 0
     """Postgres: the highest timeline in the archive."""
     earlier_backups: tuple[BackupEntry, ...] = ()
-    """Postgres: those of the clusters before a stanza-upgrade, oldest first. None of them is usable."""
+    """Postgres: the backups of the clusters before a stanza-upgrade, oldest first. None of them is usable."""
     owner: str = ""
     """Postgres: the group that owns the stanza, if that is another one. This group then only reads it."""
 
     @property
     def newest(self) -> BackupEntry | None:
-        """The newest usable backup."""
+        """Return the newest usable backup, if any."""
         return next((backup for backup in reversed(self.backups) if backup.is_usable), None)
 
 
 @dataclass(frozen=True, slots=True)
 class BackupStatus:
-    """What a member last saw in the group's repositories."""
+    """The state of a group's repositories, as `node` last read them."""
 
     may_grow: ClassVar[bool] = True
     group: str
@@ -85,5 +85,5 @@ class BackupStatus:
 
 
 def utc_text(wall_s: float) -> str:
-    """In a form that `quorate restore --to` accepts."""
+    """Format a time in a form that `quorate restore --to` accepts."""
     return format_time(int(wall_s))

@@ -1,4 +1,4 @@
-"""Summarises the checks of all nodes, and the gates, for `quorate status --check`, the web UI's banner and notifications. Pure."""
+"""Summarises the checks of all nodes, and the gates, for `quorate status --check`, the web UI's banner and notifications."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from checks.base import Status
 
 MAX_NODES_NAMED = 5
 _WORST_FIRST = (Status.UNHEALTHY, Status.DEGRADED, Status.UNKNOWN)
-"""Across nodes, a problem that one has found matters more than another's failure to probe."""
+"""When results differ between nodes, a problem that one node has found outranks another node's failure to probe."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,10 @@ class CheckProblem:
 
 
 def check_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
-    """One verdict per problem, the most urgent first; without any, one that counts the checks. Empty if there are no checks."""
+    """Return one verdict per problem, the most urgent first.
+
+    Without problems, return one verdict that counts the healthy checks, or none if there are no checks.
+    """
     problems = (
         *(problem.verdict for problem in check_problems(document).values()),
         *filter(None, map(backup_verdict, document.backups)),
@@ -49,7 +52,7 @@ def _without_problems(document: StatusDocument) -> Iterator[Verdict]:
 
 
 def check_problems(document: StatusDocument) -> Mapping[str, CheckProblem]:
-    """By check. A node that no longer reports does not count, nor does a check that was skipped because of its `requires`."""
+    """Return the problems by check name, ignoring nodes that no longer report and checks that were skipped because of `requires`."""
     found: dict[str, dict[str, CheckStatus | OtherCheck]] = {}
     for check in document.checks:
         if check.status != Status.HEALTHY and check.last_run_wall_s is not None and SKIPPED not in check.causes:
@@ -82,7 +85,7 @@ def _level(status: Status, severity: Severity) -> Level:
 
 
 def backup_verdict(backups: BackupStatus) -> Verdict | None:
-    """None if the backup check is healthy."""
+    """Return the verdict for a group's backups, or None if the backup check is healthy."""
     if backups.status == Status.HEALTHY:
         return None
     level = {Status.UNHEALTHY.value: Level.BAD, Status.DEGRADED.value: Level.FAIR}.get(backups.status, Level.UNKNOWN)
@@ -91,7 +94,7 @@ def backup_verdict(backups: BackupStatus) -> Verdict | None:
 
 
 def gate_verdict(gate: GateStatus) -> Verdict | None:
-    """None if the gate is open."""
+    """Return the verdict for a gate, or None if it is open."""
     if gate.is_open:
         return None
     step = Step("To see what blocks it", f"quorate gate {gate.name}")
@@ -99,7 +102,7 @@ def gate_verdict(gate: GateStatus) -> Verdict | None:
 
 
 def silence_verdict(node: OtherNode) -> Verdict | None:
-    """None unless the node should run checks and does not report."""
+    """Return a verdict if the node should run checks but does not report, and None otherwise."""
     if node.silent_s is None or not node.configured_checks:
         return None
     why = f"no report for {lasting(node.silent_s)}; its agent is down, or the coordinator is unreachable"

@@ -1,4 +1,7 @@
-"""Whether clients can use a group: its primary accepts writes, and client routing points to it. Pure. Empty means no problem."""
+"""Checks that clients can use a group: its primary accepts writes, and client routing points to it.
+
+The functions do no I/O. Each `*_problem` function returns a message, or an empty string if there is no problem.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +10,14 @@ from agent.reporting.status import GroupStatus, Role
 from agent.reporting.verdict import REMEDIES, REMEDY_COMMANDS
 
 VERIFY_S = 60.0
-"""How long a command waits for this after its own steps."""
+"""How long a command waits, after its own steps, until clients can use the group."""
 
 
 def client_problem(group: GroupStatus, former_leader: str | None = None) -> str:
-    """With `former_leader`, another member must lead. A switchover returns to it if no other can be promoted."""
+    """Return why clients cannot use the group, if they cannot.
+
+    With `former_leader`, another member must be the leader. A switchover returns to the former leader if no other can be promoted.
+    """
     if former_leader is not None and group.leader == former_leader:
         return f"{former_leader} is still the leader"
     if _reports_no_standby(group):
@@ -20,7 +26,7 @@ def client_problem(group: GroupStatus, former_leader: str | None = None) -> str:
 
 
 def needs_operator(group: GroupStatus) -> bool:
-    """Whether commits wait in strict mode while every standby is unreachable or diverged, so that there is nothing to wait for."""
+    """Return whether commits wait in strict mode while every standby is unreachable or diverged, so that waiting is pointless."""
     standbys = (member for member in group.members if member.role is Role.STANDBY)
     return _reports_no_standby(group) and all(member.diverged is not None or not member.is_reachable for member in standbys)
 
@@ -36,7 +42,7 @@ def _strict_mode_problem(group: GroupStatus) -> str:
 
 
 def _sync_problem(group: GroupStatus) -> str:
-    """Just after a promotion, commits wait for a standby before the leader reports that."""
+    """Report commits that wait for a synchronous standby. Just after a promotion, they do so before the leader reports it."""
     streaming = {member.name for member in group.members if member.receiving and member.upstream == group.leader}
     if streaming.intersection(group.sync_set or ()):
         return ""
@@ -53,7 +59,7 @@ def writes_problem(group: GroupStatus) -> str:
 
 
 def routing_problem(group: GroupStatus) -> str:
-    """The VIPs, DNS records and proxies that are not known to point to the leader."""
+    """Describe the VIPs, DNS records and proxies that are not known to point to the leader."""
     leader = next((member for member in group.members if member.name == group.leader), None)
     if leader is None:
         return "the group has no leader"

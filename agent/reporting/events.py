@@ -18,10 +18,10 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 
 KEPT = 1000
-"""Events that stay in memory."""
+"""The number of events that are kept in memory."""
 MAX_LISTENERS = 16
 MAX_WAITING = 200
-"""Events that wait for one slow listener."""
+"""The maximum number of events queued for one slow listener."""
 MAX_FIELDS = 16
 MAX_TEXT = 500
 FAILURES = frozenset({EventKind.SERVICE_DIED, EventKind.COMMAND_FAILED, EventKind.SIGNPOST_FAILED, EventKind.WATCHDOG_LOST})
@@ -65,7 +65,7 @@ class Listener:
         self._waiting: deque[Event] = deque(maxlen=MAX_WAITING)
         self._arrived = asyncio.Event()
         self.lost = 0
-        """Events that were dropped because this listener was slow."""
+        """The number of events that were dropped because this listener was slow."""
 
     def __enter__(self) -> Self:
         return self
@@ -74,13 +74,13 @@ class Listener:
         self._audit.listeners.discard(self)
 
     def put(self, event: Event) -> None:
-        """Queue an event, over the oldest when too many wait."""
+        """Queue an event, dropping the oldest one if the queue is full."""
         self.lost += len(self._waiting) == MAX_WAITING
         self._waiting.append(event)
         self._arrived.set()
 
     async def next(self, timeout_s: float) -> Event | None:
-        """The next event in order; None when none came in time."""
+        """Return the next event, or None if none arrives within the timeout."""
         if not self._waiting:
             self._arrived.clear()
             try:
@@ -92,7 +92,7 @@ class Listener:
 
 
 class EventLog:
-    """The agent's events. One event loop only."""
+    """The agent's events. It must be used from a single event loop."""
 
     def __init__(self, clock: Clock, log: Logger) -> None:
         self._clock = clock
@@ -100,11 +100,11 @@ class EventLog:
         self._kept: deque[Event] = deque(maxlen=KEPT)
         self._number = 0
         self.life = clock.nonce()
-        """Names this life of the agent: numbers of another one mean nothing here."""
+        """Identifies this run of the agent. Event numbers from another run are meaningless here."""
         self.listeners: set[Listener] = set()
 
     def note(self, kind: EventKind, group: str | None, epoch: int | None, sentence: str, **fields: Scalar) -> Event:
-        """Something happened now: keep it, log it, tell who listens. Too many fields and too long texts are cut."""
+        """Record an event, log it and pass it to the listeners. Excess fields are dropped, and long texts are truncated."""
         return self._record(self._log.warning if kind in FAILURES else self._log.info, kind, group, epoch, sentence, fields)
 
     def warn(self, kind: EventKind, group: str | None, epoch: int | None, sentence: str, **fields: Scalar) -> Event:
@@ -125,11 +125,14 @@ class EventLog:
         return event
 
     def recent(self, after: int = 0) -> tuple[Event, ...]:
-        """The events that are still kept, oldest first; only those with a number above `after`."""
+        """Return the events in memory whose number is above `after`, oldest first."""
         return tuple(event for event in self._kept if event.number > after)
 
     def listen(self, after: int | None = None) -> Listener:
-        """From now on; with `after`, first what is kept above that number. Raises TooManyListeners."""
+        """Return a listener for new events, or raise TooManyListeners.
+
+        With `after`, it first receives the stored events above that number.
+        """
         if len(self.listeners) >= MAX_LISTENERS:
             raise TooManyListeners(f"too many event listeners (the limit is {MAX_LISTENERS})")
         listener = Listener(self)

@@ -1,4 +1,4 @@
-"""Builds the answer of `quorate explain`: the active rules, and the outcome of a failover at this moment. Pure."""
+"""Builds the output of `quorate explain`: the active rules, and the outcome of a failover at this moment. No I/O is done."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ class Explanation:
     rejected: tuple[tuple[str, str], ...]
     blocking: tuple[str, ...]
     delaying: tuple[str, ...] = ()
-    """What would not stop a failover, but delay it, keep a member out of it, or forbid to replace a leader that renews."""
+    """The reasons that would not prevent a failover, but would delay it, exclude a member, or forbid a forced takeover."""
     blockers: tuple[str, ...] = ()
-    """The stable names of all that blocks or delays."""
+    """The stable names of all reasons that block or delay a failover."""
     waiting: str = ""
-    """For which standby commits wait in vain, and until when; empty: for none."""
+    """Which unresponsive standby commits are waiting for, and until when; empty if they are not waiting."""
     last_errors: tuple[tuple[str, str], ...] = ()
     """(member, its last error), for each member that has one."""
     warnings: tuple[str, ...] = ()
@@ -51,7 +51,7 @@ class Explanation:
 
 
 def build_explanation(group: str, node: str, decision: Decision, namesakes: Mapping[str, str] = NOBODY) -> Explanation:
-    """The explanation of the last decision of `group` on `node`. `namesakes`: whose names two agents have, and where."""
+    """Explain the last decision for `group` on `node`. `duplicate_names` has a message for each node name that two agents use."""
     outlook = decision.outlook
     return Explanation(
         group=group,

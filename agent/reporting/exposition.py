@@ -1,4 +1,4 @@
-"""Writes metrics in Prometheus's text format or in OpenMetrics. Pure.
+"""Writes metrics in Prometheus's text format or in OpenMetrics. No I/O is done.
 
 prometheus_client is not used for this, because it takes about 0.4 s for the 20,000 series of 500 checks. The tests parse the result with
 it and with promtool.
@@ -36,12 +36,12 @@ class Family:
 
 
 def content_type_for(accept: str) -> str:
-    """The content type of the response to a scrape with this Accept header."""
+    """Return the content type of the response to a scrape with this Accept header."""
     return OPEN_METRICS if _ACCEPTS_OPEN_METRICS.search(accept) else TEXT
 
 
 def write(families: Iterable[Family], content_type: str) -> bytes:
-    """The body of the response."""
+    """Return the body of the response to a scrape."""
     lines: list[str] = []
     for family in families:
         name = family.name
@@ -54,14 +54,14 @@ def write(families: Iterable[Family], content_type: str) -> bytes:
 
 
 def series(name: str, labels: Iterable[tuple[str, str]], value: float) -> str:
-    """The line of a gauge or a counter."""
+    """Return the line for one series of a gauge or a counter."""
     return f"{name}{_braces(_labels(labels))} {float(value)!r}\n"
 
 
 def histogram(
     name: str, labels: Iterable[tuple[str, str]], bounds: Sequence[float], counts: Sequence[float], total: float
 ) -> Iterator[str]:
-    """The lines of a histogram. `counts` are not cumulative, and the last one is for the values above all `bounds`."""
+    """Yield the lines of a histogram. `counts` are not cumulative, and the last one is for the values above all `bounds`."""
     text = _labels(labels)
     count = 0.0
     start = f"{name}_bucket{{{text}{',' if text else ''}le="

@@ -25,15 +25,18 @@ DONE: Mapping[type[Command], str] = {
 
 
 class FailoverTimeline:
-    """The steps that one node has seen and taken since writes stopped."""
+    """The steps of a leader change that one node has observed or performed since writes stopped."""
 
     def __init__(self) -> None:
         self._at: dict[str, Instant] = {}
         self._gave_up: int | None = None
-        """The epoch that this node gave up."""
+        """The epoch whose lease this node released."""
 
     def look(self, lease: LeaseView, now: Instant, *, is_over: bool) -> None:
-        """One look more. `is_over`: somebody takes writes again, and it is told."""
+        """Update the timeline from the lease.
+
+        `writes_resumed` clears it: a member accepts writes again, and the change has been reported.
+        """
         if is_over:
             self._at.clear()
             return
@@ -42,7 +45,7 @@ class FailoverTimeline:
             self._at.setdefault(VACATED, lease.sight.since)
 
     def did(self, command: Command, now: Instant) -> None:
-        """A command ended well."""
+        """Record the step for a command that has succeeded."""
         step = DONE.get(type(command))
         if step is not None:
             self._at.setdefault(step, now)
@@ -50,14 +53,17 @@ class FailoverTimeline:
             self._gave_up = command.epoch
 
     def steps(self, began: Instant) -> tuple[HistoryStep, ...]:
-        """Each with its seconds since `began`, in the order in which they happened."""
+        """Return the steps in chronological order, each with its seconds since `start`."""
         return in_order({name: max(0.0, at_s) for name, at_s in self._since(began).items()})
 
     def _since(self, began: Instant) -> dict[str, float]:
         return {name: round(observer_elapsed_s(began, at), 3) for name, at in self._at.items()}
 
     def handed_over(self, lease: LeaseView) -> tuple[int, tuple[HistoryStep, ...]] | None:
-        """Once, when somebody else has taken what this node gave up: which epoch, and this node's half, counted from its giving up."""
+        """Return the new epoch and this node's steps, once another node has acquired the lease that this node released.
+
+        The steps are timed from the release. They are returned only once, and only if the new epoch directly follows the released one.
+        """
         record = lease.record
         gave_up = self._at.get(VACATED)
         if self._gave_up is None or gave_up is None or record is None or record.state is not LeaseState.HELD:

@@ -1,4 +1,4 @@
-"""Finds data or settings that a failover or switchover would lose, and causes of delay, by comparing standbys with the primary. Pure.
+"""Compares standbys with the primary to find what a failover or switchover would lose, and what would delay it.
 
 Warnings do not change the verdict: a difference may be intended, and before Postgres 17 a logical slot cannot be kept at all.
 """
@@ -18,7 +18,7 @@ MAX_LINES = 5
 
 
 def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str, ...]:
-    """One message for each finding. Members that are unreachable or may never be promoted are not compared."""
+    """Return one message for each finding. Members that are unreachable or may never be promoted are not compared."""
     standbys = {
         name: member
         for name, member in sorted(view.members.items())

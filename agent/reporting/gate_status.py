@@ -1,4 +1,4 @@
-"""Builds the status of gates and of the `ha` pair of Kubernetes clusters for the status document. Pure. None means unknown."""
+"""Builds the status of gates and of the `ha` pair of Kubernetes clusters for the status document. None means unknown."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.base import Status
 
 MOST_TOLD = 3
-"""Of what several nodes say of one check."""
+"""The maximum number of nodes whose messages are quoted for one check."""
 _WELL = {True: "well", False: "not well", None: "unknown"}
 
 
 # ------------------------------------------------------------------ gates
 
 ReportsByNeed = Mapping[str, Mapping[str, ReportedCheck]]
-"""By need, what each node that is heard says of it."""
+"""For each requirement of a gate, the check result that each reachable node reports."""
 
 
 def gate_status(gate: GateSpec, decision: GateDecision, checks: ReportsByNeed, now: Instant, wall_s: float) -> GateStatus:
-    """The gate with all that it needs; what blocks it comes first."""
+    """Return the status of a gate with all its requirements, the blocking ones first."""
     needs = [_need(each, decision, checks.get(each.name, {}), wall_s) for each in components_of(gate.needs)]
     return GateStatus(
         name=gate.name,
@@ -36,7 +36,7 @@ def gate_status(gate: GateSpec, decision: GateDecision, checks: ReportsByNeed, n
 
 
 def health_text(state: str) -> str:
-    """`NeedStatus.state` in the terms that checks use."""
+    """Translate `NeedStatus.state` into the terms that checks use."""
     return {_WELL[True]: "healthy", _WELL[False]: "unhealthy"}.get(state, "in an unknown state")
 
 
@@ -82,7 +82,7 @@ def _with_advice(need: NeedStatus, component: Component, standing: ComponentHeal
 def ha_status(
     primary: ReportedCloudspace | None, secondary: ReportedCloudspace | None, pools: tuple[str, ...], *, enabled: bool, gate_passed: bool
 ) -> HaStatus:
-    """The two beside each other. `pools`: the node pools that the gate names. Without HA there is no secondary."""
+    """Compare the two clusters. `pools` are the node pools that the gate names. There is no secondary unless HA is enabled."""
     both = (primary, secondary) if enabled else (primary,)
     available = [None if each is None else each.available_nodes for each in both]
     known = [count for count in available if count is not None]
@@ -105,7 +105,7 @@ def _place(cloudspace: ReportedCloudspace | None, pools: tuple[str, ...]) -> Clo
 
 
 def _pool(cloudspace: ReportedCloudspace, pools: tuple[str, ...]) -> ReportedPool | None:
-    """The node pool that the gate names, else the first."""
+    """Return the node pool that the gate names, or else the first one."""
     named = (pool for pool in cloudspace.pools if pool.name in pools)
     return next(named, next(iter(cloudspace.pools), None))
 

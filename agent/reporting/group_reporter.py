@@ -1,4 +1,4 @@
-"""Turns the activity of a group's loop into events, metrics and history. It only listens, and never delays a turn.
+"""Turns the activity of a group's control loop into events, metrics and history. It only observes, and never delays the loop.
 
 The new leader writes an epoch's history entry once its service accepts writes.
 """
@@ -76,12 +76,12 @@ KINDS: Mapping[type[Command], EventKind] = {
     WriteReceipt: EventKind.RECEIPT_WRITTEN,
     FenceRemotely: EventKind.SERVICE_FENCED_REMOTELY,
 }
-"""Commands whose success is an event. Renewals, settings and words are routine."""
+"""The commands whose success is an event. Renewals, setting changes and bootstrap confirmations are routine."""
 HISTORY_ATTEMPTS = 30
 HISTORY_RETRY_S = 0.5
 """The retries outlast a Consul election, which follows a failover if the old leader's host also ran the Consul leader."""
 NOTED_S = 1.0
-"""Without writes for less than this a leader that goes on is no history."""
+"""A shorter write outage without a leader change is not written to the history."""
 PAUSES: Mapping[IntentKind, HistoryReason] = {IntentKind.PAUSE: HistoryReason.PAUSED, IntentKind.RESUME: HistoryReason.UNPAUSED}
 SIGNPOST_KINDS: Mapping[EndpointEventKind, EventKind] = {
     EndpointEventKind.TURNED: EventKind.SIGNPOST_TURNED,
@@ -115,7 +115,7 @@ class Promoted:
 
 
 class GroupReporter:
-    """The listener of one group."""
+    """Observes one group's control loop."""
 
     def __init__(self, audit: EventLog, metrics: Metrics, clock: Clock, coordinator: Coordinator, before: Seen | None = None) -> None:
         self._audit = audit
@@ -125,38 +125,38 @@ class GroupReporter:
         self._situation: Situation | None = None
         self._view: View | None = None
         self._attempt: Succession | None = None
-        """Of the takeover that was decided last; it counts once that is committed."""
+        """The takeover that was decided last. It takes effect once the new lease is committed."""
         self._succession: Succession | None = None
         self.watch = GroupWatch(before)
         self.drill_note: Callable[[], str] = lambda: ""
-        """Names the drill that has interrupted the group, if any."""
+        """Returns a note that names the drill that has interrupted the group, if any."""
         self._served: int | None = None
-        """The epoch in which writes were taken last."""
+        """The last epoch in which a member accepted writes."""
         self._refusal = ""
-        """Why nobody took them last."""
+        """Why no member accepted writes in the latest outage."""
         self._gap: tuple[Instant, Instant] | None = None
         self._ending: dict[str, Intent] = {}
-        """Intents that are being finished: the coordinator may show them as gone before the answer is here."""
+        """The requests that are being finished. The coordinator may show them as deleted before the command's response arrives."""
         self._closing: dict[type[Command], Order] = {}
-        """The same for orders, by the type of the command that closes them."""
+        """The orders that are being closed, by the type of the command that closes them. They may disappear early, like requests."""
         self._withdraws_a_vote = False
         """Whether the last `CastVote` replaces a vote for a failover. An agent also sends one if it cannot remember its vote."""
         self._holder: str | None = None
-        """Of the last lease that this node trusted. It outlives the coordinator's data."""
+        """The holder of the last lease that this node trusted. It is remembered even if the coordinator loses its data."""
         self._promoted: Promoted | None = None
-        """A promotion that ended; its history is written when the next view shows what came of it."""
+        """A completed promotion. Its history entry is written once a view shows the service as the primary."""
         self._acknowledged: Acknowledged | None = None
-        """What the record said before the local service became the primary."""
+        """The acknowledged position in the lease record before the local service became the primary."""
         self._killed = ""
         """Why the leader's service was killed or has exited, until the service accepts writes again."""
         self._passage = FailoverTimeline()
         self._routes: tuple[VipView, ...] = ()
         self._hears: bool | None = None
-        """Whether the coordinator answers; None: it never did yet."""
+        """Whether the coordinator is reachable, or None if it has never responded."""
         self._writing: set[asyncio.Task[None]] = set()
 
     def decided(self, view: View, decision: Decision, now: Instant) -> None:
-        """A turn was taken: a new situation is an event."""
+        """Process the decision of one iteration of the control loop. A change of state becomes an event."""
         self._view = view
         if view.service.state is not ServiceState.PRIMARY and view.lease.record is not None:
             self._acknowledged = _acknowledged_before(view, view.lease.record)
@@ -193,7 +193,7 @@ class GroupReporter:
         self._note(kind, f"{state_report(view, decision)} (state: {change})", now, is_warning=is_warning)
 
     def _note_attempts(self, view: View, decision: Decision, now: Instant) -> None:
-        """Keep what the history will need if this turn's commands succeed."""
+        """Remember what the history will need if this decision's commands succeed."""
         if view.lease.record is not None and not view.coordination.went_back:
             self._holder = view.lease.record.holder
         for command in decision.commands:
@@ -208,11 +208,16 @@ class GroupReporter:
                 reason = HistoryReason.FAILOVER if isinstance(command, TakeLease) else HistoryReason.RECOVERED
                 writes = self.watch.writes
                 sight = view.lease.sight
-                began = writes.since if writes is not None and not writes.taken else now if sight is None else sight.since
+                began = now if sight is None else sight.since
+                if writes is not None and not writes.taken:
+                    began = writes.since
                 self._attempt = _or_planned_move(Succession(self._holder, reason, began, order.summary, order), view)
 
     def _look_at_writes(self, view: View, wait: SyncWait | None, now: Instant) -> Writes:
-        """Whether anybody takes them. That this node does so again, in its own epoch, is written into the history."""
+        """Update and return the write availability.
+
+        If this node accepts writes again in the same epoch, the outage goes into the history.
+        """
         writes = self.watch.look(view, wait, now, self._clock.wall_s())
         # While the synchronous standby is changed, the server briefly waits for a placeholder. That ends a wait, and is not its cause.
         is_changing = wait is not None and not set(wait.standbys) <= set(view.group.members)
@@ -226,7 +231,7 @@ class GroupReporter:
         return writes
 
     def _tell_gap(self, view: View, record: LeaseRecord, writes: Writes) -> None:
-        # whoever asks for the status looks as well, and may see its end first
+        # A status request also updates the observation, and may be the first to see the end of the outage.
         is_new_gap = writes.gap != self._gap
         self._gap = writes.gap
         is_same_epoch = self._served in (None, record.epoch)
@@ -246,7 +251,10 @@ class GroupReporter:
             self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
     def _tell_coordination(self, view: View, now: Instant) -> None:
-        """That the coordinator falls silent, and that it answers again: a leader with promises, or paused, has no situation for it."""
+        """Report when the coordinator becomes unreachable or reachable again.
+
+        A leader in failsafe mode or a pause has no state for that.
+        """
         answered = view.coordination.answered
         if answered is None:
             return
@@ -259,7 +267,7 @@ class GroupReporter:
             self._note(EventKind.COORDINATION_FOUND, "the coordinator is reachable again", now)
 
     def _tell_routes(self, view: View, now: Instant) -> None:
-        """Each change of what follows the leader, whoever made it: this agent, a hand, the kernel when a lifetime was over."""
+        """Report each change of a VIP's state, whether this agent made it, an operator did, or the kernel let the address expire."""
         before = {route.name: route.state for route in self._routes}
         self._routes = view.routes
         for route in view.routes:
@@ -269,7 +277,7 @@ class GroupReporter:
                 self._note(EventKind.ROUTE_CHANGED, f"{route.name}: {was.value} -> {route.state.value}{why}", now)
 
     def finished(self, finished: Finished) -> None:
-        """A command ended."""
+        """Process the result of a command."""
         command = finished.command
         now = self._clock.now()
         self._metrics.action_ended(type(command), _outcome(finished), finished.duration_s)
@@ -305,7 +313,7 @@ class GroupReporter:
             self._succession = None
 
     def _tell_pause(self, command: FinishIntent, intent: Intent, view: View) -> None:
-        """A pause that began or ended: who looks later sees why nobody took over meanwhile."""
+        """Write the start or end of a pause to the history, so that it explains why there was no failover in between."""
         reason = PAUSES.get(intent.kind)
         if reason is not None and command.outcome is IntentOutcome.DONE:
             wall_s = self._clock.wall_s()
@@ -330,7 +338,7 @@ class GroupReporter:
         self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
     def _conclude(self, promoted: Promoted, view: View) -> None:
-        """The epoch has a leader that takes writes: count it, and write it into the history."""
+        """Count a leader change and write it to the history, now that the new leader accepts writes."""
         self._promoted = None
         succession = promoted.succession
         command = promoted.command
@@ -363,7 +371,10 @@ class GroupReporter:
         self._note(EventKind.LEADER_CHANGED, f"{words} ({entry.sentence})", promoted.ended, command.epoch)
 
     def _lost_bytes(self, view: View) -> int | None:
-        """In `async`, writes after the last renewal may be lost unseen, so finding no loss proves nothing."""
+        """Return how many acknowledged bytes were lost, or None if unknown.
+
+        With `durability: async`, writes after the last renewal may be lost unnoticed, so finding no loss proves nothing.
+        """
         before = self._acknowledged
         self._acknowledged = None
         if before is None or view.service.position is None or view.lease.record is None:
@@ -377,7 +388,11 @@ class GroupReporter:
         task.add_done_callback(self._writing.discard)
 
     def _without_writes_s(self, promoted: Promoted) -> float:
-        """From the last moment at which somebody was seen to take writes; who was not here then knows how long the lease stood still."""
+        """Return the duration of the write outage that the promotion ended.
+
+        It counts from the last moment at which a member was seen to accept writes or, if this node did not see that, from the last change
+        of the lease.
+        """
         gap = None if self.watch.writes is None else self.watch.writes.gap
         began = promoted.succession.vacancy_began
         if gap is not None and observer_elapsed_s(began, gap[1]) > 0:
@@ -385,7 +400,7 @@ class GroupReporter:
         return max(0.0, observer_elapsed_s(began, promoted.ended))
 
     async def _write(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
-        """History writes are idempotent, so one whose outcome is unknown can be repeated."""
+        """Write to the history, with retries. The writes are idempotent, so one whose outcome is unknown can be repeated."""
         for attempts_left in reversed(range(HISTORY_ATTEMPTS)):
             try:
                 return await write()
@@ -398,18 +413,19 @@ class GroupReporter:
     def _note(self, kind: EventKind, sentence: str, now: Instant, epoch: int | None = None, *, is_warning: bool = False) -> None:
         view = self._view
         record = None if view is None else view.lease.record
-        epoch = epoch if epoch is not None else None if record is None else record.epoch
+        if epoch is None and record is not None:
+            epoch = record.epoch
         note = self._audit.warn if is_warning else self._audit.note
         note(kind, None if view is None else view.group.name, epoch, sentence, boot_s=now.boot_ns / NANOSECONDS)
 
 
 def tell_signpost(audit: EventLog, group: str, news: EndpointEvent) -> None:
-    """Something became of what sends clients here from elsewhere."""
+    """Record an event about a DNS record or proxy that points clients to the primary."""
     audit.note(SIGNPOST_KINDS[news.happening], group, news.epoch, news.sentence, signpost=news.name)
 
 
 def _succession(command: TakeLease | FormGroup, view: View, now: Instant) -> Succession:
-    """How an epoch comes about, from the record that is taken over."""
+    """Derive the circumstances of the new epoch from the lease record that is being replaced."""
     before = view.lease.record
     sight = view.lease.sight
     previous = None if before is None else before.holder
@@ -422,7 +438,7 @@ def _succession(command: TakeLease | FormGroup, view: View, now: Instant) -> Suc
 
 
 def _or_planned_move(succession: Succession, view: View) -> Succession:
-    """A switchover to the other of two sites is carried out as a recovery that loses nothing, but must not count as a failover."""
+    """Reclassify a lossless recovery into the other site as a switchover, so that a planned move does not count as a failover."""
     order = succession.order
     previous = succession.previous_leader
     site = view.group.active_site
@@ -435,7 +451,7 @@ def _or_planned_move(succession: Succession, view: View) -> Succession:
 
 
 def _acknowledged_before(view: View, record: LeaseRecord) -> Acknowledged | None:
-    """The position against which the local standby's promotion is measured. Redis acknowledges every write at once."""
+    """Return the position against which the loss in the local standby's promotion is measured. Redis acknowledges every write at once."""
     if view.group.engine != "redis":
         return record.acknowledged
     position = view.service.position
@@ -445,7 +461,10 @@ def _acknowledged_before(view: View, record: LeaseRecord) -> Acknowledged | None
 
 
 def _ordered_loss(order: Order, measured_bytes: int | None) -> int | None:
-    """Both figures are lower bounds, so zero proves nothing if the plan showed a loss of unknown size."""
+    """Return the bytes that an order lost, or None if unknown.
+
+    Both figures are lower bounds, so a measurement of zero proves nothing if the plan showed a loss of unknown size.
+    """
     if order.loss is None:
         return 0
     return max(measured_bytes, order.loss.lost_bytes or 0) if measured_bytes else order.loss.lost_bytes

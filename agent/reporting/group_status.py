@@ -1,4 +1,4 @@
-"""Builds one group's part of the status document from the view of a turn. Pure."""
+"""Builds one group's part of the status document from the control loop's view. No I/O is done."""
 
 from __future__ import annotations
 
@@ -34,21 +34,21 @@ from agent.toolkit.words import format_lsn
 
 
 def position_text(position: Position) -> str:
-    """`2/0/3000148`: the timeline, then the LSN as Postgres writes it."""
+    """Format a position like `2/0/3000148`: the timeline, then the LSN as Postgres writes it."""
     return f"{position.timeline}/{format_lsn(position.lsn)}"
 
 
 def as_shown(view: View, now: Instant) -> View:
-    """While the active site's coordinator does not answer, the heartbeats in the other one still tell which members are running."""
+    """Return the view to display. While the active site's coordinator is unreachable, it includes the other site's heartbeats."""
     return view if view.standby_site is None or has_answered(view.coordination, view.group, now) else with_all_heartbeats(view, now)
 
 
 def build_group_status(
     view: View, diagnosis_situation: str, sentence: str, rule: str, blocking: tuple[str, ...], now: Instant
 ) -> GroupStatus:
-    """The group's part of the document, from one turn of the core. Pure. `blocking`: each reason why there would be no failover."""
+    """Build the group's status from one decision. `blocking` lists the reasons why a failover is not possible."""
     if (shown := as_shown(view, now)) is not view:
-        # the other reasons rest on outdated heartbeats
+        # The other reasons are based on outdated heartbeats.
         view = shown
         blocking = blocking[:1]
     record = view.lease.record
@@ -100,7 +100,7 @@ def reason_statuses(reasons: Iterable[Reason]) -> tuple[ReasonStatus, ...]:
 
 
 def sync_wait_status(wait: SyncWait | None, now: Instant) -> SyncWaitStatus | None:
-    """For whom commits wait, since when and for how long yet."""
+    """Return which standbys commits are waiting for, since when, and for how much longer."""
     if wait is None:
         return None
     silent_s = max(0.0, observer_elapsed_s(wait.since, now))
@@ -110,7 +110,10 @@ def sync_wait_status(wait: SyncWait | None, now: Instant) -> SyncWaitStatus | No
 
 
 def leadership(view: View, now: Instant) -> tuple[str | None, int | None]:
-    """The leader and the epoch. A primary can outlive the coordinator's data in failsafe mode, and then only its heartbeat tells."""
+    """Return the leader and the epoch.
+
+    In failsafe mode a primary can outlive the coordinator's data. Only its heartbeat then identifies it.
+    """
     record = view.lease.record
     if record is None or view.coordination.went_back:
         for name, member in view.members.items():
@@ -123,9 +126,10 @@ def leadership(view: View, now: Instant) -> tuple[str | None, int | None]:
 
 
 def lease_remaining_s(view: View, now: Instant) -> float | None:
-    """What this node may still act for: its own deadline, or the one that the watchdog acknowledged when that is earlier.
+    """Return how long this node may still act as leader, or None if it has no lease with a deadline.
 
-    In a pause it is the whole ttl all the time: the lease ends for nobody, and the watchdog's clock stands still.
+    That is the time until its own deadline, or until the one that the watchdog acknowledged if that is earlier. During a pause it is always
+    the full ttl, because the lease does not expire and the watchdog's countdown is suspended.
     """
     tenure = view.tenure
     if tenure is not None and tenure.stays_paused and (view.fences.suspended or FenceLayer.WATCHDOG not in view.group.required_fences):
@@ -140,7 +144,7 @@ def lease_remaining_s(view: View, now: Instant) -> float | None:
 
 
 def _nodes(view: View) -> tuple[str, ...]:
-    """Members, then witnesses, each by name."""
+    """Return the members and then the witnesses, each sorted by name."""
     witnesses = (w for w in view.group.witnesses if w not in view.group.members)
     return (*sorted(view.group.members), *sorted(witnesses))
 
@@ -179,7 +183,7 @@ def _member(view: View, name: str, now: Instant) -> MemberStatus:
 
 
 def _routing(view: View, seen: MemberView, *, is_current: bool) -> tuple[tuple[VipView, ...], tuple[EndpointView, ...]]:
-    """A member's VIPs, and its DNS records and proxies. They may have moved since a stale heartbeat, so their state is unknown."""
+    """Return a member's VIPs, and its DNS records and proxies. If its heartbeat is stale, their state is reported as unknown."""
     if is_current:
         return seen.routes, seen.signposts
     if seen.name == view.node:
@@ -235,7 +239,7 @@ def _standby_problem(seen: MemberView, record: LeaseRecord | None, leader: str |
 
 
 def lag_bytes(view: View, name: str, leader_name: str | None) -> int | None:
-    """Bytes behind what the leader published last; None where the two cannot be compared: unknown, or another timeline."""
+    """Return the member's lag behind the leader's last published position, or None if a position is unknown or the timelines differ."""
     leader = view.members.get(leader_name or "")
     seen = view.members.get(name)
     if leader is None or leader.position is None or seen is None or seen.position is None:

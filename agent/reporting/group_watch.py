@@ -23,27 +23,28 @@ if TYPE_CHECKING:
 
 
 class GroupWatch:
-    """Observes a group at every turn and at every status request."""
+    """Observes a group at every iteration of its control loop and at every status request."""
 
     def __init__(self, before: Seen | None = None) -> None:
         self._before = before
-        """What an earlier life of this agent saw last, until it is known whether anybody took writes since."""
+        """The lease as the previous agent process last saw it. It is kept until it is known whether a member accepts writes."""
         self.writes: Writes | None = None
         self.lag = LagWatch()
         self.changed_wall_s: float | None = None
-        """When another node became leader last; None: not known (yet)."""
+        """The time of the last leader change, or None if it is not known."""
         self._leader: str | None = None
         self._sites: SiteWatch | None = None
 
     def look(self, view: View, wait: SyncWait | None, now: Instant, wall_s: float) -> Writes:
-        """One look more; whether anybody takes writes."""
-        view, record = as_shown(view, now), view.lease.record
+        """Process a new view, and return the group's write availability."""
+        record = view.lease.record
+        view = as_shown(view, now)
         if record is not None and record.state is LeaseState.HELD:
             if self._leader not in (None, record.holder):
                 self.changed_wall_s = wall_s
             self._leader = record.holder
             leader = view.members.get(record.holder)
-            if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat does not date its position
+            if leader is not None and is_fresh(leader, view.group.renew_s, now):  # a stale heartbeat has no reliable time for its position
                 self.lag.note(leader.position, leader.moved)
         seen = sighting(view, wait, now)
         if (sites := self._sites_of(view)) is not None:
@@ -59,9 +60,11 @@ class GroupWatch:
         return self.writes
 
     def judge(self, group: GroupStatus, view: View, heirs: tuple[str, ...], now: Instant, advice: Advice | None = None) -> GroupStatus:
-        """The group's status with what has to be known first, as of the last look."""
-        assert self.writes is not None, "a look comes first"
-        view, writes, sites = as_shown(view, now), self.writes, self._sites_of(view)
+        """Add the write availability, lag, failover candidates, sites and verdict to the group's status, as of the last observation."""
+        assert self.writes is not None, "observe() must be called first"
+        writes = self.writes
+        sites = self._sites_of(view)
+        view = as_shown(view, now)
         told = WritesStatus(
             writes.taken, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence, _cause(writes, view)
         )
@@ -86,7 +89,7 @@ class GroupWatch:
 
 
 def _cause(writes: Writes, view: View) -> str:
-    """Why a running primary refuses writes. An older agent names no cause, and a newer one may name one that is unknown here."""
+    """Return why a running primary refuses writes. An older agent names no cause, and a newer one may name one that is unknown here."""
     member = view.members.get(writes.node or "")
     if writes.taken is not False or member is None or not member.refuses_writes or member.refuses_writes != writes.sentence:
         return ""
@@ -94,6 +97,6 @@ def _cause(writes: Writes, view: View) -> str:
 
 
 def _last_renewal(before: Seen, record: LeaseRecord, now: Instant, wall_s: float) -> Instant | None:
-    """When the lease was renewed last, if that was before this agent's life; None: it saw less than all of it."""
+    """Return when the lease was last renewed, if the previous agent process saw that renewal, or None if it was renewed since."""
     is_last = before.mark.epoch == record.epoch and record.sequence - before.mark.sequence <= 1
     return now.after(min(0.0, before.wall_s - wall_s)) if is_last else None

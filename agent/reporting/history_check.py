@@ -1,4 +1,4 @@
-"""Checks a group's history for inconsistencies, for `quorate history --verify`. Pure."""
+"""Checks a group's history for inconsistencies, for `quorate history --verify`. No I/O is done."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason
 
 
 def contradictions(entries: tuple[HistoryEntry, ...]) -> tuple[str, ...]:
-    """One sentence for each thing that cannot be true; empty: nothing contradicts itself. `entries`: oldest first.
+    """Return a message for each inconsistency in `entries`, which are ordered oldest first.
 
-    Epochs only grow; each names its predecessor; two promotions never share a timeline, and timelines only grow. An epoch that is missing
-    is one, too: its leader may have died before it could write it.
+    Epochs must increase, each must name its predecessor, and each promotion must have a higher timeline than the one before. A missing
+    epoch is also reported; its leader may have died before it could write the entry.
     """
     entries = tuple(entry for entry in entries if entry.reason in LED_ANEW)
     alone = tuple(sentence for entry in entries for sentence in _of_one(entry))

@@ -1,4 +1,4 @@
-"""Reads the metrics of jobs and drills from the status document. Pure."""
+"""Reads the metrics of jobs and drills from the status document. No I/O is done."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ def by_kind(value: Callable[[JobKindStatus], float | None], document: StatusDocu
 
 
 def last_duration_s(kind: JobKindStatus) -> float | None:
-    """Two nodes' clocks may have measured it."""
+    """Return the duration of the last job. It is never negative, although the start and end may come from different nodes' clocks."""
     return None if kind.last is None or kind.last.ended_wall_s is None else max(0.0, kind.last.ended_wall_s - kind.last.started_wall_s)
 
 
 def drill_result(name: str, document: StatusDocument) -> Readings:
-    """One value from the results of the last drill of each kind, if it got as far as measuring that."""
+    """Yield one value from the results of the last drill of each kind, if the drill got as far as measuring it."""
     for each in document.jobs.kinds:
         value = None if each.last is None or not each.kind.endswith("-drill") else each.last.results.get(name)
         if isinstance(value, (int, float)):

@@ -17,7 +17,7 @@ class JobOutcome(StrEnum):
     REFUSED = "refused"
     """A command started the job, and it ended before it changed anything."""
     SKIPPED = "skipped"
-    """The same for a scheduled job, or it could not start in time."""
+    """A scheduled job ended before it changed anything, or could not start in time."""
     UNDECIDED = "undecided"
     """The result is unknown, for example because an agent was lost during a measurement."""
 
@@ -59,6 +59,7 @@ class JobStatus:
     """What an operator has to confirm before the job continues."""
     can_abort: bool = False
     way_back: str = ""
+    """Advice on how an operator can recover if the job is stuck, or has ended without finishing."""
     parameters: Mapping[str, object] = field(default_factory=dict)
     results: Mapping[str, object] = field(default_factory=dict)
     """Values that depend on the kind of job."""
@@ -71,19 +72,19 @@ class JobStatus:
 
     @property
     def activity(self) -> str:
-        """`sentence` with the percentage, for an open job."""
+        """Return `sentence` with the percentage, for an open job."""
         return self.sentence if self.fraction is None else f"{self.sentence} ({self.fraction:.0%})"
 
     @property
     def result(self) -> str:
-        """`sentence` with the outcome, for a job that has ended."""
+        """Return `sentence` with the outcome, for a job that has ended."""
         word = "done" if self.outcome is JobOutcome.SUCCEEDED else str(self.outcome)
         return self.sentence if self.sentence.startswith(word) else f"{word}: {self.sentence}".removesuffix(": ")
 
 
 @dataclass(frozen=True, slots=True)
 class JobKindStatus:
-    """The past and the future of one kind of job for one subject."""
+    """The last run and the next scheduled time of one kind of job for one subject."""
 
     may_grow: ClassVar[bool] = True
     subject: str
@@ -99,7 +100,10 @@ class JobKindStatus:
 
     @property
     def needs_attention(self) -> bool:
-        """A failed restart or restore was seen by the operator who ran it, and no later job would clear the warning."""
+        """Return whether the job is overdue, or a backup or drill has failed.
+
+        A failed restart or restore does not count: the operator who ran it has seen the failure, and no later job would clear the warning.
+        """
         return self.is_overdue or (self.has_failed and (self.kind == "backup" or self.kind.endswith("-drill")))
 
 
@@ -112,7 +116,7 @@ class JobsStatus:
     kinds: tuple[JobKindStatus, ...] = ()
 
     def drill_note(self, subject: str) -> str:
-        """The words to append to a leader change, such as ", during kill drill 3f9a". Empty unless a drill has interrupted the group."""
+        """Return the text to append to a leader change, such as ", during kill drill 3f9a", if a drill has interrupted the group."""
         drills = (job for job in self.open if job.subject == subject and job.results.get("has_interrupted"))
         return next((f", during {job.kind.replace('-', ' ')} {job.identity}" for job in drills), "")
 

@@ -1,4 +1,4 @@
-"""Computes replication lag in seconds, for any engine and without queries: the time since the primary was at a standby's position. Pure.
+"""Computes replication lag in seconds, for any engine and without queries: the time since the primary was at a standby's position.
 
 It records when the primary published each position. A standby that has caught up therefore has no lag, however long the primary is idle.
 """
@@ -11,7 +11,7 @@ from agent.decision.lease import Position
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 KEPT = 600
-"""Positions of the leader that are kept: the oldest go first, and what is behind all of them is at least that late."""
+"""How many positions of the primary are kept. For a standby that is behind all of them, the lag is a lower bound."""
 APART_S = 0.5
 
 
@@ -21,10 +21,10 @@ class LagWatch:
     def __init__(self) -> None:
         self._timeline = 0
         self._passed: deque[tuple[Instant, int]] = deque(maxlen=KEPT)
-        """When the leader was seen to have so much; both grow."""
+        """Pairs of a time and the primary's LSN at that time. Both increase."""
 
     def note(self, leader: Position | None, at: Instant) -> None:
-        """The leader said how far it is."""
+        """Record the position that the leader has published."""
         if leader is None:
             return
         if leader.timeline != self._timeline:
@@ -34,7 +34,10 @@ class LagWatch:
             self._passed.append((at, leader.lsn))
 
     def lag_s(self, standby: Position | None, now: Instant) -> float | None:
-        """None: the two cannot be compared, or the standby fell behind before this agent first saw the leader."""
+        """Return the standby's lag in seconds, or None if it is unknown.
+
+        It is unknown if the positions cannot be compared, or if the standby fell behind before this agent first saw the leader.
+        """
         if standby is None or standby.timeline != self._timeline or not self._passed:
             return None
         if standby.lsn < self._passed[0][1] and len(self._passed) < KEPT:

@@ -30,7 +30,7 @@ MAX_ITEMS = 50
 MAX_DEPTH = 4
 QUEUE_LINES = 2000
 FLUSH_S = 1.0
-"""How long the end of the process waits for the last lines to be written."""
+"""How long the process waits at exit for the last lines to be written."""
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 
@@ -41,7 +41,7 @@ EventDict = MutableMapping[str, Any]
 
 
 def bound(value: object, depth: int = 0) -> object:
-    """The value as plain JSON values, masked and cut; a control character is shown by its number, so that a line stays a line."""
+    """Convert a value to plain JSON values, masking secrets and truncating. Control characters are escaped, so an event is one line."""
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, Mapping) and depth < MAX_DEPTH:
@@ -59,7 +59,7 @@ def _is_secret(name: str, value: object) -> bool:
 
 
 def _bound_values(_logger: object, _method: str, event: EventDict) -> EventDict:
-    """The last step before a line: a traceback keeps its lines and its END, which says most."""
+    """Sanitize an event before it is rendered. A traceback keeps its line breaks and its end, which is the most informative part."""
     trace = event.pop("exception", None)
     bounded = bound(dict(event))
     assert isinstance(bounded, dict)
@@ -72,9 +72,10 @@ def _bound_values(_logger: object, _method: str, event: EventDict) -> EventDict:
 
 
 class LineWriter:
-    """Writes lines to a file descriptor from a thread of its own. `write` never waits and never raises.
+    """Writes lines to a file descriptor from its own thread. `write` never blocks and never raises.
 
-    It keeps a copy of the descriptor: were the number closed and given to a connection, lines would go down that connection.
+    It duplicates the descriptor. Otherwise, if the original were closed and its number reused for a connection, log lines would be sent
+    over that connection.
     """
 
     def __init__(self, descriptor: int, limit: int = QUEUE_LINES) -> None:
@@ -85,14 +86,14 @@ class LineWriter:
         self._thread.start()
 
     def write(self, line: str) -> None:
-        """Queue a line (without its newline); drop it when too many wait."""
+        """Queue a line (without its newline), or drop it if the queue is full."""
         try:
             self._lines.put_nowait(line)
         except queue.Full:
             self._dropped += 1
 
     def flush(self, timeout_s: float = FLUSH_S) -> bool:
-        """Wait until what was queued is written, at most `timeout_s`; whether it is."""
+        """Wait up to `timeout_s` until the queued lines are written, and return whether they are."""
         with self._lines.all_tasks_done:
             return self._lines.all_tasks_done.wait_for(lambda: not self._lines.unfinished_tasks, timeout_s)
 
@@ -106,11 +107,11 @@ class LineWriter:
             self._lines.task_done()
 
     def _put(self, text: bytes) -> None:
-        """Write all of it. A reader that is gone, no descriptor, a full disk: the line is lost and nothing else."""
+        """Write all of `text`. If that fails, for example because the reader is gone or the disk is full, only this line is lost."""
         while text and self._descriptor is not None:
             try:
                 text = text[os.write(self._descriptor, text) :]
-            except BlockingIOError:  # somebody else made it non-blocking
+            except BlockingIOError:  # another process made the descriptor non-blocking
                 time.sleep(0.01)
             except OSError:
                 return
@@ -124,7 +125,7 @@ def _copy_of(descriptor: int) -> int | None:
 
 
 class _Logger:
-    """What structlog calls with each finished line."""
+    """The logger that structlog calls with each rendered line."""
 
     def __init__(self, writer: LineWriter) -> None:
         self._writer = writer
@@ -136,7 +137,7 @@ class _Logger:
 
 
 class _FromLibraries(logging.Handler):
-    """Lines of libraries that use logging, as events named library.logged."""
+    """Forwards the records of libraries that use `logging` as events named library.logged."""
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
@@ -151,11 +152,11 @@ class _FromLibraries(logging.Handler):
         getattr(structlog.get_logger(), method)("library.logged", **fields)
 
 
-# ------------------------------------------------------------------ the one way in
+# ------------------------------------------------------------------ setup
 
 
 def configure_logging(descriptor: int = 2) -> LineWriter:
-    """Have all log lines of this process written to `descriptor`; the writer, to be flushed at the end. Call it once."""
+    """Send all log lines of this process to `descriptor`, and return the writer, which must be flushed at exit. Call this only once."""
     writer = LineWriter(descriptor)
     level = os.environ.get(LEVEL_VARIABLE) or "info"
     renderer: structlog.typing.Processor = structlog.processors.JSONRenderer(ensure_ascii=False, default=str)
@@ -175,7 +176,7 @@ def configure_logging(descriptor: int = 2) -> LineWriter:
     )
     logging.basicConfig(handlers=[_FromLibraries()], level=logging.WARNING, force=True)
     atexit.register(writer.flush)
-    if level.lower() not in LEVELS:  # a typing error must not keep the agent from starting
+    if level.lower() not in LEVELS:  # a typo must not prevent the agent from starting
         structlog.get_logger().warning("log.level_ignored", sentence=f"{LEVEL_VARIABLE} is {level!r}; expected {' or '.join(LEVELS)}")
     return writer
 

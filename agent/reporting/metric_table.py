@@ -36,7 +36,7 @@ def _by_group(value: Callable[[GroupStatus, StatusDocument], float | None], docu
 
 
 def _in_groups(read: Callable[[GroupStatus], Iterable[tuple[str, float | None]]], document: StatusDocument) -> Iterator[Reading]:
-    """By group and what there is of something in it."""
+    """Yield a reading for each named item of each group."""
     for group in document.groups:
         yield from (((group.name, name), number) for name, number in read(group) if number is not None)
 
@@ -75,17 +75,17 @@ def _votes(group: GroupStatus) -> Iterator[tuple[str, float]]:
 
 
 def _own(document: StatusDocument) -> Iterator[tuple[str, MemberStatus]]:
-    """This very node, in each group that it belongs to."""
+    """Yield this node's member status in each group that it belongs to."""
     yield from ((group.name, member) for group in document.groups for member in group.members if member.name == document.node)
 
 
 def _routes(value: Callable[[VipStatus], float], document: StatusDocument) -> Iterator[Reading]:
-    """What follows the leader, as it is on this very node."""
+    """Yield a reading for each VIP, as it is on this node."""
     yield from (((group, route.name), value(route)) for group, member in _own(document) for route in member.routes)
 
 
 def _signposts(document: StatusDocument) -> Iterator[tuple[str, EndpointView]]:
-    """What this very node turns to itself, with the group that it belongs to."""
+    """Yield the DNS records and proxies that this node points to itself, each with its group."""
     yield from ((group, signpost) for group, member in _own(document) for signpost in member.signposts if signpost.epoch is not None)
 
 
@@ -154,7 +154,7 @@ def _of_repositories(name: str, sentence: str, value: Callable[[RepositoryStatus
 
 
 def _of_groups(label: str, name: str, sentence: str, read: Callable[[GroupStatus], Iterable[tuple[str, float | None]]]) -> Shown:
-    """One series for each thing in a group that `label` names."""
+    """Return a gauge with one series for each item of a group, such as each member. `label` is the label that names the item."""
     return Shown(name, sentence, ("group", label), partial(_in_groups, read))
 
 
@@ -497,7 +497,7 @@ TABLE: tuple[Shown | Counted, ...] = (
         (*_DRILL, "objective"),
         job_metrics.drill_objectives,
     ),
-    # -------- alerts that act
+    # -------- remediations
     Shown(
         "quorate_remediation_runs",
         "Number of unfinished remediation runs. The state asks means that a run is waiting for approval.",

@@ -1,7 +1,7 @@
 """Counts events and answers Prometheus scrapes, adding the gauges that metric_table reads from the latest status document.
 
 Gauges from the document cannot go stale: a removed check or group is absent from the next scrape. Counters exist only for the checks and
-groups passed to `keep`, so a late result of a removed check creates no series.
+groups passed to `set_subjects`, so a late result of a removed check creates no series.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from agent.reporting.status import StatusDocument
 from checks.base import Status
 
 Series = dict[tuple[str, ...], tuple[float, ...]]
-"""By label values, the value of a gauge or counter, or the counts of a histogram's buckets followed by its sum."""
+"""Maps label values to the value of a gauge or counter, or to the counts of a histogram's buckets followed by its sum."""
 _COUNTED = {row.name: row for row in TABLE if isinstance(row, Counted)}
 _OWN_NAMES = frozenset(row.name + suffix for row in TABLE for suffix in ("", "_bucket", "_count", "_sum"))
 
@@ -60,7 +60,7 @@ def _shown(document: StatusDocument) -> Iterator[Family]:
 
 
 def _measurements(document: StatusDocument) -> Iterator[Family]:
-    """A plugin's measurement is omitted if one of the agent's own metrics has its name."""
+    """Yield the measurements of the checks. A plugin's measurement is omitted if one of the agent's own metrics has its name."""
     lines: dict[str, list[str]] = {}
     for check in document.checks:
         for sample in check.measurements:
@@ -80,7 +80,7 @@ def _counted_lines(row: Counted, values: Series) -> Iterator[str]:
 
 
 class Metrics:
-    """The agent's metrics. One thread counts; another may write the exposition meanwhile."""
+    """The agent's metrics. One thread updates them, while another may render them for a scrape."""
 
     def __init__(self) -> None:
         self._series: dict[str, Series] = {name: {} if row.labels else {(): (0.0,)} for name, row in _COUNTED.items()}
@@ -88,14 +88,15 @@ class Metrics:
         self._groups: frozenset[str] = frozenset()
 
     def exposition(self, document: StatusDocument, accept: str = "") -> tuple[bytes, str]:
-        """The response to a scrape, and its content type, in the format that the Accept header asks for."""
+        """Return the response to a scrape and its content type, in the format that the Accept header asks for."""
         counted = (Family(name, row.of, row.sentence, _counted_lines(row, self._series[name].copy())) for name, row in _COUNTED.items())
         content_type = content_type_for(accept)
         return write((*_shown(document), *_measurements(document), *counted), content_type), content_type
 
     def keep(self, checks: Iterable[CheckKey], groups: Iterable[str]) -> None:
-        """Count for these checks and groups, from zero where they are new; forget all others. Call it after each (re)load."""
-        self._checks, self._groups = self._checks & frozenset(checks), self._groups & frozenset(groups)
+        """Keep series only for these checks and groups, starting new ones at zero. Call this after each configuration load."""
+        self._checks &= frozenset(checks)
+        self._groups &= frozenset(groups)
         self._forget_others()
         self._checks = frozenset(checks)
         self._groups = frozenset(groups)
@@ -105,7 +106,8 @@ class Metrics:
         for group in self._groups:
             for layer in FenceLayer:
                 self._add("quorate_fences_total", group, layer.value, amount=0)
-            for reason, outcome in product(LED_ANEW, FailoverOutcome):  # without a zero before it, the first failover is no increase
+            # Start at zero, so that Prometheus sees the first failover as an increase.
+            for reason, outcome in product(LED_ANEW, FailoverOutcome):
                 self._add("quorate_failovers_total", group, reason.value, outcome.value, amount=0)
 
     def _forget_others(self) -> None:
@@ -115,10 +117,10 @@ class Metrics:
                     if not (labels[:3] in self._checks if row.labels[0] == "check" else labels[0] in self._groups):
                         del self._series[row.name][labels]
 
-    # -------------------------------------------------------------- what happened
+    # -------------------------------------------------------------- recording events
 
     def check_ran(self, key: CheckKey, status: Status, latency_s: float, wall_s: float) -> None:
-        """A check ended at `wall_s` (seconds since 1970). UNKNOWN counts as a failure of the check."""
+        """Record a run of a check that ended at the Unix time `wall_s`. `Status.UNKNOWN` counts as a failure."""
         if key not in self._checks:
             return
         self._add("quorate_check_runs_total", *key)
@@ -129,7 +131,7 @@ class Metrics:
         self._observe("quorate_check_duration_seconds", *key, value=latency_s)
 
     def failover_ended(self, group: str, reason: HistoryReason, outcome: FailoverOutcome, duration_s: float | None) -> None:
-        """This node became the group's leader, or failed to. `duration_s`: how long nobody took writes; None: not known."""
+        """Record that this node became the group's leader, or failed to. `duration_s` is the write outage, or None if it is unknown."""
         if group not in self._groups:
             return
         self._add("quorate_failovers_total", group, reason.value, outcome.value)
@@ -137,23 +139,23 @@ class Metrics:
             self._observe("quorate_failover_duration_seconds", group, value=duration_s)
 
     def reloaded(self, wall_s: float, *, is_taken: bool) -> None:
-        """The configuration file was read at `wall_s`, and taken or refused."""
+        """Record that the configuration file was read at `wall_s`, and whether it was applied."""
         self._set("quorate_config_last_reload_successful", value=is_taken)
         if is_taken:
             self._set("quorate_config_last_reload_success_timestamp_seconds", value=wall_s)
 
     def service_fenced(self, group: str, layer: FenceLayer) -> None:
-        """The local service was fenced by this layer."""
+        """Record that this layer has fenced the local service."""
         if group in self._groups:
             self._add("quorate_fences_total", group, layer.value)
 
     def lease_renewed(self, group: str, duration_s: float) -> None:
-        """A renewal was committed so long after it was sent."""
+        """Record a lease renewal that was committed `duration_s` after it was sent."""
         if group in self._groups:
             self._observe("quorate_lease_renewal_seconds", group, value=duration_s)
 
     def keep_channels(self, channels: Iterable[str]) -> None:
-        """Count for these ways to tell people, from zero where they are new; forget all others."""
+        """Keep series only for these notification channels, starting new ones at zero."""
         names = ("quorate_notifications_sent_total", "quorate_notifications_failed_total", "quorate_notifications_waiting")
         kept = frozenset(channels)
         for name in names:
@@ -164,19 +166,19 @@ class Metrics:
                 self._add(name, channel, amount=0)
 
     def notification_ended(self, channel: str, *, is_sent: bool) -> None:
-        """A message was taken, or not."""
+        """Record an attempt to deliver a notification."""
         self._add(f"quorate_notifications_{'sent' if is_sent else 'failed'}_total", channel)
 
     def notifications_wait(self, channel: str, count: int) -> None:
-        """So many messages are on their way."""
+        """Record the number of notifications that are queued for the channel."""
         self._set("quorate_notifications_waiting", channel, value=count)
 
     def action_ended(self, command: type[Command], outcome: ActionOutcome, duration_s: float) -> None:
-        """A command ended."""
+        """Record the outcome and duration of a command."""
         self._observe("quorate_action_duration_seconds", _snake(command.stored_as), outcome.value, value=duration_s)
 
     def coordination_asked(self, request: Request, outcome: RequestOutcome, duration_s: float) -> None:
-        """The coordinator answered, or did not within its deadline."""
+        """Record the outcome and duration of a request to the coordinator."""
         self._observe("quorate_coordination_request_duration_seconds", request.value, outcome.value, value=duration_s)
 
     def _add(self, name: str, *labels: str, amount: int = 1) -> None:

@@ -1,4 +1,4 @@
-"""Presents operators' orders, their plans and the command that fits a group's state, for the API and the status document. Pure."""
+"""Presents operators' orders, their plans and the recommended command for a group, for the API and the status document."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ class PlanStatus:
     steps: tuple[str, ...]
     warnings: tuple[str, ...]
     loss: DataLoss | None
-    """None: nothing is lost."""
+    """The expected data loss, or None if nothing is lost."""
     needs_acceptance: bool
-    """Data may be lost, or nodes are assumed down."""
+    """Whether the operator must accept a risk: data may be lost, or nodes are assumed down."""
     token: str
-    """Confirms this plan, on the node that made it."""
+    """The token with which this plan is confirmed, on the node that made it."""
     node: str = ""
     """The member that the plan promotes or rebuilds."""
     retry_after_s: int | None = None
@@ -71,7 +71,11 @@ def order_status(group: str, order: Order) -> OrderStatus:
 
 
 def advised_step(group: str, advice: Advice) -> Step:
-    """A command that would be refused is replaced by the reason, unless waiting is enough. Its preparations could then do harm."""
+    """Return the recommended action for the advice.
+
+    A command that would be refused is replaced by the reason, unless the refusal ends by itself. Otherwise the operator might do harm by
+    preparing for it.
+    """
     plan = plan_status(group, advice.plan)
     if not advice.words:
         return Step(plan.refusal)
@@ -87,12 +91,12 @@ def loss_text(loss: DataLoss | None) -> str:
 
 
 def progress_text(progress: RebuildProgress) -> str:
-    """For example `copying, 1.0 GiB of 4.0 GiB (25%)`."""
+    """Format the progress like `copying, 1.0 GiB of 4.0 GiB (25%)`."""
     if not progress.total_bytes:
         return f"{progress.phase}, {size_text(progress.done_bytes)}" if progress.done_bytes else progress.phase
     return f"{progress.phase}, {size_text(progress.done_bytes)} of {size_text(progress.total_bytes)} ({percent_of(progress)}%)"
 
 
 def percent_of(progress: RebuildProgress) -> int:
-    """The total is an estimate, which a copy may exceed."""
+    """Return the progress as a percentage, capped at 100 because the total is an estimate that a copy may exceed."""
     return min(100, 100 * progress.done_bytes // progress.total_bytes) if progress.total_bytes else 0

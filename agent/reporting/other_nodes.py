@@ -1,4 +1,4 @@
-"""Adds the check results, versions and addresses of the other nodes to the status document, so that any node can show them all. Pure."""
+"""Adds the check results, versions and addresses of the other nodes to the status document, so that any node can show them all."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from agent.toolkit.instant import Instant
 
 
 def with_report(node: OtherNode, heard: ReceivedHealthReport | None, now: Instant) -> OtherNode:
-    """`node` with its latest report, unless that predates this agent."""
+    """Return `node` with its latest health report, unless that was written before this agent started."""
     if heard is None or heard.at is None:
         return node
     report = heard.bulletin
@@ -20,7 +20,7 @@ def with_report(node: OtherNode, heard: ReceivedHealthReport | None, now: Instan
 
 
 def with_hosts(document: StatusDocument, addresses: Mapping[str, str]) -> StatusDocument:
-    """`document` with the address and the agent's version of each member of its groups."""
+    """Return `document` with the address and the agent's version of each member of its groups."""
     versions = {document.node: document.version} | {node.name: node.version for node in document.others}
 
     def located(member: MemberStatus) -> MemberStatus:

@@ -1,4 +1,4 @@
-"""Builds the status of remediation runs for the web UI and the command line. Pure."""
+"""Builds the status of remediation runs for the web UI and the command line. No I/O is done."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ ENDS: Mapping[Verdict, str] = {Verdict.HELPED: "helped", Verdict.OVER: "not need
 
 
 def remediations_status(runs: Mapping[tuple[str, str], KeptRun], pause: StoredPause | None) -> RemediationsStatus:
-    """What is under way, and whether somebody holds it up."""
+    """Return the unfinished runs, and who has paused remediations, if anyone has."""
     paused = "" if pause is None else f"{pause.who}: {pause.why or 'no reason given'}"
     return RemediationsStatus(paused, remediation_statuses({where: kept for where, kept in runs.items() if kept.run.end is None}))
 
 
 def remediation_statuses(runs: Mapping[tuple[str, str], KeptRun]) -> tuple[RemediationStatus, ...]:
-    """The open ones first, then the newest."""
+    """Return the status of each run: the open ones first, and within each category the newest first."""
     told = (_status(*where, kept.run) for where, kept in runs.items())
     return tuple(sorted(told, key=lambda each: (each.state in ENDS.values(), -each.arrived_wall_s, each.remediation, each.node)))
 
@@ -26,6 +26,8 @@ def remediation_statuses(runs: Mapping[tuple[str, str], KeptRun]) -> tuple[Remed
 def _status(name: str, node: str, run: StoredRun) -> RemediationStatus:
     if run.end is not None:
         state = ENDS.get(run.end, run.end.value)
+    elif run.taken_by:
+        state = f"acting on {run.taken_by}"
     else:
-        state = f"acting on {run.taken_by}" if run.taken_by else "asks" if run.is_asking else "open"
+        state = "asks" if run.is_asking else "open"
     return RemediationStatus(run.identity, name, node, run.alert, state, run.sentence, run.arrived_wall_s, run.next_step, run.approved_by)

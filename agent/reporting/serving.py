@@ -1,6 +1,7 @@
-"""Determines the roles in which a node's service can be used now, for /groups/{group}/leader, replica and sync. Pure.
+"""Determines the roles in which a node's service can be used now, for /groups/{group}/leader, replica and sync. No I/O is done.
 
-Load balancers route clients by it, so only a recent observation counts. `leader` requires a service that accepts writes AND a valid lease.
+Load balancers route clients by it, so only a recent observation counts. `leader` requires both a service that accepts writes and a valid
+lease.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ class ServesAs:
 
 
 def serves_as(view: View, now: Instant) -> ServesAs:
-    """What the local service is good for at `now`."""
+    """Return the roles in which clients can use the local service at `now`."""
     service = view.service
     record = view.lease.record
     if service.seen is None or observer_elapsed_s(service.seen, now) > FRESH_PERIODS * view.group.renew_s:

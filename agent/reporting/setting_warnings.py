@@ -1,4 +1,4 @@
-"""Finds server settings that need a restart, or that differ between members. Pure. Neither makes a member unhealthy."""
+"""Finds server settings that need a restart, or that differ between members. Neither makes a member unhealthy."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ DEFAULT = "default"
 
 
 def inventories(view: View, now: Instant) -> Mapping[str, Inventory]:
-    """Of the members whose agents are reachable, by name."""
+    """Return the inventories of the members whose agents are reachable, by name."""
     return {
         name: member.inventory
         for name, member in sorted(view.members.items())
@@ -23,7 +23,7 @@ def inventories(view: View, now: Instant) -> Mapping[str, Inventory]:
 
 
 def differing_settings(members: Mapping[str, Inventory]) -> Mapping[str, Mapping[str, str]]:
-    """For each setting that differs, its value on each member that lists its settings."""
+    """Return, for each setting that differs, its value on each member that lists its settings."""
     listed = {node: dict(inventory.settings) for node, inventory in members.items() if inventory.settings is not None}
     names = sorted({name for settings in listed.values() for name in settings})
     values = {name: {node: settings.get(name, DEFAULT) for node, settings in listed.items()} for name in names}
@@ -31,7 +31,7 @@ def differing_settings(members: Mapping[str, Inventory]) -> Mapping[str, Mapping
 
 
 def setting_warnings(group: str, members: Mapping[str, Inventory]) -> tuple[str, ...]:
-    """One message for each member that needs a restart, and for each of the first settings that differ."""
+    """Return a message for each member that needs a restart, and for each of the first few settings that differ."""
     found = [
         f"{node} needs a restart to apply {', '.join(inventory.pending_restart)}. Run `quorate restart {group} {node}`"
         for node, inventory in members.items()
@@ -49,7 +49,7 @@ def setting_warnings(group: str, members: Mapping[str, Inventory]) -> tuple[str,
 
 
 def _values(by_node: Mapping[str, str]) -> str:
-    """`pg1, pg2: 4MB; pg3: default`. Digests are shown as `value 1`, `value 2`."""
+    """Format a setting's values like `pg1, pg2: 4MB; pg3: default`. Digests are shown as `value 1`, `value 2`."""
     nodes = {value: ", ".join(node for node in by_node if by_node[node] == value) for value in by_node.values()}
     hidden = [value for value in nodes if value.startswith(CONCEALED)]
     return "; ".join(f"{who}: {f'value {hidden.index(value) + 1}' if value in hidden else value}" for value, who in nodes.items())

@@ -1,4 +1,4 @@
-"""Plans the switchover of one group to a site, from the group's status and the plan of a recovery there. Pure."""
+"""Plans the switchover of one group to a site, from the group's status and the plan of a recovery there. No I/O is done."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from agent.reporting.status import GroupStatus
 
 
 def running_primary(status: GroupStatus) -> str | None:
-    """The leader, if it is known to run the primary under a valid lease."""
+    """Return the leader if it is known to run the primary under a valid lease, and None otherwise."""
     if {Blocker.BLIND, Blocker.WENT_BACK, Blocker.NO_LEASE} & {*status.blockers}:
         return None
     running = {member.name for member in status.members if member.state is ServiceState.PRIMARY and member.is_reachable}
@@ -19,7 +19,10 @@ def running_primary(status: GroupStatus) -> str | None:
 
 
 def switchover_plan(status: GroupStatus, recovery: PlanStatus, there: set[str], *, is_order: bool) -> PlanStatus:
-    """`recovery` names the best member of the site, if there is one, even if it is refused."""
+    """Return the plan for a switchover to the site with the nodes `site_nodes`.
+
+    `recovery` names the best member of the site, if there is one, even if that recovery is refused.
+    """
     if status.paused:
         return _refused(recovery, f"the group is paused. Run `quorate resume {status.name}` first")
     if running_primary(status) is None:

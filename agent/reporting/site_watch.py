@@ -1,4 +1,4 @@
-"""Tracks the sites of one group: which is active, which can be reached, and how far each is behind. Pure.
+"""Tracks the sites of one group: which is active, which can be reached, and how far each is behind. No I/O is done.
 
 It is imported only for a group that has `sites`.
 """
@@ -29,12 +29,15 @@ class SiteWatch:
             known = self._current_as_of.setdefault(site, now)
             if member is None or not is_fresh(member, view.group.renew_s, now):
                 continue
-            lag_s = 0.0 if name == primary else self._lag.lag_s(member.position, now) if member.receiving else None
+            if name == primary:
+                lag_s: float | None = 0.0
+            else:
+                lag_s = self._lag.lag_s(member.position, now) if member.receiving else None
             if lag_s is not None and lag_s < observer_elapsed_s(known, now):
                 self._current_as_of[site] = now.after(-lag_s)
 
     def sites(self, view: View, now: Instant) -> tuple[SiteStatus, ...]:
-        """The active site comes first."""
+        """Return the status of each site, the active one first."""
         assert view.group.sites is not None
         found = (self._site(view, name, now) for name in {*view.group.sites.of.values()})
         return tuple(sorted(found, key=lambda site: (not site.is_active, site.name)))
@@ -63,9 +66,10 @@ class SiteWatch:
 
     @staticmethod
     def lost_s(view: View, now: Instant) -> float | None:
-        """On a node of the standby site, how long the active site has given no sign of life. None unless a failover would be over by now.
+        """Return how long the active site has been unreachable from this node of the standby site, or None if it does not count as lost.
 
-        The node must reach its own site's coordinator; otherwise the fault may be its own. A group that was never formed loses nothing.
+        It counts as lost only once a failover inside it would have finished. The node must reach its own site's coordinator, because the
+        fault may otherwise be its own. A group that was never bootstrapped has nothing to lose.
         """
         own = view.standby_site
         if own is None or view.node in view.group.voters or not sites.is_reachable(view, now) or not view.highest_epoch:

@@ -1,4 +1,4 @@
-"""Describes a node's state in a group, and the action that the agent is taking, for the log and the status document. Pure.
+"""Describes a node's state in a group, and the action that the agent is taking, for the log and the status document.
 
 The text reports facts and names the nodes. It never quotes a rule: `quorate explain` lists those.
 """
@@ -66,11 +66,11 @@ _ACTIONS: Mapping[type[Command], str] = {
     PromoteService: "promoting {it}",
     StartService: "starting {it} read-only",
 }
-"""The most important action comes first."""
+"""The descriptions of the actions, the most important first."""
 
 
 def state_report(view: View, decision: Decision) -> str:
-    """For example `PostgreSQL on pg1 crashed; fencing it`."""
+    """Describe the state and the current action, for example `PostgreSQL on pg1 crashed; fencing it`."""
     commands = (*decision.commands, *(flight.command for flight in view.in_flight))
     fact = _fact(view, decision, commands)
     service = service_name(view.group.engine)
@@ -81,7 +81,7 @@ def state_report(view: View, decision: Decision) -> str:
 
 
 def is_routine(view: View, decision: Decision) -> bool:
-    """False if the state deserves a warning. A primary that was stopped cleanly, as in a switchover, does not."""
+    """Return whether the state is normal, and so needs no warning. That includes a primary that was stopped cleanly."""
     return decision.situation in ROUTINE or (decision.situation is Situation.CRASHED and isinstance(_ended_by(view), StopService))
 
 
@@ -107,7 +107,7 @@ def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
 
 
 def _outlook(view: View, decision: Decision) -> str:
-    """The next development, for a node that takes no action itself."""
+    """Describe what happens next, for a node that takes no action itself."""
     record = view.lease.record
     if record is not None and record.paused and decision.situation is not Situation.RECOVERING:
         return "" if decision.situation is Situation.PAUSED else "the group is paused, so quorate takes no action"
@@ -119,7 +119,7 @@ def _outlook(view: View, decision: Decision) -> str:
 
 
 def _how_it_ended(view: View, decision: Decision) -> str:
-    """The state is named `crashed` whenever the leader's service is down, whatever the reason."""
+    """Describe how the leader's service went down. The state is named `crashed` whatever the reason was."""
     ended_by = _ended_by(view)
     if ended_by is not None:
         return f"was {'stopped' if isinstance(ended_by, StopService) else 'fenced'} ({ended_by.cause})"
@@ -131,7 +131,7 @@ def _how_it_ended(view: View, decision: Decision) -> str:
 
 
 def _ended_by(view: View) -> StopService | FenceService | None:
-    """The command with which this agent ended its running service in this epoch, unless it has started the service since."""
+    """Return the command with which this agent stopped or fenced its service in this epoch, unless it has started the service since."""
     started = view.outcomes.get(StartService.stored_as)
     since_start = (o for o in view.outcomes.values() if o.ok and (started is None or observer_elapsed_s(started.ended, o.ended) > 0))
     for command in (*(flight.command for flight in view.in_flight), *(outcome.command for outcome in since_start)):

@@ -39,7 +39,7 @@ class Role(StrEnum):
 
 
 def lasting(seconds: float) -> str:
-    """A time as people say it: `42 s`, `5 min`, `3 h`."""
+    """Format a duration for display, like `42 s`, `5 min` or `3 h`."""
     if seconds < 120:
         return f"{seconds:.0f} s"
     return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.0f} h"
@@ -49,31 +49,31 @@ class Level(StrEnum):
     """The severity of a verdict."""
 
     GOOD = "good"
-    """It takes writes, and somebody would take over."""
+    """OK: the group accepts writes, and a failover is possible."""
     FAIR = "fair"
-    """It takes writes, and something needs a look by day."""
+    """Warning: the group accepts writes, but something needs attention during working hours."""
     BAD = "bad"
-    """It takes no writes."""
+    """Critical: the group does not accept writes."""
     UNKNOWN = "unknown"
 
 
 EXIT_CODES: Mapping[Level, int] = MappingProxyType({Level.GOOD: 0, Level.FAIR: 1, Level.BAD: 2, Level.UNKNOWN: 3})
-"""Of `quorate status --check`, as monitoring plugins have them."""
+"""The exit codes of `quorate status --check`, which follow the convention of monitoring plugins."""
 
 
 def urgency(level: Level) -> int:
-    """The sort key that puts the most urgent level first. A known outage comes before an unknown state."""
+    """Return the sort key that puts the most urgent level first. A known outage comes before an unknown state."""
     return (Level.BAD, Level.UNKNOWN, Level.FAIR, Level.GOOD).index(level)
 
 
 def worst_of(levels: Iterable[Level]) -> Level:
-    """The most urgent of the levels."""
+    """Return the most urgent of the levels."""
     return min(levels, key=urgency, default=Level.GOOD)
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The recommended action. `command` can be run as it is; empty if there is none."""
+    """The recommended action. `words` describes it. `command` can be run as it is, and is empty if there is none."""
 
     words: str = ""
     command: str = ""
@@ -84,7 +84,10 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The headline of a group or a check, its cause and the recommended action. A step without words means that no action is needed."""
+    """The headline (`sentence`) for a group or a check, its cause (`why`) and the recommended action (`step`).
+
+    A step with empty `words` means that no action is needed.
+    """
 
     level: Level
     sentence: str
@@ -97,7 +100,7 @@ class Verdict:
 
     @property
     def line(self) -> str:
-        """All but the step."""
+        """Return the headline and the cause as one line."""
         return f"{self.sentence}; {self.why}" if self.why else self.sentence
 
 
@@ -106,11 +109,11 @@ class CloudspaceStatus:
     """One node's check result for a Kubernetes cluster."""
 
     available_nodes: int | None = None
-    """How many nodes take work."""
+    """The number of nodes that can run workloads."""
     nodes_below_min: int | None = None
-    """How many ready nodes its pools lack to their min_nodes, all together."""
+    """The number of ready nodes by which the node pools fall short of their min_nodes, in total."""
     access_ends_wall_s: float | None = None
-    """When the credentials for the cluster end; None also when they renew themselves."""
+    """When the credentials for the cluster expire. None if that is unknown, or they renew themselves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,10 +126,10 @@ class NeedStatus:
     blocks: bool
     since_wall_s: float
     sentence: str = ""
-    """What the nodes say that do not find it well."""
+    """The messages of the nodes that do not report it as healthy."""
     todo: str = ""
     suggests_rerun: bool = False
-    """Whether `todo` only tells how to run the check again."""
+    """Whether `todo` only explains how to run the check again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,15 +167,15 @@ class HaStatus:
     secondary: CloudspacePlace | None
     gate_passed: bool
     effective_nodes_per_cloudspace: int | None = None
-    """How many nodes each of them has for sure: those of the smaller one."""
+    """The number of available nodes in the smaller of the two clusters."""
     differences: tuple[str, ...] = ()
-    """What the two should have alike and have not."""
+    """The settings that should be equal in the two clusters, but differ."""
     available_nodes: tuple[int | None, ...] = ()
-    """Of the primary cluster, then of the secondary. Empty if an older agent answered."""
+    """The available nodes of the primary cluster, then of the secondary. Empty if an older agent answered."""
 
     @property
     def short(self) -> dict[str, object]:
-        """What `quorate ha-status` prints."""
+        """Return the fields that `quorate ha-status` prints."""
         return {"enabled": self.enabled, "primary": self.primary, "secondary": self.secondary, "gate_passed": self.gate_passed}
 
 
@@ -201,16 +204,16 @@ class OtherNode:
     healthy_checks: int = 0
     checks: tuple[OtherCheck, ...] = ()
     page: str = ""
-    """The address of its own page, which has its checks' logs; empty: an agent of an older version tells."""
+    """The URL of its web UI, which has the logs of its checks. Empty if an older agent answered."""
     configured_checks: int = 0
     """The number of checks that it should run, according to this node's configuration."""
     silent_s: float | None = None
-    """How long it has not reported; None unless that is too long, so that its results no longer count."""
+    """How long it has not reported. It is set only once that is too long, and its results no longer count."""
 
 
 @dataclass(frozen=True, slots=True)
 class CoordinationStatus:
-    """The coordinator as this node sees it. `answered_age_s`: since its last complete answer; None: never."""
+    """The coordinator as this node sees it. `answered_age_s` is the time since its last complete response, or None if there was none."""
 
     description: str
     up: bool
@@ -219,7 +222,7 @@ class CoordinationStatus:
 
 @dataclass(frozen=True, slots=True)
 class CheckStatus:
-    """One check of the catalogue, after rise and fall. `level` and `status` are the words of checks.base."""
+    """One check, after its `rise` and `fall` thresholds are applied. `level` and `status` are values of the enums in checks.base."""
 
     name: str
     kind: str
@@ -230,17 +233,17 @@ class CheckStatus:
     latency_s: float | None
     last_run_wall_s: float | None
     every_s: float | None = None
-    """None: an agent of an older version tells."""
+    """The interval between runs. None if an older agent answered."""
     cloudspace: CloudspaceStatus | None = None
-    """None: the check tells of none, or has not found anything yet."""
+    """None unless the check monitors a Kubernetes cluster and has a result."""
     part: str = ""
-    """Of /health."""
+    """The component of /health that the check belongs to."""
     severity: str = ""
-    """As configured; empty if an older agent answered."""
+    """The configured severity. Empty if an older agent answered."""
     causes: tuple[str, ...] = ()
     """Why it is not healthy, as stable identifiers."""
     measurements: tuple[Sample, ...] = ()
-    """Of the last run. `StatusDocument.measurements` describes them."""
+    """The measurements of the last run. `StatusDocument.measurements` describes them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,7 +259,7 @@ class VipStatus:
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """A node of the group. `problem`: why it is not healthy, in one sentence; empty: it is."""
+    """A node of the group. `problem` is one sentence on why it is not healthy, and is empty if it is."""
 
     name: str
     state: ServiceState
@@ -265,21 +268,23 @@ class MemberStatus:
     """Timeline and LSN, such as `2/0/3000148`."""
     lag_bytes: int | None
     receiving: bool
+    """Whether it is streaming from `upstream`."""
     upstream: str | None
     healthy: bool
     problem: str
     heartbeat_age_s: float | None
     routes: tuple[VipStatus, ...] = ()
+    """The group's VIPs, as they are on that node."""
     signposts: tuple[EndpointView, ...] = ()
-    """What sends clients there from elsewhere, as that node sees it; it looks only at those that it turns."""
+    """The DNS records and proxies that point clients to the primary, as that node sees them. It polls only those that it updates."""
     strangers: tuple[str, ...] = ()
-    """Who receives from its service and is no member: nobody waits for them, and they never lead."""
+    """The replicas of its service that are not members. Commits never wait for them, and they are never promoted."""
     lag_s: float | None = None
-    """How long ago the leader had what a standby has now; None: unknown."""
+    """A standby's replication lag: the time since the primary was at the standby's current position. None if unknown."""
     has_archive_gap: bool = False
     """This primary found a gap in the WAL archive that only a new base backup closes."""
     last_error: str = ""
-    """The last error that its agent met and that still applies; empty if there is none, or if its agent is unreachable."""
+    """The last error of its agent that still applies. Empty if there is none, or if its agent is unreachable."""
     replay_lag_bytes: int | None = None
     """WAL that a Postgres standby has received but not yet replayed; it is not part of `lag_bytes`. None: unknown."""
     diverged: Divergence | None = None
@@ -306,20 +311,20 @@ class SiteStatus:
     nodes: tuple[str, ...]
     is_active: bool
     is_reachable: bool
-    """At least one of its agents is."""
+    """Whether at least one of its agents is reachable."""
     lag_s: float | None = None
-    """The age of the newest data that it is known to have. None: it has no data, or no primary is reachable."""
+    """The age of the newest data that the site is known to have. None if it has no data, or no primary is reachable."""
     lag_bytes: int | None = None
-    """Of its best member; None also if no member streams."""
+    """The replication lag of its best member. None if it is unknown, or no member is streaming."""
     coordinator_up: bool | None = None
-    """Whether this node reaches the site's own coordinator. None: all sites share one."""
+    """Whether this node reaches the site's own coordinator. None if all sites share one."""
     lost_s: float | None = None
-    """How long the active one of two sites has been silent, as seen from the other one. None: it does not count as lost."""
+    """How long the active one of two sites has been unreachable from the other one. None unless it counts as lost."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoteStatus:
-    """A vote on the primary's health. `counts`: it is a down vote for this epoch from a reachable voter of the record."""
+    """A vote on the primary's health. `counts` is true for a down vote in this epoch from a reachable voter that the lease lists."""
 
     voter: str
     down: bool
@@ -330,7 +335,10 @@ class VoteStatus:
 
 @dataclass(frozen=True, slots=True)
 class FenceStatus:
-    """This node's fencing. `required`: the layers that must be in place before it can be the primary."""
+    """This node's fencing.
+
+    `required` are the layers that must be in place before it can be the primary, and `standing` are those that are in place.
+    """
 
     required: tuple[FenceLayer, ...]
     standing: tuple[FenceLayer, ...]
@@ -338,7 +346,7 @@ class FenceStatus:
     armed_epoch: int | None
     refused: str
     kernel_problem: str = ""
-    """Why the kernel layer does not stand; empty: it does, or is not wanted."""
+    """Why the kernel fence is not in place. Empty if it is, or if it is not configured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -347,19 +355,23 @@ class FailsafeStatus:
 
     absence: str = ""
     active: bool = False
-    """The deadline of this node's own lease stands by promises, not by the coordinator."""
+    """Whether this node's lease is currently extended by failsafe acknowledgements instead of by the coordinator."""
     promises: int | None = None
-    """Those that carry the own lease; None on all other nodes, and while nobody was asked in this epoch."""
+    """The number of failsafe acknowledgements for this node's lease. None on other nodes, and if none was requested in this epoch."""
     needed: int | None = None
+    """The number of acknowledgements that the lease needs."""
     promised_epoch: int | None = None
-    """The epoch that this node has promised not to take over, nor to vote against; None: it is bound by nothing that it knows of."""
+    """The epoch that this node has promised not to take over or vote against. None if it knows of no acknowledgement in force."""
     forgotten: bool = False
-    """It lost its state folder: what it may have promised before still counts."""
+    """This node has lost its state directory, so it honours any acknowledgement that it may have given before."""
 
 
 @dataclass(frozen=True, slots=True)
 class SyncWaitStatus:
-    """Synchronous standbys that commits wait for and that do not respond. `left_s`: until they may leave the sync set."""
+    """The unresponsive synchronous standbys that commits are waiting for.
+
+    `silent_s` is the time since they last responded, and `left_s` the time until they may be removed from the sync set.
+    """
 
     standbys: tuple[str, ...]
     silent_s: float
@@ -406,15 +418,18 @@ class OrderStatus:
 
 @dataclass(frozen=True, slots=True)
 class WritesStatus:
-    """The group's write availability, from the services' own responses. `taken` is None if this node cannot determine it."""
+    """The group's write availability, from the services' own responses.
+
+    `taken` is whether a member accepts writes, or None if this node cannot determine that.
+    """
 
     taken: bool | None
     node: str | None
-    """Who takes them; if nobody does, who should."""
+    """The member that accepts writes or, if none does, the one that should."""
     for_s: float
-    """For how long it has been so; if nobody takes them: since somebody was last seen to."""
+    """How long this state has lasted. In an outage, it is the time since a member was last seen to accept writes."""
     sentence: str = ""
-    """Why `node` takes none."""
+    """Why `node` does not accept writes."""
     cause: str = ""
     """A RefusalCause if `node` is a running primary that rejects or blocks writes; else empty."""
 
@@ -431,7 +446,7 @@ class SentinelStatus:
     tilted: bool
     problem: str
     age_s: float
-    """Since it was last asked."""
+    """The time since it was last polled."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -451,14 +466,14 @@ class GroupStatus:
     engine: str
     situation: str
     sentence: str
-    """What is done about it, and why."""
+    """This node's state in the group, and the action that its agent is taking."""
     rule: str
     leader: str | None
     epoch: int | None
     lease_remaining_s: float | None
-    """What is left of the node's own lease; None on all others: only the holder knows."""
+    """The remaining time of this node's lease. None on the other nodes, because only the leader knows it."""
     lease_moved_s: float | None
-    """Since this node last saw the lease move."""
+    """The time since this node last saw the lease change or be renewed."""
     paused: bool
     durability: str
     sync_set: tuple[str, ...] | None
@@ -471,25 +486,25 @@ class GroupStatus:
     intents: tuple[IntentStatus, ...]
     failsafe: FailsafeStatus = FailsafeStatus()
     blockers: tuple[str, ...] = ()
-    """The stable names of all that blocks or delays a failover."""
+    """The stable names of all reasons that block or delay a failover."""
     sync_wait: SyncWaitStatus | None = None
-    """None: commits wait for nobody in vain, or this node does not lead."""
+    """None unless this node is the leader and commits are waiting for an unresponsive standby."""
     restart_wanted: str = ""
-    """Who asked for a restart of this node's service that is yet to begin; empty: nobody."""
+    """Who requested a restart of this node's service that has not begun yet. Empty if none is pending."""
     sentinels: tuple[SentinelStatus, ...] = ()
-    """Of a group that Sentinel fails over; there `lease_remaining_s` is how long what points here may stand."""
+    """The Sentinels of a Sentinel group. In such a group, `lease_remaining_s` is how long client routing may keep pointing here."""
     writes: WritesStatus | None = None
-    """None: an agent of an older version tells."""
+    """The write availability. None if an older agent answered."""
     changed_wall_s: float | None = None
-    """When another node became leader last; None: unknown."""
+    """The time of the last leader change, or None if it is unknown."""
     heirs: tuple[str, ...] = ()
-    """Who would take over if the leader died now, the first one first."""
+    """The failover candidates, in the order in which they would be promoted if the leader failed now."""
     verdict: Verdict | None = None
-    """What `quorate status` and the page begin with; None: an agent of an older version tells."""
+    """The summary with which `quorate status` and the web UI begin. None if an older agent answered."""
     warnings: tuple[str, ...] = ()
     """What a failover or switchover would lose or delay, and settings that differ or need a restart. They do not affect the verdict."""
     orders: tuple[OrderStatus, ...] = ()
-    """The open ones."""
+    """The open `failover`, `recover` and `reinit` orders."""
     left_out: tuple[str, ...] = ()
     """The nodes that a recovery assumed down. They do not count as voters until their agents are back."""
     differing_settings: tuple[str, ...] = ()
@@ -499,7 +514,7 @@ class GroupStatus:
     sites: tuple[SiteStatus, ...] = ()
     """The active site comes first. Empty unless the group has `sites`."""
     switchover_loses_writes: bool | None = None
-    """Only for a Sentinel group; a warning gives the cause. None if an agent of an older version reports."""
+    """Set only for a Sentinel group; a warning gives the cause. None if an older agent answered."""
     is_strict: bool = False
     """`durability` is sync and `sync_timeout` is never, so no commit completes without a standby."""
     reasons: tuple[ReasonStatus, ...] = ()
@@ -512,7 +527,7 @@ class GroupStatus:
 
 @dataclass(frozen=True, slots=True)
 class WatchdogStatus:
-    """This node's watchdog and its protections, each `yes` or the reason why not. It also works without them."""
+    """This node's watchdog and its protections, each of which is `yes` or the reason why it is missing. The watchdog works without them."""
 
     alive: bool
     pid: int | None = None
@@ -520,7 +535,7 @@ class WatchdogStatus:
     real_time: str = ""
     oom_protected: str = ""
     device: str = ""
-    """The device that resets the machine: `yes` and when, or why not; empty: none is configured."""
+    """The watchdog device that resets the machine: `yes` with its timeout, or why it is not in use. Empty if none is configured."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -535,12 +550,12 @@ class RemediationStatus:
     sentence: str
     arrived_wall_s: float
     steps_taken: int = 0
-    """Passed over ones as well."""
+    """The number of steps so far, including skipped ones."""
     approved_by: str = ""
 
 
 def state_label(state: str) -> str:
-    """`RemediationStatus.state` for display."""
+    """Return the display text for `RemediationStatus.state`."""
     return {"open": "pending", "asks": "approval needed", "helped": "fixed"}.get(state, state)
 
 
@@ -563,18 +578,20 @@ class StatusDocument:
     checks: tuple[CheckStatus, ...] = ()
     groups: tuple[GroupStatus, ...] = ()
     watchdog: WatchdogStatus | None = None
-    """None: this node needs none."""
+    """None if this node needs no watchdog."""
     state_problems: tuple[str, ...] = ()
-    """What is wrong with the folder in which this node remembers things: with a full disk it cannot act when it has to.
-    And with a changed configuration file that it did not take."""
+    """Problems with this node's state directory, with notifications, and with a configuration file that could not be reloaded.
+
+    With a full disk, the agent cannot act when it has to.
+    """
 
     gates: tuple[GateStatus, ...] = ()
     ha: HaStatus | None = None
-    """None: it is not configured."""
+    """None if the `ha` section is not configured."""
     others: tuple[OtherNode, ...] = ()
-    """The checks of the other nodes, as their agents tell them."""
+    """The checks of the other nodes, as their agents report them."""
     remediations: RemediationsStatus | None = None
-    """None: none is configured."""
+    """None if no remediation is configured."""
     measurements: tuple[Description, ...] = ()
     """The measurements that this node's checks have now."""
     jobs: JobsStatus = field(default_factory=JobsStatus)
@@ -586,7 +603,7 @@ class StatusDocument:
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:
-        """Those of the groups and of the checks, the most urgent first."""
+        """Return the verdicts of the groups and of the checks, the most urgent first."""
         of_groups = (group.verdict for group in self.groups if group.verdict is not None)
         return tuple(sorted((*of_groups, *self.check_verdicts), key=lambda verdict: urgency(verdict.level)))
 
@@ -603,12 +620,12 @@ def _adapter() -> TypeAdapter[StatusDocument]:
 
 
 def to_json(document: StatusDocument) -> bytes:
-    """The document as JSON in one line."""
+    """Return the document as a single line of JSON."""
     return _adapter().dump_json(document)
 
 
 def from_json(text: bytes | str) -> StatusDocument:
-    """The document in JSON text; fields of a newer version are passed over. Raises StatusUnreadable."""
+    """Parse a document from JSON, ignoring the fields of newer versions. Raise StatusUnreadable if it is invalid."""
     try:
         return _adapter().validate_json(text)
     except ValidationError as error:

@@ -1,4 +1,4 @@
-"""Extracts the parts of a status document whose changes must be shown at once. Pure.
+"""Extracts the parts of a status document whose changes must be shown at once. No I/O is done.
 
 Ages, positions and messages with numbers change constantly and are left out.
 """
@@ -9,7 +9,7 @@ from agent.reporting.status import GroupStatus, StatusDocument
 
 
 def gist(document: StatusDocument) -> tuple[object, ...]:
-    """Two documents with the same gist differ in nothing that cannot wait some seconds."""
+    """Return a value that changes whenever the document changes in a way that should be shown immediately."""
     watchdog = document.watchdog
     return (
         tuple(map(_of_group, document.groups)),

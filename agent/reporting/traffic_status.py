@@ -10,12 +10,12 @@ from agent.policies.traffic import LastRollout
 CONFIRM_S = 15.0
 """How long a rollout or an operator's change waits for every proxy to confirm the weights."""
 SETTLE_S = 5.0
-"""A proxy checks only a side that has traffic. So a change that adds a side is confirmed again after this time."""
+"""A change that gives traffic to another side is confirmed again after this time, because a proxy checks only sides with traffic."""
 
 
 @dataclass(frozen=True, slots=True)
 class SideStatus:
-    """One side. `weight` is the wanted percentage. None means unknown."""
+    """One side of a traffic split. `weight` is the desired percentage. None means unknown."""
 
     name: str
     weight: int | None
@@ -39,7 +39,7 @@ class ProxyStatus:
     is_reporting: bool
     """If false, `weights` are the last that the node has reported."""
     problem: str = ""
-    """Why it does not serve clients with the wanted weights, or is not known to."""
+    """Why it does not serve clients with the desired weights, or is not known to."""
     outage: str = ""
     """Why the proxy itself answers clients with an error."""
 
@@ -63,9 +63,9 @@ class TrafficStatus:
     job: str = ""
     """The ID of the open rollout."""
     has_fallen_back: bool = False
-    """This node has given up on the last rollout, which has not undone its weights."""
+    """This node has abandoned the last rollout, which has not undone its weights."""
     who: str = ""
-    """The operator who has set the weights by hand, if any."""
+    """The operator who has set the weights manually, if any."""
     why: str = ""
     problem: str = ""
     """Why the coordinator's weights cannot be used."""
@@ -78,7 +78,7 @@ class TrafficStatus:
 
     @property
     def outage(self) -> str:
-        """Why clients get errors: a proxy cannot serve them, or sends them to an unhealthy side. Empty if neither is known."""
+        """Return why clients get errors: a proxy cannot serve them, or sends them to an unhealthy side. Empty if neither is known."""
         reasons = [f"{proxy.node}: {proxy.outage}" for proxy in self.proxies if proxy.outage]
         in_use = [proxy.weights for proxy in self.proxies if proxy.is_reporting and proxy.weights] or [self.weights]
         serving = [side for side in self.sides if any(weights.get(side.name) for weights in in_use)]

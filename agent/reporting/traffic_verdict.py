@@ -1,4 +1,4 @@
-"""What an operator has to know about a traffic split, for `quorate status --check`, the web UI's banner and notifications. Pure."""
+"""What an operator has to know about a traffic split, for `quorate status --check`, the web UI's banner and notifications."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from agent.reporting.traffic_status import TrafficStatus
 
 
 def traffic_verdict(status: TrafficStatus) -> Verdict | None:
-    """The worst problem, or None. An unhealthy side without traffic is reported only by its checks."""
+    """Return the verdict for the worst problem, or None. An unhealthy side without traffic is reported only by its checks."""
     return outage_verdict(status) or _risk_verdict(status)
 
 

@@ -1,4 +1,4 @@
-"""Summarises a group for the on-call engineer: whether it accepts writes, the cause of any problem, and the next action. Pure.
+"""Summarises a group for the on-call engineer: whether it accepts writes, the cause of any problem, and the next action.
 
 `quorate status` and the web UI begin with this verdict. It must be understandable without knowing any rule.
 """
@@ -30,7 +30,7 @@ STEPS: Mapping[str, Step] = MappingProxyType(
         Blocker.FENCES_MISSING: Step("If the watchdog is not running, run on {asked}", "systemctl start quorate-watchdog"),
     }
 )
-"""By what blocks a failover, the most urgent first. For everything else: EXPLAIN."""
+"""The recommended action for each reason that blocks a failover, the most urgent first. Any other reason gets `EXPLAIN`."""
 END_PAUSE = "Start the server manually or, if the maintenance is over, let quorate restart it or fail over"
 WAIT_FOR_SYNC_SET = Step("No action is needed yet. Writes resume when the standby responds or is removed from the sync set")
 WAIT_FOR_FAILOVER = Step("No action is needed yet. Recovery is automatic")
@@ -57,7 +57,7 @@ REMEDY_COMMANDS: Mapping[str, str] = MappingProxyType(
 
 
 def judged(group: GroupStatus, asked: str, advice: Advice | None = None) -> GroupStatus:
-    """The status with its verdict, as the node `asked` sees it. `advice` is the override that fits the state, if any does."""
+    """Return the status with its verdict, as `local_node` sees it. `advice` is the operator command that fits the state, if any."""
     if group.writes is None:
         return group
     if (lost := group.lost_site) is not None:
@@ -73,7 +73,7 @@ def judged(group: GroupStatus, asked: str, advice: Advice | None = None) -> Grou
 
 
 def _site_lost(group: GroupStatus, lost: SiteStatus, advice: Advice | None) -> Verdict:
-    """It names a command even while that would be refused, because the operator is paged only once."""
+    """Return the verdict for a lost site. It names a command even while that would be refused, because the operator is paged only once."""
     survivor = next(site.name for site in group.sites if site is not lost)
     words = f"If site {lost.name} is lost, and not only the link to it, recover in site {survivor}"
     step = Step(words, f"quorate recover --site {survivor} --assume-down {lost.name}")
@@ -86,20 +86,20 @@ def _site_lost(group: GroupStatus, lost: SiteStatus, advice: Advice | None) -> V
 
 
 def _with_orders(verdict: Verdict, group: GroupStatus) -> Verdict:
-    """A rebuild does not explain an outage."""
+    """Recommend waiting if an order is running. A rebuild counts only for a warning, because it does not explain an outage."""
     order = next((each for each in group.orders if each.kind != OrderKind.REINIT or verdict.level is Level.FAIR), None)
     return verdict if order is None else replace(verdict, step=Step(f"No action is needed yet. {order.who} is running `{order.command}`"))
 
 
 def _with_advice(verdict: Verdict, group: GroupStatus, asked: str, advice: Advice) -> Verdict:
-    """An override replaces the usual step, unless a repair that loses nothing comes first."""
+    """Replace the usual action with the advised operator command, unless a repair that loses no data should be tried first."""
     assert group.writes is not None
     step = advised_step(group.name, advice)
     request = advice.plan.request
     if request.kind is OrderKind.REINIT:
         is_urgent = verdict.level is Level.BAD and group.writes.cause != RefusalCause.NO_STANDBY
         return replace(verdict, alternative=step) if is_urgent else replace(verdict, step=step)
-    if verdict.level is Level.GOOD:  # only another node has noticed that the coordinator went back
+    if verdict.level is Level.GOOD:  # only another node has noticed that the coordinator lost data
         verdict = Verdict(Level.FAIR, _no_failover(group, group.writes), Situation.WENT_BACK.sentence)
     failing = _first_with_error(group, asked)
     fix = _fix_error(group, asked)
@@ -120,12 +120,15 @@ def _no_failover(group: GroupStatus, writes: WritesStatus) -> str:
 
 
 def error_line(node: str, error: str) -> str:
-    """A member's last error, worded the same wherever it appears."""
+    """Format a member's last error, so that it is worded the same wherever it appears."""
     return f"last error on {node}: {error}"
 
 
 def _first_with_error(group: GroupStatus, asked: str) -> MemberStatus | None:
-    """The member whose error most likely explains the verdict: unhealthy members first, and among them the leader, then this node."""
+    """Return the member whose error most likely explains the verdict.
+
+    Unhealthy members come first, and among them the leader, then this node.
+    """
     members = sorted(group.members, key=lambda member: (member.healthy, member.name != group.leader, member.name != asked))
     return next((member for member in members if member.last_error), None)
 
@@ -181,7 +184,7 @@ def _step(group: GroupStatus, asked: str) -> Step:
 
 
 def _fix_error(group: GroupStatus, asked: str) -> Step | None:
-    """The action for a member whose service is down because of the error that the verdict quotes."""
+    """Return the action for a member whose service is down because of the error that the verdict quotes, if there is one."""
     member = _first_with_error(group, asked)
     if member is None or member.state is not ServiceState.DOWN:
         return None
@@ -189,7 +192,7 @@ def _fix_error(group: GroupStatus, asked: str) -> Step | None:
 
 
 def _unreachable(group: GroupStatus) -> str:
-    """The words before the command that starts the agents; empty if all of them are reachable."""
+    """Return the text that introduces the command to start the unreachable agents, or an empty string if all are reachable."""
     names = [member.name for member in group.members if not member.is_reachable]
     if len(names) > 1:
         return f"The agents on {', '.join(names[:-1])} and {names[-1]} are unreachable. Check the hosts, then run on each"

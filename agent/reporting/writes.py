@@ -1,4 +1,4 @@
-"""Tracks which member accepts a group's writes and since when, from the services' responses rather than from the lease. Pure.
+"""Tracks which member accepts a group's writes and since when, from the services' responses rather than from the lease.
 
 A node probes its own service and the leader's. The report of the leader's agent outweighs that probe, because a witness may be partitioned
 from a primary that serves all other clients.
@@ -18,16 +18,16 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """One observation. `taken` is None if unknown. `node`: the member that accepts writes, or that should."""
+    """One observation of a member. `accepts_writes` is None if unknown. `node` is the member that accepts writes, or that should."""
 
     taken: bool | None = field(kw_only=True)
     node: str | None
     at: Instant
-    """Of which moment it speaks."""
+    """The time to which the observation refers."""
     sentence: str = ""
-    """Why `node` takes none."""
+    """Why `node` does not accept writes."""
     stopped: Instant | None = None
-    """When it took its last write, if its own agent saw that; a look from elsewhere comes at its time only."""
+    """When it stopped accepting writes, if its own agent saw that. A probe from another node knows only its own time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,16 +37,16 @@ class Writes:
     taken: bool | None = field(kw_only=True)
     node: str | None
     since: Instant
-    """When it became so; if nobody takes them: the last moment at which somebody was seen to."""
+    """When this state began. In an outage, it is the last moment at which a member was seen to accept writes."""
     sentence: str = ""
     last: Instant | None = None
-    """When somebody was last seen to take them."""
+    """When a member was last seen to accept writes."""
     gap: tuple[Instant, Instant] | None = None
-    """The last time without anybody that came to an end."""
+    """The start and end of the last outage that has ended."""
 
 
 def step(before: Writes | None, seen: Sighting) -> Writes:
-    """The state after one more look."""
+    """Return the write availability after one more observation."""
     last = None if before is None else before.last
     gap = None if before is None else before.gap
     if seen.taken:
@@ -62,13 +62,13 @@ def step(before: Writes | None, seen: Sighting) -> Writes:
     return Writes(seen.node, since, seen.sentence, last, gap, taken=seen.taken)
 
 
-# ------------------------------------------------------------------ one look
+# ------------------------------------------------------------------ a single observation
 
 
 def sighting(view: View, wait: SyncWait | None, now: Instant) -> Sighting:
-    """The best that this node knows at `now`: whoever takes writes; else what is known of the one who should.
+    """Return the observation of the member that accepts writes at `now` or, if none does, of the one that should.
 
-    Another than the leader may take them, too: in a pause, or before it is fenced.
+    A member other than the leader may accept writes too: during a pause, or before it is fenced.
     """
     record = view.lease.record
     holder = None if record is None or record.state is not LeaseState.HELD else record.holder
@@ -79,7 +79,7 @@ def sighting(view: View, wait: SyncWait | None, now: Instant) -> Sighting:
     if holder in found:
         return found[holder]
     unheard = next((seen for seen in found.values() if seen.taken is None), None)
-    if unheard is not None and record is None:  # whoever is silent may serve its clients as it did before there was a quorate
+    if unheard is not None and record is None:  # before bootstrap, an unreachable member may still be serving its clients
         return unheard
     return Sighting(None, now, "no member holds the lease", taken=False)
 
@@ -106,7 +106,7 @@ def _of_own(view: View, wait: SyncWait | None, now: Instant) -> Sighting:
 
 
 def _told(member: MemberView, engine: str) -> Sighting:
-    """As its own agent says."""
+    """Return the observation that the member's own agent reports."""
     if member.state is ServiceState.UNKNOWN:
         return Sighting(member.name, member.moved, "the agent cannot determine the state of the service", taken=None)
     if member.state is not ServiceState.PRIMARY:
@@ -115,7 +115,11 @@ def _told(member: MemberView, engine: str) -> Sighting:
 
 
 def _of_holder(view: View, name: str, now: Instant) -> Sighting:
-    """The leader's agent and the own look may differ: whichever speaks of later counts, unless most cannot use that service."""
+    """Combine the report of the leader's agent with this node's own probe of the leader.
+
+    A report that the leader refuses writes always counts. Otherwise the later observation counts, except that a failed probe outweighs the
+    report if a quorum has voted against the leader.
+    """
     member = view.members.get(name)
     look = view.observation
     renew_s = view.group.renew_s

@@ -37,9 +37,9 @@ class Need(StrEnum):
     READ = "read"
     WRITE = "write"
     ALERT = "alert"
-    """An Alertmanager, or who may do as much."""
+    """An Alertmanager, or a client with at least its privileges."""
     PEER = "peer"
-    """Another agent: no token opens it; its own handler wants every question signed."""
+    """Another agent. No token grants this level; the handler itself requires a signature on every request."""
 
 
 _ROLES = {Need.PROBE: Role.READ, Need.READ: Role.READ, Need.WRITE: Role.OPERATOR, Need.ALERT: Role.ALERTS}
@@ -54,7 +54,7 @@ class Access:
     private: bool = False
 
     async def admit(self, request: web.Request, need: Need) -> str:
-        """Who it is, for the record; raises 401 or 403 with a sentence."""
+        """Return the client's identity for the audit log, or raise HTTP 401 or 403 with a message."""
         if need is Need.PROBE and not self.private:
             return "anybody"
         if need is Need.PEER:
@@ -104,7 +104,7 @@ def _token(request: web.Request, need: Need) -> str | None:
 
 
 def is_from_this_host(request: web.Request) -> bool:
-    """Whether a user of this host asks, and not somebody through a proxy or a page of another site."""
+    """Return whether the request comes from a user of this host, and not through a proxy or from a page of another site."""
     peer = _end(request, "peername")
     if peer is None or not is_loopback(peer[0]) or any(name in request.headers for name in _PROXIED):
         return False
@@ -128,7 +128,7 @@ def _is_same_origin(request: web.Request) -> bool:
 
 
 async def _admit_owner(request: web.Request) -> str:
-    """Without a tokens file: the agent's own user or root, on this host."""
+    """Authorise a write without a tokens file. Only the agent's own user or root on this host is allowed."""
     peer = _end(request, "peername")
     own = _end(request, "sockname")
     if peer is None or own is None or not is_from_this_host(request):

@@ -17,9 +17,9 @@ from agent.web.source import RemediationSource
 
 AT_ONCE = 2
 WAIT_S = 8.0
-"""Alertmanager waits for 10 s and longer, and sends again what got a 503."""
+"""The time limit for one webhook request. Alertmanager waits for at least 10 s, and sends the message again after a 503."""
 MOST_IGNORED = 100
-"""Sentences in one answer."""
+"""The maximum number of messages about ignored alerts in one response."""
 
 
 class Approval(BaseModel):
@@ -31,7 +31,10 @@ class Approval(BaseModel):
 
 
 async def alerts(remediations: RemediationSource, turns: asyncio.Semaphore, request: web.Request) -> web.Response:
-    """Hear the message, and say what it calls for. In `turns` of AT_ONCE: a hundred of 1 MiB must not cost 100 MiB."""
+    """Process an Alertmanager message, and respond with the remediations that it triggers.
+
+    `semaphore` limits concurrent requests, so that a hundred messages of 1 MiB do not take 100 MiB of memory.
+    """
     try:
         async with asyncio.timeout(WAIT_S), turns:
             calls = await remediations.receive(parse_message(await request.clone(client_max_size=MAX_BYTES).read()))
@@ -46,7 +49,7 @@ async def alerts(remediations: RemediationSource, turns: asyncio.Semaphore, requ
 
 
 async def pause(remediations: RemediationSource, request: web.Request, *, is_on: bool) -> web.Response:
-    """Nothing is done about alerts until somebody ends the pause; or that is now."""
+    """Pause all remediations, or end the pause."""
     wish = body_as(OperatorRequest, await request.read())
     async with asyncio.timeout(ASK_S):
         await remediations.pause(who_asks(request, wish.who), one_line(wish.why), is_on=is_on)
@@ -54,13 +57,13 @@ async def pause(remediations: RemediationSource, request: web.Request, *, is_on:
 
 
 async def runs(remediations: RemediationSource, _request: web.Request) -> web.Response:
-    """What was done about alerts, and what waits for a person."""
+    """List the remediation runs, including those that wait for approval."""
     async with asyncio.timeout(ASK_S):
         return answer(await remediations.runs())
 
 
 async def approve(remediations: RemediationSource, request: web.Request) -> web.Response:
-    """A person agrees; never by GET: preview and mail scanners open links."""
+    """Approve a remediation run. This must never be a GET, because link previews and mail scanners open links."""
     identity = request.match_info["identity"]
     async with asyncio.timeout(ASK_S):
         await remediations.approve(identity, who_asks(request, body_as(Approval, await request.read()).who))

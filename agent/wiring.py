@@ -18,16 +18,16 @@ if TYPE_CHECKING:
 
 
 def tokens_of(configuration: Configuration) -> TokenFile | None:
-    """Who may do what over HTTP. A mistake in that file is found before anything turns."""
-    from agent.web.tokens import TokenFile  # noqa: PLC0415 - only where there is such a file
+    """Load the API tokens file, if one is configured, so that a mistake in it is found before any control loop starts."""
+    from agent.web.tokens import TokenFile  # noqa: PLC0415 - imported only when needed
 
     file = configuration.api.tokens_file
     return None if file is None else TokenFile(file)
 
 
 def peers_of(configuration: Configuration, node: str, keys: KnownKeys, clock: Clock) -> PeerClient:
-    """The line to the other agents."""
-    from agent.coordination.peers.client import PeerClient, tls_to_peers  # noqa: PLC0415 - its client library only when it is used
+    """Build the client for requests to the other agents."""
+    from agent.coordination.peers.client import PeerClient, tls_to_peers  # noqa: PLC0415 - imports its client library only when it is used
 
     tls = configuration.api.tls
     addresses = {name: other.api for name, other in configuration.nodes.items()}
@@ -35,28 +35,28 @@ def peers_of(configuration: Configuration, node: str, keys: KnownKeys, clock: Cl
 
 
 def build_remote_fencer(configuration: Configuration, fence: RemoteFence) -> Means:
-    """The operator's means to end an old primary on another host."""
-    from agent.group.fences.remote_fence import RemoteFencer  # noqa: PLC0415 - only where there is one
+    """Build the operator's remote fencing method, which stops a former primary on another host."""
+    from agent.group.fences.remote_fence import RemoteFencer  # noqa: PLC0415 - imported only when needed
 
     return RemoteFencer(fence, {name: node.address for name, node in configuration.nodes.items()})
 
 
 def hooks_of(group: Group) -> tuple[HookSpec, ...]:
-    """The operator's commands in the order of the file."""
+    """Return the group's hook commands, in the order of the configuration file."""
     hooks = [follower.hook for follower in group.follows_leader if follower.hook is not None]
     return tuple(HookSpec(role, command, hook.timeout) for hook in hooks for role, command in commands_of(hook))
 
 
 async def open_coordinator(configuration: Configuration, clock: Clock, site: str | None = None) -> Coordinator:
-    """The coordinator that is configured, for this site if each has its own. Consul is not asked: an agent starts without it."""
+    """Return the configured coordinator, for this site if each has its own. Consul is not contacted, so an agent can start without it."""
     given = configuration.coordination
     if given.local is not None:
-        from agent.coordination.local.coordinator import LocalCoordinator  # noqa: PLC0415 - SQLite comes with it: only where it is configured
+        from agent.coordination.local.coordinator import LocalCoordinator  # noqa: PLC0415 - imports SQLite only when it is used
 
         return await LocalCoordinator.open(given.local.path, clock)
     assert given.consul is not None
     from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
-    from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - its client library only where it is configured
+    from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - imports its client library only when it is used
 
     consul = given.consul.in_site(site)
     token = consul.token

@@ -28,18 +28,18 @@ from agent.web.streams import WRITE_S, Streams
 W = TypeVar("W", bound=BaseModel)
 
 WHO = web.RequestKey("who", str)
-"""Who asks, as the access rules found."""
+"""The client's identity, as the access rules determined it."""
 
 ASK_S = 5.0
-"""Deadline of a question to the coordinator."""
+"""The time limit for a request to the coordinator."""
 HEARTBEAT_S = 5.0
-"""Between two lines to a listener for whom nothing happens: so a dead one is noticed."""
+"""The interval between keepalive lines on an idle event stream, which reveal a dead listener."""
 METRICS_KEPT_S = 1.0
 """The metrics and the overview of many checks take long to build, so that is done in a thread, and at most this often."""
 MAX_WHO = 120
 MAX_WHY = 300
 INTENT_ID = re.compile(r"[0-9a-f]{1,32}")
-"""It becomes part of a key in the coordinator."""
+"""The format of a request ID. It is restricted, because the ID becomes part of a key in the coordinator."""
 
 
 class IntentBody(BaseModel):
@@ -51,7 +51,7 @@ class IntentBody(BaseModel):
     group: str = Field(max_length=63)
     node: str | None = Field(default=None, max_length=63)
     who: str = Field(default="", max_length=MAX_WHO)
-    """Who the asker says to be; recorded beside what is known of it."""
+    """The name that the client claims. It is recorded next to the authenticated identity."""
     why: str = Field(default="", max_length=MAX_WHY)
 
 
@@ -70,22 +70,22 @@ class SentinelEvent(BaseModel):
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
     master: str = Field(max_length=MAX_WHO)
-    """The master's name in sentinel.conf; empty: the Sentinel speaks of itself."""
+    """The master's name in sentinel.conf, or empty if the event is about the Sentinel itself."""
     sentence: str = Field(max_length=MAX_WHY)
 
 
 def answer(value: object, status: int = 200) -> web.Response:
-    """A value as JSON."""
+    """Return a response with the value as JSON."""
     return written(value, status).response()
 
 
 def written(value: object, status: int = 200) -> CachedResponse:
-    """The same for all who ask."""
+    """Serialise the value as a JSON response that can be sent to several clients."""
     return CachedResponse(to_json(value, inf_nan_mode="null") + b"\n", status=status)
 
 
 class ApiHandlers:
-    """The handlers, and the streams of events that are open."""
+    """The request handlers of the API, and the open event streams."""
 
     def __init__(self, source: StatusSource, groups: GroupSource, metrics: Metrics) -> None:
         self._source = source
@@ -96,7 +96,7 @@ class ApiHandlers:
         self._scraped = SingleFlight(METRICS_KEPT_S)
 
     async def metrics(self, request: web.Request) -> web.StreamResponse:
-        """For Prometheus."""
+        """Respond to a Prometheus scrape."""
         accept = ",".join(request.headers.getall("Accept", []))
 
         async def write() -> CachedResponse:
@@ -113,7 +113,7 @@ class ApiHandlers:
         return answer(found)
 
     async def status(self, request: web.Request, name: str = "status") -> web.StreamResponse:
-        """The document, or the part of it with this name."""
+        """Respond with the status document, or with its field of this name."""
 
         async def write() -> CachedResponse:
             document = self._source.status()
@@ -162,10 +162,10 @@ class ApiHandlers:
             raise _no_group()
         return found
 
-    # -------------------------------------------------------------- the one write
+    # -------------------------------------------------------------- writes
 
     async def submit(self, request: web.Request) -> web.Response:
-        """Record an operator's intent, with who and why. 202: the group's leader decides about it."""
+        """Store an operator request with its author and reason. The status is 202, because the group's leader decides on it later."""
         wish = await json_body(IntentBody, request)
         group = self._source.group(wish.group)
         if group is None:
@@ -184,14 +184,17 @@ class ApiHandlers:
         return answer({"identity": identity, "group": wish.group}, 202)
 
     async def restart(self, request: web.Request) -> web.Response:
-        """Have this node's own service started anew. 202: it is stopped and started by the rules."""
+        """Request a restart of this node's service. The status is 202, because the control loop stops and starts it later."""
         wish = await json_body(OperatorRequest, request)
         group = self._group(request).name
         self._groups.restart(group, who_asks(request, wish.who), one_line(wish.why))
         return answer({"group": group}, 202)
 
     async def sentinel_event(self, request: web.Request) -> web.Response:
-        """A hint, not a wish: it has the groups of this master look again, and what they see alone counts. So who may read may say it."""
+        """Make the groups of this Sentinel master poll again.
+
+        The event is only a hint, and the groups act solely on what they observe. Read access is therefore enough to send it.
+        """
         try:
             event = SentinelEvent.model_validate_json(await request.read())
         except ValidationError:
@@ -204,7 +207,7 @@ class ApiHandlers:
     # -------------------------------------------------------------- events
 
     async def events(self, request: web.Request) -> web.StreamResponse:
-        """Server-sent events: first what is kept, after Last-Event-ID, then each as it happens."""
+        """Stream server-sent events: first the stored ones after Last-Event-ID, then each new one as it occurs."""
         audit = self._source.audit()
         try:
             listener = audit.listen(after=_last_seen(request, audit))
@@ -215,7 +218,7 @@ class ApiHandlers:
 
 
 async def _send(response: web.StreamResponse, listener: Listener, life: str) -> None:
-    """Write events until the listener is gone or too slow."""
+    """Write events until the listener disconnects or is too slow."""
     lost = 0
     while True:
         event = await listener.next(HEARTBEAT_S)
@@ -238,7 +241,7 @@ def _last_seen(request: web.Request, audit: EventLog) -> int:
 
 
 def who_asks(request: web.Request, claimed: str) -> str:
-    """Who it says to be, and what is known of it."""
+    """Return the requester's name for the audit log: the name that the client claims, with its authenticated identity."""
     known = request[WHO]
     said = one_line(claimed)
     return f"{said} ({known})" if said else known
@@ -265,7 +268,7 @@ def body_as(kind: type[W], body: bytes) -> W:
 
 
 def one_line(text: str) -> str:
-    """An operator's text without line breaks and control characters, for logs and terminals."""
+    """Return an operator's text without line breaks and control characters, so that it is safe for logs and terminals."""
     return " ".join(without_controls(text).split())
 
 

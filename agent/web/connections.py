@@ -13,10 +13,10 @@ from pydantic_core import to_json
 
 OPEN_TO_ALL = 256
 KEPT_FOR_FEW = 64
-"""Beyond those that are open to all: for addresses that have fewer than FEW."""
+"""Additional connections that are reserved for addresses with fewer than `RESERVE_PER_ADDRESS` connections."""
 FEW = 8
 IDLE_S = 30.0
-"""A connection that sends no whole request for so long is closed."""
+"""A connection that sends no complete request for this long is closed."""
 LINGERING_S = 1.0
 MAX_LINE_BYTES = 8190
 
@@ -24,24 +24,24 @@ MAX_LINE_BYTES = 8190
 class Connection(web.RequestHandler):
     """One connection of a client."""
 
-    __slots__ = ("_manager_of_all", "_was_refused")
+    __slots__ = ("_http_server", "_was_refused")
 
     def __init__(self, all_of_them: web.Server, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(
             all_of_them,
             loop=loop,
-            access_log=None,  # type: ignore[arg-type]  # its own way to say: none
+            access_log=None,  # type: ignore[arg-type]  # None disables aiohttp's access log
             keepalive_timeout=IDLE_S,
             lingering_time=LINGERING_S,
             max_line_size=MAX_LINE_BYTES,
             max_field_size=MAX_LINE_BYTES,
         )
-        self._manager_of_all = all_of_them
+        self._http_server = all_of_them
         self._was_refused = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin to listen, or close it before a byte is read: one connection too many."""
-        self._was_refused = not has_room(self._manager_of_all, transport)
+        """Accept the connection, or close it before reading anything if it exceeds the limit."""
+        self._was_refused = not has_room(self._http_server, transport)
         if not self._was_refused:
             super().connection_made(transport)
         elif isinstance(transport, asyncio.Transport):
@@ -54,7 +54,7 @@ class Connection(web.RequestHandler):
     def handle_error(
         self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
     ) -> web.StreamResponse:
-        """What cannot be read as a request: anybody may send that, so it is no line in the log, and nothing of it is repeated."""
+        """Respond to a malformed request. Any client can send one, so it is not logged, and none of its content is echoed."""
         if status >= 500:
             return super().handle_error(request, status, exc, message)
         refusal = web.Response(status=status, body=to_json({"error": _sentence(exc)}), content_type="application/json")
@@ -63,7 +63,7 @@ class Connection(web.RequestHandler):
 
 
 def has_room(all_of_them: web.Server, transport: asyncio.BaseTransport) -> bool:
-    """Whether one more is taken from the address at the other end."""
+    """Return whether another connection from this peer's address is within the limits."""
     connections = all_of_them.connections
     if len(connections) < OPEN_TO_ALL:
         return True

@@ -9,7 +9,7 @@ from agent.web.source import StatusSource
 
 
 async def gate(source: StatusSource, request: web.Request) -> web.Response:
-    """200 while the gate is open; else 503, and what blocks it, since when, and what to do."""
+    """Respond with the gate's status: 200 while it is open, and otherwise 503 with what blocks it and what to do."""
     found = next((each for each in source.gates() if each.name == request.match_info["gate"]), None)
     if found is None:
         raise web.HTTPNotFound(text="unknown gate; if it was added recently, reload this agent's configuration")
@@ -17,7 +17,7 @@ async def gate(source: StatusSource, request: web.Request) -> web.Response:
 
 
 async def ha(source: StatusSource, _request: web.Request) -> web.Response:
-    """Where the two cloudspaces are, and whether what depends on both may begin."""
+    """Respond with the locations of the two Kubernetes clusters, and whether their gate has passed."""
     found = source.ha()
     if found is None:
         raise web.HTTPNotFound(text="ha is not configured")

@@ -1,4 +1,4 @@
-"""Builds the responses of /health and /health/PART from the status document. Pure."""
+"""Builds the responses of /health and /health/PART from the status document. No I/O is done."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from checks.base import Status
 
 ALL = "all"
 LEADS = "leadership"
-"""The parts that include groups. Any other part is a check type, or the component that a type declares (`Check.part`)."""
+"""The two parts that include groups. Any other part is a check type, or the component that a type declares (`Check.part`)."""
 
 _SEVERITY = {Status.HEALTHY: 0, Status.UNKNOWN: 1, Status.DEGRADED: 1, Status.UNHEALTHY: 2}
 
@@ -55,13 +55,13 @@ LEADERSHIP: Mapping[Status, tuple[Situation | SentinelSituation, ...]] = {
         SentinelSituation.UNKNOWN_MASTER,
     ),
 }
-"""How well a group is led, by what this node sees of it."""
+"""The health of a group's leadership, by this node's state in the group."""
 _LED = {situation.value: status for status, situations in LEADERSHIP.items() for situation in situations}
 
 
 @dataclass(frozen=True, slots=True)
 class HealthItem:
-    """One check or one group: its status and its sentence."""
+    """The status and message of one check or one group."""
 
     name: str
     kind: str
@@ -81,7 +81,7 @@ class Health:
 
 
 def health_of(document: StatusDocument, part: str) -> Health | None:
-    """The health of a part; None when nothing of this part is configured on this node."""
+    """Return the health of a part, or None if nothing on this node belongs to it."""
     items = _items(document, part)
     if not items and part != ALL:
         return None
@@ -102,7 +102,7 @@ def _of_check(check: CheckStatus) -> HealthItem:
 
 
 def _of_group(group: GroupStatus) -> HealthItem:
-    """A group that could not fail over now is degraded at best."""
+    """Return the health of a group. One that could not fail over now is degraded at best."""
     status = _LED.get(group.situation, Status.UNKNOWN)
     sentence = f"{group.sentence} (state: {group.situation})"
     if status is Status.HEALTHY and not group.failover_possible:

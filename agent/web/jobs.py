@@ -14,15 +14,15 @@ from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, json
 from agent.web.source import Sources
 
 START_S = 7.5
-"""Less than the command line waits for an answer."""
+"""The time limit for planning or starting a job. It is shorter than the CLI waits for a response."""
 DEFAULT_LIMIT = 20
 MAX_LIMIT = 500
 PART_BYTES = 1 << 20
-"""Small enough for a slow link within the time limit of a request."""
+"""The size of one part of a download. It is small enough for a slow link to transfer within the time limit of a request."""
 
 
 class PlanBody(BaseModel):
-    """The kind of job validates `parameters`."""
+    """The body of a request to plan a job. The kind of job validates `parameters`."""
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
@@ -32,7 +32,7 @@ class PlanBody(BaseModel):
 
 
 class StartBody(PlanBody):
-    """A repeated request with the same `identity` returns the same job."""
+    """The body of a request to start a job. A repeated request with the same `identity` returns the same job."""
 
     identity: str = Field(pattern=r"^[0-9a-f]{8,32}$")
     confirmed: bool = False
@@ -41,7 +41,7 @@ class StartBody(PlanBody):
 
 
 class AbortBody(OperatorRequest):
-    """`force` also stops a job that is past its point of no return."""
+    """The body of a request to abort a job. `force` also stops a job that is past its point of no return."""
 
     force: bool = False
 
@@ -63,7 +63,7 @@ async def read(sources: Sources, request: web.Request) -> web.Response:
 
 
 async def plan(sources: Sources, request: web.Request) -> web.Response:
-    """Changes nothing. A refusal is part of the plan, so the status is 200."""
+    """Plan a job without changing anything. A refusal is part of the plan, so the status is 200."""
     body = await json_body(PlanBody, request)
     _refuse_unknown(sources, body.subject)
     async with asyncio.timeout(START_S):
@@ -95,7 +95,7 @@ async def confirm(sources: Sources, request: web.Request) -> web.Response:
 
 
 async def download(sources: Sources, request: web.Request) -> web.Response:
-    """The next part of the job's file. An empty one is its end."""
+    """Respond with the part of the job's file that begins at `offset`. An empty response marks the end of the file."""
     offset = request.query.get("offset", "0")
     if not (offset.isascii() and offset.isdecimal() and len(offset) < 16):
         raise web.HTTPBadRequest(text="offset: expected a number of bytes")

@@ -19,9 +19,9 @@ from agent.web.streams import WRITE_S, Streams
 MAX_PAGES = 32
 LOOK_S = 1.0
 AT_LEAST_EVERY_S = 5.0
-"""Ages move on although nothing happens; and a page or an agent that is gone is noticed."""
+"""A signal is sent at least this often, so that displayed ages advance and a dead page or agent is noticed."""
 STAYS_S = 900.0
-"""Then the page connects anew, and whether it may is asked anew."""
+"""A stream ends after this time. The page then reconnects, and is authorised again."""
 
 
 class Live:
@@ -34,7 +34,7 @@ class Live:
         self._looking: asyncio.Task[None] | None = None
 
     async def answer(self, request: web.Request) -> web.StreamResponse:
-        """A line at once and whenever something changed."""
+        """Stream a signal immediately, and another whenever the status changes."""
         if len(self._pages) >= MAX_PAGES:
             raise web.HTTPServiceUnavailable(text=f"too many live connections (the limit is {MAX_PAGES}); poll /api/v1/status instead")
         bell = asyncio.Event()

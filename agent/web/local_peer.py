@@ -15,14 +15,14 @@ IPV6 = 6
 STATE = 3
 UID = 7
 INODE = 9
-"""Columns of the kernel's table."""
+"""The column numbers in the kernel's table."""
 ESTABLISHED = "01"
 
 Address = tuple[str, int]
 
 
 async def uid_of_peer(peer: Address, own: Address) -> int | None:
-    """The user who owns the connection's other end, as this process sees users; None when nobody can tell."""
+    """Return the uid that owns the other end of the connection, as this process sees users, or None if it cannot be determined."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
             return await asyncio.to_thread(find_uid, peer, own)
@@ -31,9 +31,9 @@ async def uid_of_peer(peer: Address, own: Address) -> int | None:
 
 
 def find_uid(peer: Address, own: Address) -> int | None:
-    """Look the connection up: the row whose local end is `peer` and whose remote end is `own`. Raises OSError and ValueError.
+    """Return the uid in the row whose local end is `peer` and whose remote end is `local`. May raise OSError or ValueError.
 
-    Only an established connection with a socket behind it counts: the kernel shows one that its owner has closed as user 0.
+    Only an established connection that still has a socket counts, because the kernel shows one that its owner has closed as user 0.
     """
     ends = (_plain(peer[0]), _plain(own[0]))
     table = "/proc/net/tcp6" if ends[0].version == IPV6 else "/proc/net/tcp"
@@ -48,7 +48,7 @@ def find_uid(peer: Address, own: Address) -> int | None:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether the address can only be of this host."""
+    """Return whether the address is a loopback address."""
     try:
         return _plain(host).is_loopback
     except ValueError:
@@ -56,13 +56,13 @@ def is_loopback(host: str) -> bool:
 
 
 def _plain(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
-    """The address; an IPv4 one that wears an IPv6 coat without it."""
+    """Parse an address, converting an IPv4-mapped IPv6 address to IPv4."""
     address = ipaddress.ip_address(host)
     mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
     return mapped or address
 
 
 def _in_hex(address: ipaddress.IPv4Address | ipaddress.IPv6Address, port: int) -> str:
-    """The address as the kernel writes it: words of four bytes in the machine's own order."""
+    """Format an address and port as the kernel does: in hexadecimal, as 32-bit words in the machine's byte order."""
     words = struct.unpack(f"={len(address.packed) // 4}I", address.packed)
     return "".join(f"{word:08X}" for word in words) + f":{port:04X}"

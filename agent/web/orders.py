@@ -32,14 +32,14 @@ class Arguments(BaseModel):
 
 
 class PlanBody(Arguments):
-    """With `site` in place of `node`, the plan is for the best member there."""
+    """The body of a request for a plan. With `site` instead of `node`, the plan is for the best member in that site."""
 
     node: Name | None = None
     site: Text | None = None
 
 
 class OrderBody(Arguments):
-    """The same arguments, with the token of the plan that the operator has confirmed."""
+    """The body of an order: the command's arguments, with the token of the plan that the operator has confirmed."""
 
     node: Name
     token: str = Field(max_length=64)
@@ -49,7 +49,7 @@ class OrderBody(Arguments):
 
 
 async def plan(groups: GroupSource, request: web.Request) -> web.Response:
-    """Changes nothing. A refusal is part of the plan, so the status is 200."""
+    """Plan an order without changing anything. A refusal is part of the plan, so the status is 200."""
     body = await json_body(PlanBody, request)
     if (body.node is None) == (body.site is None) or (body.site is not None and body.kind is OrderKind.REINIT):
         raise web.HTTPBadRequest(text="node: expected a member, or for failover and recover a site in its place")
@@ -58,7 +58,7 @@ async def plan(groups: GroupSource, request: web.Request) -> web.Response:
 
 
 async def submit(groups: GroupSource, request: web.Request) -> web.Response:
-    """202: the order is stored, and the member that it names carries it out."""
+    """Store an order. The status is 202, because the member that it names carries it out later."""
     body = await json_body(OrderBody, request)
     group = _group(groups, request)
     who = who_asks(request, body.who)
@@ -81,7 +81,7 @@ async def read(groups: GroupSource, request: web.Request) -> web.Response:
 
 
 async def withdraw(groups: GroupSource, request: web.Request) -> web.Response:
-    """Returns the order as it is afterwards. Its outcome is `done` if it had already taken effect."""
+    """Withdraw an order, and respond with its resulting state. Its outcome is `done` if it had already taken effect."""
     who = who_asks(request, (await json_body(OperatorRequest, request)).who)
     group = _group(groups, request)
     async with asyncio.timeout(ASK_S):

@@ -15,7 +15,7 @@ SCRIPTS = (
 )
 ICONS = ("good.svg", "fair.svg", "bad.svg", "unknown.svg")
 ASSETS = {name: TYPES[name.partition(".")[2]] for name in ("status.html", "status.css", *SCRIPTS, *ICONS)}
-"""The only files that are served, so that no path of a request reaches the disk."""
+"""The only files that are served, so that a request path is never used as a file path."""
 PRELOAD = ", ".join(f"</static/{name}>; rel=modulepreload" for name in SCRIPTS)
 """Lets the browser fetch all modules at once, instead of one level of imports after another."""
 
@@ -26,7 +26,7 @@ def _content(name: str) -> bytes:
 
 
 async def asset(request: web.Request) -> web.Response:
-    """The static file that the path names, or the page itself if it names none."""
+    """Respond with the static file that the path names, or with the HTML page if it names none."""
     name = request.match_info.get("name", "status.html")
     if name not in ASSETS:
         raise web.HTTPNotFound(text="not found")

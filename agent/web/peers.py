@@ -1,6 +1,6 @@
 """POST /api/v1/peers/{group}/promise: failsafe requests from other agents. Everything is signed (peers/signing.py).
 
-Only the shared key grants access; tokens and loopback do not. The handler applies no rules and delegates to the group's `Desk`.
+Only the shared key grants access; tokens and loopback do not. The handler applies no rules and delegates to the group's `FailsafeResponder`.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ class Desk(Protocol):
 
 
 class PeerEdge:
-    """The handlers for other agents. `door` is None if no peer key is configured; all requests are then rejected."""
+    """The handlers for other agents. `verifier` is None if no peer key is configured; all requests are then rejected."""
 
     def __init__(self, door: PeerVerifier | None, desks: Mapping[str, Desk]) -> None:
         self._door = door
         self._desks = desks
 
     async def promise(self, request: web.Request) -> web.Response:
-        """A holder asks for a promise."""
+        """Handle a leader's request for a failsafe acknowledgement."""
         door = self._door
         if door is None:
             raise web.HTTPNotFound(text="this agent has no peer key, so failsafe mode is unavailable")
@@ -50,7 +50,7 @@ class PeerEdge:
 
 
 def _question(asked: Asked, group: str) -> Question | None:
-    """The question in the body, if it is one of this group and asked by the holder itself."""
+    """Return the failsafe request in the body, or None unless it is valid, is for this group, and was sent by the leader that it names."""
     try:
         question = loads(Question, asked.body)
     except CodecError:

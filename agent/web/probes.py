@@ -14,22 +14,25 @@ from agent.web.source import StatusSource
 from checks.base import Status
 
 ROLES = ("leader", "replica", "sync")
-"""What a load balancer asks a node to be; as ServesAs names them."""
+"""The roles for which a load balancer can probe a node. They are field names of `UsableRoles`."""
 
 
 async def livez(_request: web.Request) -> web.Response:
-    """The event loop turns: that it answers is the answer."""
+    """Respond with 200. Any response shows that the event loop is running."""
     return answer({"alive": True})
 
 
 async def readyz(source: StatusSource, _request: web.Request) -> web.Response:
-    """200 while the agent does its work."""
+    """Respond with 200 if the agent is ready, and with 503 otherwise."""
     ready, sentence = source.readiness()
     return answer({"ready": ready, "sentence": sentence}, 200 if ready else 503)
 
 
 async def group_role(source: StatusSource, request: web.Request) -> web.Response:
-    """200 if this node's service is what the path asks, right now; GET explains, HEAD and OPTIONS are a status only."""
+    """Respond with 200 if this node's service currently has the role in the path, and with 503 otherwise.
+
+    GET also returns an explanation. HEAD and OPTIONS return only the status.
+    """
     name = request.match_info["group"]
     asked = request.match_info["role"]
     if asked not in ROLES:
@@ -68,7 +71,7 @@ def _facts(serves: ServesAs, yes: bool, max_lag_bytes: int | None) -> dict[str, 
 
 
 async def health(source: StatusSource, together: SingleFlight, request: web.Request) -> web.StreamResponse:
-    """Healthy, degraded or unhealthy, with each check; 503 when unhealthy."""
+    """Respond with the overall health and that of each check. The status is 503 if it is unhealthy."""
     part = request.match_info.get("part", ALL)
 
     async def write() -> CachedResponse:

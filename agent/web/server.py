@@ -35,7 +35,7 @@ log = structlog.get_logger()
 
 MAX_BODY_BYTES = 64 << 10
 REQUEST_S = 10.0
-"""From a request's headers to the last byte of its answer, but for STREAMS."""
+"""The time limit from a request's headers to the last byte of its response. It does not apply to `STREAMS`."""
 STREAMS = frozenset({"/api/v1/events", "/api/v1/live"})
 HANDSHAKE_S = 5.0
 SHUTDOWN_S = 1.0
@@ -52,7 +52,7 @@ Route = tuple[str, str, Need, RouteHandler]
 
 
 def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerEdge | None = None) -> web.Application:
-    """The application with all its paths. `tests` and the agent start it with `serve`."""
+    """Return the application with all its routes. Start it with `serve`."""
     app = web.Application(middlewares=[_in_time, _say_errors], client_max_size=MAX_BODY_BYTES)
     source = sources.status
     edge = api.ApiHandlers(source, sources.groups, metrics)
@@ -132,7 +132,7 @@ def _guarded(access: Access, need: Need, answer: RouteHandler) -> Handler:
 
 @web.middleware
 async def _say_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Every refusal and every mistake becomes a status and one sentence; a mistake of ours is logged with its traceback."""
+    """Turn every refusal and error into an HTTP status with a JSON message. An internal error is also logged with its traceback."""
     try:
         return await handler(request)
     except web.HTTPException as error:
@@ -165,14 +165,14 @@ def _error(status: int, sentence: str, headers: list[tuple[str, str]] | None = N
 
 @web.middleware
 async def _in_time(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Bound the whole request, its body and the reading of its answer included."""
+    """Limit the duration of the whole request, including the upload of its body and the download of its response."""
     if request.path not in STREAMS:
         _limit(request)
     return await handler(request)
 
 
 async def _add_headers(_request: web.Request, response: web.StreamResponse) -> None:
-    """What all answers have."""
+    """Add the headers that every response has."""
     response.headers.update(_HEADERS)
 
 
@@ -182,26 +182,29 @@ def _limit(request: web.Request) -> None:
     if transport is None or task is None:
         return
     timer = asyncio.get_running_loop().call_later(REQUEST_S, transport.abort)
-    task.add_done_callback(lambda _: timer.cancel())  # the task ends when the answer is written
+    task.add_done_callback(lambda _: timer.cancel())  # the task ends when the response has been written
 
 
 # ------------------------------------------------------------------ listening
 
 
 ACCEPT_TURNS = 3
-"""Turns of the loop from an accepted socket to its protocol. A server of asyncio that is closed between them forgets the socket, open."""
+"""The number of event loop iterations between accepting a socket and attaching its protocol.
+
+An asyncio server that is closed in between leaks the open socket.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Serving:
-    """A server that listens. `port`: the real one, also when 0 was asked for."""
+    """A listening server. `port` is the actual port, even if 0 was requested."""
 
     port: int
     runner: web.AppRunner
     server: asyncio.Server
 
     async def close(self) -> None:
-        """Take no more connections, let running requests end for a moment, close the rest."""
+        """Stop accepting connections, give running requests a moment to finish, and close the remaining connections."""
         for listener in self.server.sockets:
             asyncio.get_running_loop().remove_reader(listener.fileno())
         for _ in range(ACCEPT_TURNS):
@@ -211,7 +214,7 @@ class Serving:
 
 
 async def serve(app: web.Application, host: str, port: int, tls: ApiTls | None = None) -> Serving:
-    """Listen on the address. Raises QuorateError with one line when that is not possible, ConfigurationError for bad TLS files."""
+    """Listen on the address. Raise QuorateError if that is not possible, or ConfigurationError for invalid TLS files."""
     context = None if tls is None else tls_context(tls)
     runner = web.AppRunner(app, shutdown_timeout=SHUTDOWN_S)
     loop = asyncio.get_running_loop()
@@ -236,12 +239,12 @@ def _cannot_listen(host: str, port: int, error: OSError) -> str:
         errno.EADDRNOTAVAIL: "the address is not assigned to this host",
         errno.EACCES: "ports below 1024 require CAP_NET_BIND_SERVICE",
     }
-    number = error.errno or errno.EADDRNOTAVAIL  # newer versions of asyncio drop this one
+    number = error.errno or errno.EADDRNOTAVAIL  # newer versions of asyncio omit the errno in this case
     return f"cannot listen on {host} port {port}: {reasons.get(number) or error.strerror or error}"
 
 
 def tls_context(tls: ApiTls) -> ssl.SSLContext:
-    """The server's side of TLS. Raises ConfigurationError with one line that names the file."""
+    """Return the server's TLS context. Raise ConfigurationError with a message that names the invalid file."""
     try:
         return server_context(tls.cert, tls.key, tls.client_ca)
     except TlsError as error:

@@ -16,7 +16,7 @@ from aiohttp import web
 from agent.toolkit.waiting import shielded
 
 LONG_BYTES = 32 << 10
-"""A longer body is packed for those who understand that; to others it is written in pieces of this size, each when the last has gone."""
+"""A longer body is compressed for clients that accept gzip, and is written in chunks of this size, one at a time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,11 +29,11 @@ class CachedResponse:
     is_packed: bool = False
 
     def response(self) -> web.Response:
-        """The answer whole."""
+        """Return the response with its whole body."""
         return web.Response(status=self.status, body=self.body, headers=self._headers())
 
     async def send(self, request: web.Request) -> web.StreamResponse:
-        """The answer in pieces, if it is long: so there is one copy of it, however many read it slowly."""
+        """Send the response, in chunks if it is long, so that there is only one copy of it however many clients read it slowly."""
         if len(self.body) <= LONG_BYTES:
             return self.response()
         response = web.StreamResponse(status=self.status, headers=self._headers())
@@ -48,14 +48,14 @@ class CachedResponse:
 
 
 class SingleFlight:
-    """Builds each response once for all concurrent requests, and caches it for `kept_s`."""
+    """Builds each response once for all concurrent requests, and caches it for `cache_s`."""
 
     def __init__(self, kept_s: float = 0.0) -> None:
         self._kept_s = kept_s
         self._made: dict[str, asyncio.Task[CachedResponse]] = {}
 
     async def answer(self, request: web.Request, question: str, make: Callable[[], Awaitable[CachedResponse]]) -> web.StreamResponse:
-        """The answer to `question`, by `make` unless somebody else's is under way. Raises what that raises."""
+        """Send the response for `key`, calling `build` unless it is cached or already being built. Errors from `build` propagate."""
         written = await self._once(question, make)
         if len(written.body) > LONG_BYTES and "gzip" in request.headers.get("Accept-Encoding", ""):
             written = await self._once(f"{question} packed {id(written)}", partial(_packed, written))
@@ -76,7 +76,7 @@ class SingleFlight:
 
 
 async def _in_a_moment(make: Callable[[], Awaitable[CachedResponse]]) -> CachedResponse:
-    """All who have asked already are heard first: then the answer is as new for the last of them as for the first."""
+    """Let the requests that have already arrived join first, so that the response is no older than any of them."""
     await asyncio.sleep(0)
     return await make()
 

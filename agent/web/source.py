@@ -39,7 +39,7 @@ class JobSource(Protocol):
     async def confirm(self, identity: str, who: str) -> JobStatus | None: ...
 
     async def read_file(self, identity: str, offset: int, most_bytes: int) -> bytes | None:
-        """A part of the file that the job offers on this node."""
+        """Return a part of the file that the job offers for download on this node."""
 
 
 class SplitSource(Protocol):
@@ -48,47 +48,50 @@ class SplitSource(Protocol):
     def status(self) -> TrafficStatus: ...
 
     async def set_weights(self, given: Mapping[str, int] | None, who: str, why: str, *, is_forced: bool) -> int:
-        """Store the weights, or with None end an override, and return the serial. Raises `RequestRefused` or `CoordinationError`."""
+        """Store the weights, or end an override if they are None, and return the serial.
+
+        May raise `RequestRefused` or `CoordinationError`.
+        """
 
 
 class StatusSource(Protocol):
-    """This node's status. Plain methods answer from memory at once."""
+    """This node's status. The synchronous methods answer from memory, without any I/O."""
 
     def status(self) -> StatusDocument:
-        """This node's current status document."""
+        """Return this node's current status document."""
 
     def group(self, name: str) -> GroupStatus | None:
-        """One group's status; None if the group is unknown or has not been evaluated yet."""
+        """Return one group's status, or None if the group is unknown or has not been evaluated yet."""
 
     def readiness(self) -> tuple[bool, str]:
-        """True if the agent is running and can reach the coordinator, with a message that explains the result."""
+        """Return whether the agent is running and can reach the coordinator, with a message that explains the result."""
 
     def serves(self, group: str) -> ServesAs | None:
-        """The roles in which this node's service can be used now; None if the group is unknown."""
+        """Return the roles in which this node's service can be used now, or None if the group is unknown."""
 
     def explain(self, group: str) -> Explanation | None:
-        """The active rules and what would block a failover; None if the group is unknown or has not been evaluated yet."""
+        """Return the active rules and what would block a failover, or None if the group is unknown or has not been evaluated yet."""
 
     def check(self, name: str) -> CheckReport | None:
-        """The full report of one of this node's checks; None if the check is unknown."""
+        """Return the full report of one of this node's checks, or None if the check is unknown."""
 
     async def overview(self) -> Overview:
-        """Every check of every node. If the coordinator is unreachable, the result says so."""
+        """Return every check of every node. If the coordinator is unreachable, the result reports that."""
 
     def gates(self) -> tuple[GateStatus, ...]:
-        """The current status of every gate."""
+        """Return the current status of every gate."""
 
     def ha(self) -> HaStatus | None:
-        """The HA pair of Kubernetes clusters; None if `ha` is not configured."""
+        """Return the status of the HA pair of Kubernetes clusters, or None if `ha` is not configured."""
 
     def split(self, name: str) -> SplitSource | None:
-        """None if this node has no such traffic split."""
+        """Return the traffic split with this name, or None if this node has none."""
 
     def audit(self) -> EventLog:
-        """The agent's events."""
+        """Return the agent's event log."""
 
     async def jobs(self) -> JobSource:
-        """The jobs, whose code is loaded on first use."""
+        """Return the interface to the jobs, loading their code on first use."""
 
 
 class GroupSource(Protocol):

@@ -9,7 +9,7 @@ from typing import Any
 from aiohttp import web
 
 WRITE_S = 10.0
-"""A listener that takes a line for longer than this is gone."""
+"""A client that takes longer than this to receive one line counts as disconnected."""
 HEADERS = {"Content-Type": "text/event-stream", "Cache-Control": "no-store"}
 
 Send = Callable[[web.StreamResponse], Coroutine[Any, Any, None]]
@@ -22,7 +22,10 @@ class Streams:
         self._open: set[asyncio.Task[None]] = set()
 
     async def answer(self, request: web.Request, send: Send, stays_s: float | None = None) -> web.StreamResponse:
-        """Server-sent events for as long as `send` goes on, `stays_s` at most. Its TimeoutError is a listener that is too slow."""
+        """Send server-sent events until `send` returns, for at most `max_duration_s`.
+
+        A TimeoutError from it means the client is too slow.
+        """
         response = web.StreamResponse(headers=HEADERS)
         await response.prepare(request)
         stream = asyncio.create_task(send(response), name=f"stream {request.path}")
@@ -40,6 +43,6 @@ class Streams:
         return response
 
     async def end(self, _app: web.Application) -> None:
-        """The agent stops: so do all streams."""
+        """Cancel all streams, when the agent stops."""
         for stream in tuple(self._open):
             stream.cancel()

@@ -37,7 +37,7 @@ class Role(StrEnum):
     READ = "read"
     OPERATOR = "operator"
     ALERTS = "alerts"
-    """To send alerts, and for nothing else."""
+    """Allows sending alerts, and nothing else."""
 
 
 class _Entry(BaseModel):
@@ -73,7 +73,7 @@ class Tokens:
     known: tuple[tuple[bytes, Bearer], ...]
 
     def bearer_of(self, token: str) -> Bearer | None:
-        """Who it is; takes as long for a wrong token as for a right one."""
+        """Return the token's owner, or None. It takes as long for a wrong token as for a right one."""
         shown = hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
         found: Bearer | None = None
         for digest, bearer in self.known:
@@ -83,19 +83,19 @@ class Tokens:
 
 
 class TokenFile:
-    """The tokens of a file that may change. Raises ConfigurationError when it cannot be used at first."""
+    """The tokens of a file that may change. The constructor raises ConfigurationError if the file is unusable."""
 
     def __init__(self, path: Path) -> None:
         self._file = ReloadingFile((path,), partial(load_tokens, path))
         self._file.get()
 
     def bearer_of(self, token: str) -> Bearer | None:
-        """Who it is by what the file says now, or said last."""
+        """Return the token's owner according to the last usable version of the file, or None."""
         return self._file.get().bearer_of(token)
 
 
 def load_tokens(path: Path) -> Tokens:
-    """The tokens in the file. Raises ConfigurationError with one line for each mistake; never quotes a token."""
+    """Load the tokens file. Raise ConfigurationError with one line for each mistake, which never quotes a token."""
     text = read_private_file(path, MAX_FILE_BYTES, "expected a tokens file")
     try:
         document = read_document(text, {})
@@ -112,7 +112,7 @@ def load_tokens(path: Path) -> Tokens:
 
 
 def _problems(entries: tuple[_Entry, ...]) -> list[Problem]:
-    """What no single key can tell. No sentence holds a value: somebody may have put the token where the hash belongs."""
+    """Return the problems that the schema cannot detect. No message quotes a secret, because a token may have been entered as the hash."""
     found: list[Problem] = []
     names: set[str] = set()
     for number, entry in enumerate(entries):

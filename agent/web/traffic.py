@@ -1,4 +1,4 @@
-"""/api/v1/traffic: show traffic splits, and set their weights by hand. Rollouts are jobs."""
+"""/api/v1/traffic: show traffic splits, and set their weights manually. Rollouts are jobs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from agent.web.source import SplitSource, StatusSource
 
 
 class WeightsBody(OperatorRequest):
-    """A side that is not named gets the rest. `force` allows more traffic for a side that is unhealthy, missing or rolled back."""
+    """The body of a request to set weights. A side that is not named gets the rest.
+
+    `force` allows more traffic for a side that is unhealthy, missing or rolled back.
+    """
 
     weights: dict[Name, int] = Field(max_length=2)
     force: bool = False

@@ -12,7 +12,7 @@ const NO_STEP = { words: "", command: "" };
 
 export const verdictOf = (group) => group.verdict ?? { level: "unknown", sentence: group.name, why: group.sentence, step: NO_STEP };
 
-// The most urgent first, in the order of `quorate status --check`.
+// Returns the verdicts of all groups and checks, the most urgent first, in the order of `quorate status --check`.
 export function verdictsOf(status) {
   const all = [...status.groups.map((group) => ({ ...verdictOf(group), group })), ...status.check_verdicts];
   if (!all.length) return [{ level: "good", sentence: `${status.node} has no groups and no checks`, why: "", step: NO_STEP }];
@@ -29,7 +29,7 @@ const isProblem = (verdict) => verdict.level !== "good" || Boolean(verdict.step.
 const symbolOf = (verdict) => symbol(verdict.level === "good" && isProblem(verdict) ? "info" : verdict.level);
 const place = (id) => document.getElementById(id);
 
-// `asks`: the remediation runs that wait for approval.
+// `approvals` are the remediation runs that wait for approval.
 export function showBanner(verdicts, status, pastOf, asks) {
   const [first, ...rest] = verdicts;
   const { level, sentence, why, step, alternative, group } = first;
@@ -61,7 +61,7 @@ function showFailovers(notices) {
   )));
 }
 
-// The banner's colour, and the tab's title and icon.
+// Sets the banner's colour, and the tab's title and icon.
 export function showLevel([{ level, sentence }, ...rest]) {
   const further = rest.filter(isProblem).length;
   place("banner").dataset.level = level;
@@ -70,7 +70,7 @@ export function showLevel([{ level, sentence }, ...rest]) {
   if (place("icon").getAttribute("href") !== href) place("icon").setAttribute("href", href);
 }
 
-// A screen reader announces each change once, and not the seconds that pass.
+// Makes a screen reader announce each change once, but not every update of an elapsed time.
 function announce(verdicts) {
   const key = JSON.stringify(verdicts.map(({ group, level, step }) => [group?.name, level, step, group?.writes?.node]));
   if (place("said").dataset.key === key) return;

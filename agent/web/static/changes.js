@@ -23,7 +23,7 @@ const STEPS = { vacated: "lease released" };
 const isPause = (change) => change.reason in PAUSES;
 const isFailover = (change) => !isPause(change) && change.reason !== "formed" && ![null, change.leader].includes(change.previous_leader);
 
-// The unplanned failovers of the last 24 hours, which someone should look into although the group has recovered; null if there were none.
+// Describes the unplanned failovers of the last 24 hours, or returns null. They need investigating even if the group has recovered.
 export function failoversOf(group, changes, wall_s) {
   const unplanned = changes.filter((change) => isFailover(change) && change.reason !== "switchover");
   const recent = unplanned.filter((change) => wall_s - change.ended_wall_s < RECENT_S);
@@ -38,7 +38,7 @@ export function failoversOf(group, changes, wall_s) {
   };
 }
 
-// Who paused the group, when and why; empty if the history does not say.
+// Describes who paused the group, when and why. Returns an empty string if the history has no such entry.
 export function pauseOf(changes, wall_s) {
   const last = changes.findLast(isPause);
   return last?.reason === "paused" ? `Paused ${when(last.ended_wall_s, wall_s)} by ${last.sentence}` : "";
@@ -67,7 +67,7 @@ function changed(change) {
   return within("li", null, element("strong", what), downtime, time, element("p", change.sentence, "small"), ...steps);
 }
 
-// A bar to scale, in which each segment ends with a step. The names are below it, because a segment may be too narrow for one.
+// Draws a bar to scale, in which each segment ends with a step. The names are below it, because a segment may be too narrow for one.
 function phases(steps) {
   const segments = steps.map((step, number) => {
     const took_s = Math.max(0, step.at_s - (steps[number - 1]?.at_s ?? 0));

@@ -7,7 +7,7 @@ const SVG = document.getElementById("logo").namespaceURI;
 const HEIGHT = 24;
 const WIDTH = 100;
 
-// By the letter of a period. The worse the state, the taller its bar, so that colour is not the only sign.
+// Keyed by the letter that encodes a period's state. The worse the state, the taller its bar, so that colour is not the only sign.
 const PERIODS = {
   "h": { word: "healthy", level: "good", height: 12 },
   "d": { word: "degraded", level: "fair", height: 18 },
@@ -53,7 +53,7 @@ function bars(states, label) {
   return chart("day", 4 * letters.length - 1, label, ...paths);
 }
 
-// `last_s`: the start of the last period.
+// `last_s` is the start of the last period.
 export function dayBar(states, last_s, period_s) {
   const counts = Object.entries(PERIODS).map(([letter, { word }]) => [states.split(letter).length - 1, word]);
   const label = `periods of ${period_s / 60} minutes: ${counts.filter(([count]) => count).map((pair) => pair.join(" ")).join(", ")}`;

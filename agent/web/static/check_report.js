@@ -8,7 +8,7 @@ import { lineChart } from "./charts.js";
 import { valuesOf, withUnit } from "./measurements.js";
 
 const RETRY_MS = 5000;
-const MAX_SENTENCE = 300; // the overview cuts a longer message
+const MAX_SENTENCE = 300; // the overview truncates a longer message
 const SUFFIXES = [["_wall_s", "timestamp_seconds"], ["_bytes", "bytes"], ["_s", "seconds"], ["_ratio", "ratio"]];
 const loaded = new WeakMap();
 

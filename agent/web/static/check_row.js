@@ -18,7 +18,7 @@ function emptyRow({ check, node, key }) {
   return made;
 }
 
-// Updates the row's element, or creates it if `known` is undefined. Each cell is redrawn only if it has changed.
+// Updates the row's element, or creates it if `existing` is undefined. Each cell is redrawn only if it has changed.
 export function showRow(known, row, wall_s) {
   const made = known ?? emptyRow(row);
   const [name, result, latency, availability] = made.firstChild.children;

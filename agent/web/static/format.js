@@ -20,14 +20,14 @@ export function size(bytes) {
   return unit ? `${(bytes / factor).toFixed(1)} ${unit}` : `${Math.round(bytes)} B`;
 }
 
-// Rounds down, so that only a whole is 100%.
+// Rounds down, so that only a ratio of 1 is shown as 100%.
 export const percent = (ratio, digits = 0) => `${Math.floor(ratio * 100 * 10 ** digits + 1e-9) / 10 ** digits}%`;
 
 export const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 
 const padded = (number) => String(number).padStart(2, "0");
 
-// In the browser's time zone, as ISO 8601 orders it.
+// Formats a time in the browser's time zone, with the fields in ISO 8601 order.
 export function absolute(wall_s) {
   const date = new Date(wall_s * 1000);
   if (Number.isNaN(date.getTime())) return String(wall_s);

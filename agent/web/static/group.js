@@ -20,7 +20,7 @@ function placeOf(group) {
   return made;
 }
 
-// `isInBanner`: the banner already gives this group's verdict and its action.
+// `isInBanner` is true if the banner already shows this group's verdict and its action.
 export function showGroup(group, changes, status, isInBanner) {
   const { wall_s } = status;
   const place = placeOf(group);

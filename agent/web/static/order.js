@@ -14,7 +14,8 @@ const form = dialog.querySelector("form");
 const part = (name) => document.getElementById(`order-${name}`);
 let current = null;
 
-// `send` carries it out and says what came of it; `targets`: nodes to choose from; `why`: whether a reason is recorded.
+// Opens the dialog. `send` performs the request and returns a message about its result. `targets` are the nodes to choose from, and
+// `asksReason` is whether a reason is recorded.
 function ask({ title, question, go, targets = [], why, send }) {
   current = { go, send, sure: false };
   part("title").textContent = title;
@@ -31,7 +32,7 @@ function ask({ title, question, go, targets = [], why, send }) {
 
 export function askFor(kind, group) {
   const [title, question, go] = QUESTIONS[kind](group.name);
-  // The standby one of two sites is reached only with `quorate switchover --site`.
+  // The members of a standby site with its own coordinator can be promoted only with `quorate switchover --site`.
   const apart = (group.sites ?? []).filter((site) => site.coordinator_up !== null && !site.is_active).flatMap((site) => site.nodes);
   const standbys = group.members.filter((one) => one.role === "standby" && !apart.includes(one.name)).map((one) => one.name);
   const targets = kind === "switchover" && !group.sentinels.length ? standbys : [];

@@ -13,13 +13,13 @@ const state = { overview: null, problem: "", at: 0, key: null, retries: 0, isBus
 let early = document.hidden ? null : get("/api/v1/overview").catch(() => null);
 setTimeout(() => (early = null), EVERY_MS);
 
-// The checks that are not healthy, by node, as text that can be compared.
+// Returns the failing checks of all nodes as a string, for comparison.
 function failingKey(nodes) {
   const failing = (checks) => checks.filter((check) => check.status !== "healthy");
   return nodes.flatMap(([node, checks]) => failing(checks).map((check) => `${node}/${check.name} ${check.status}`)).sort().join();
 }
 
-// Fetches the overview if a status has changed or it is due, at most once a second, and then calls `done`.
+// Fetches the overview if a status has changed or it is due, at most once a second, and then calls `onLoaded`.
 export function refreshOverview(status, done) {
   const key = failingKey([[status.node, status.checks], ...status.others.map((node) => [node.name, node.checks])]);
   if (key !== state.key || Date.now() - state.at > 4 * EVERY_MS) state.retries = RETRIES;
@@ -57,7 +57,7 @@ async function load(done) {
   done();
 }
 
-// `rows`: one for each check on each node. `nodes`: each node's part, with `is_current` false if its rows are stale.
+// Returns `rows`, one for each check on each node, and `nodes`, each node's report, with `is_current` false if its rows are stale.
 export function overviewOf(status, isOffline) {
   const { overview } = state;
   const others = new Map(status.others.map((node) => [node.name, node]));

@@ -29,7 +29,7 @@ export function titled(made, title) {
   return made;
 }
 
-// Puts the children in this order, and moves as few as possible, because moving an element ends a selection and the focus in it.
+// Puts the children in this order, and moves as few as possible, because moving an element clears its selection and focus.
 export function arrange(place, children) {
   const focused = document.activeElement;
   const wanted = new Set(children);
@@ -54,7 +54,7 @@ export function show(place, data, make) {
   same?.focus({ preventScroll: true });
 }
 
-// A part with a heading, hidden while it has nothing to say.
+// Shows a section of the page, or hides it while `data` is null.
 export function section(id, data, make) {
   const place = document.getElementById(id);
   place.hidden = data === null;
@@ -87,7 +87,7 @@ export function copied(command) {
   return within("div", "command", text, copy);
 }
 
-// The recommended action and its command.
+// Builds a recommended action and its command.
 export function todo(words, command, ...more) {
   const said = `${words}${command ? ":" : "."}`;
   return within("div", "step", element("p", said), command ? copied(command) : null, ...more);

@@ -10,7 +10,7 @@ const DRILLS = {
 };
 const isNumber = (value) => typeof value === "number";
 
-// The group's open job, or null.
+// Returns the group's open job, or null.
 export function jobOf(status, name, wall_s) {
   const job = status.jobs?.open.find((one) => one.subject === name);
   if (!job) return null;
@@ -35,7 +35,7 @@ export function jobParts(job) {
   ];
 }
 
-// One row for the backups and for each kind of drill.
+// Returns one row for the backups and for each kind of drill.
 export function protectionOf(status, name, wall_s) {
   const kinds = status.jobs?.kinds.filter((one) => one.subject === name) ?? [];
   const backups = status.backups?.find((one) => one.group === name);

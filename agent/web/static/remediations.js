@@ -8,7 +8,7 @@ const ENDED = { helped: "good", "not needed": "good", "dry run": "fair", "gave u
 const LABELS = { open: "pending", asks: "approval needed", helped: "fixed" };
 const DAY_S = 86400;
 
-// The runs that wait for approval. The banner shows them.
+// Returns the runs that wait for approval. The banner shows them.
 export const asking = (runs) => runs.filter((run) => run.state === "asks");
 
 export function asked(run) {

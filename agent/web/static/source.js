@@ -1,9 +1,9 @@
 // Fetches the web UI's data, only from its own agent. The agent announces changes on an event stream; without one, the page polls.
 
 const TIMEOUT_MS = 5000;
-const ASK_MS = 1000; // between two questions while the agent does not say when
-const SILENT_MS = 8000; // it says something every 5 s
-const UNSEEN_MS = 10000; // for the title and the icon of a tab that nobody looks at
+const ASK_MS = 1000; // the poll interval without an event stream
+const SILENT_MS = 8000; // the agent signals at least every 5 s
+const UNSEEN_MS = 10000; // a hidden tab still updates its title and icon
 const AGAIN_MS = 30000;
 
 export async function request(path, options) {
@@ -19,7 +19,7 @@ export function problemOf(error) {
   return error instanceof TypeError || error.name === "TimeoutError" ? "This agent is unreachable" : error.message;
 }
 
-// Call `look` at once, whenever something changed, and in any case every few seconds; never twice at a time.
+// Calls `refresh` immediately, after every change, and at least every few seconds, but never concurrently.
 export function follow(look) {
   let stream = null;
   let timer = null;
@@ -45,7 +45,7 @@ export function follow(look) {
     busy = false;
   }
 
-  // A browser opens few connections to one agent: a tab that nobody sees needs none.
+  // A browser allows only a few connections to one agent, so a hidden tab closes its stream.
   function listen() {
     stream?.close();
     stream = document.hidden ? null : new EventSource("/api/v1/live");

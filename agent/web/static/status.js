@@ -12,8 +12,8 @@ import { showTraffic } from "./traffic.js";
 import { refreshOverview } from "./overview.js";
 import { asking, showRemediations } from "./remediations.js";
 
-const KEPT_MS = 10000; // between requests that the agent passes on to the coordinator
-const TIMES = 3; // requests for the history soon after a change
+const KEPT_MS = 10000; // the minimum interval between requests that the agent passes on to the coordinator
+const TIMES = 3; // how often the history is fetched in quick succession after a change
 const histories = new Map();
 const runs = { at: 0, entries: [] };
 const times = document.getElementById("times");
@@ -21,7 +21,7 @@ let answeredAt = null;
 let last = null;
 let silence = "";
 
-// The history is written shortly after the event.
+// The history is written shortly after the event, so it counts as complete only after several fetches.
 const isTold = (group) => histories.get(group.name)?.times >= TIMES;
 
 async function refreshHistory(group) {

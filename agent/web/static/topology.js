@@ -50,7 +50,7 @@ function lagOf(one) {
   return [["lag", lag || "unknown"], ...(one.replay_lag_bytes ? [["replay lag", size(one.replay_lag_bytes)]] : [])];
 }
 
-// As the server itself prints it.
+// Returns the replication position in the form in which the server itself prints it.
 function positionOf(one, engine) {
   if (!one.position_text) return [];
   const [timeline, high, low] = one.position_text.split("/");

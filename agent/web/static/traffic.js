@@ -1,4 +1,4 @@
-// The traffic splits: the wanted weights as a bar, the health of each side, each proxy's actual weights, and the open rollout.
+// The traffic splits: the desired weights as a bar, the health of each side, each proxy's actual weights, and the open rollout.
 
 import { element, section, symbol, todo, within } from "./parts.js";
 import { jobOf, jobParts } from "./protection.js";
@@ -29,7 +29,7 @@ function parts(split) {
   );
 }
 
-// The lines below it say the same in words.
+// The bar is hidden from screen readers, because the lines below it have the same information as text.
 function bar(sides) {
   const made = within("div", "weights", ...sides.map((side, number) => {
     const part = element("span", side.weight >= 20 ? `${side.name} ${side.weight} %` : "", number ? "second" : "first");

@@ -22,10 +22,10 @@ export const showsAbsoluteTimes = () => chosen("times") === "absolute";
 
 const age = (then_s, now_s) => lasting(Math.max(0, now_s - then_s));
 
-// A past moment. Another clock may put it slightly into the future.
+// Formats a past time. Another node's clock may put it slightly into the future.
 export const when = (then_s, now_s) => (showsAbsoluteTimes() ? absolute(then_s) : `${age(then_s, now_s)} ago`);
 
 export const since = (then_s, now_s) => (showsAbsoluteTimes() ? `since ${absolute(then_s)}` : `for ${age(then_s, now_s)}`);
 
-// A moment in the past or the future.
+// Formats a time in the past or the future.
 export const moment = (then_s, now_s) => (then_s > now_s && !showsAbsoluteTimes() ? `in ${age(now_s, then_s)}` : when(then_s, now_s));

@@ -1,6 +1,6 @@
 """POST /api/v1/peers/{group}/promise: failsafe requests from other agents. Everything is signed (peers/signing.py).
 
-Only the shared key grants access; tokens and loopback do not. The handler applies no rules and delegates to the group's `FailsafeResponder`.
+Only the shared key grants access; tokens and loopback do not. The group's `FailsafeResponder` makes the decision.
 """
 
 from __future__ import annotations

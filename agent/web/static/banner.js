@@ -7,7 +7,7 @@ import { asked } from "./remediations.js";
 
 const LEVELS = ["bad", "unknown", "fair", "good"];
 const SYMBOLS = { good: "✔", fair: "!", bad: "✖", unknown: "?" };
-const FURTHER = 3; // problems listed below the first
+const MAX_FURTHER_PROBLEMS = 3; // problems listed below the first
 const NO_STEP = { words: "", command: "" };
 
 export const verdictOf = (group) => group.verdict ?? { level: "unknown", sentence: group.name, why: group.sentence, step: NO_STEP };
@@ -16,47 +16,47 @@ export const verdictOf = (group) => group.verdict ?? { level: "unknown", sentenc
 export function verdictsOf(status) {
   const all = [...status.groups.map((group) => ({ ...verdictOf(group), group })), ...status.check_verdicts];
   if (!all.length) return [{ level: "good", sentence: `${status.node} has no groups and no checks`, why: "", step: NO_STEP }];
-  return all.sort((one, other) => LEVELS.indexOf(one.level) - LEVELS.indexOf(other.level));
+  return all.sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level));
 }
 
 export function advice({ step, alternative }) {
-  const action = ({ words, command, note }) => todo(words, command, note ? element("p", `${note}.`) : null);
-  return [step, alternative].filter((one) => one?.words).map(action);
+  const render = ({ words, command, note }) => todo(words, command, note ? element("p", `${note}.`) : null);
+  return [step, alternative].filter((action) => action?.words).map(render);
 }
 
 // A failing check of `severity: info` has the level good, and an action.
 const isProblem = (verdict) => verdict.level !== "good" || Boolean(verdict.step.words);
 const symbolOf = (verdict) => symbol(verdict.level === "good" && isProblem(verdict) ? "info" : verdict.level);
-const place = (id) => document.getElementById(id);
+const byId = (id) => document.getElementById(id);
 
 // `approvals` are the remediation runs that wait for approval.
-export function showBanner(verdicts, status, pastOf, asks) {
+export function showBanner(verdicts, status, historyOf, approvals) {
   const [first, ...rest] = verdicts;
   const { level, sentence, why, step, alternative, group } = first;
-  const pause = group?.paused ? pauseOf(pastOf(group), status.wall_s) : "";
-  const healthy = isProblem(first) ? [] : rest.filter((one) => !isProblem(one));
-  const lines = [why, pause, healthy.flatMap((one) => [one.sentence, one.why]).filter(Boolean).join(" · ")].filter(Boolean);
-  show(place("verdict"), [level, sentence, lines], () => [
+  const pause = group?.paused ? pauseOf(historyOf(group), status.wall_s) : "";
+  const healthy = isProblem(first) ? [] : rest.filter((item) => !isProblem(item));
+  const lines = [why, pause, healthy.flatMap((item) => [item.sentence, item.why]).filter(Boolean).join(" · ")].filter(Boolean);
+  show(byId("verdict"), [level, sentence, lines], () => [
     within("h1", null, symbolOf(first), element("span", sentence)), ...lines.map((line) => element("p", line, "why")),
   ]);
-  show(place("advice"), [step, alternative, asks.map((run) => run.identity)], () => [...advice(first), ...asks.map(asked)]);
+  show(byId("advice"), [step, alternative, approvals.map((run) => run.identity)], () => [...advice(first), ...approvals.map(asked)]);
   showFurther(rest.filter(isProblem));
-  showFailovers(status.groups.map((one) => failoversOf(one, pastOf(one), status.wall_s)).filter(Boolean));
-  announce(verdicts.slice(0, FURTHER + 1));
+  showFailovers(status.groups.map((item) => failoversOf(item, historyOf(item), status.wall_s)).filter(Boolean));
+  announce(verdicts.slice(0, MAX_FURTHER_PROBLEMS + 1));
 }
 
 function showFurther(problems) {
-  const listed = problems.slice(0, FURTHER);
+  const listed = problems.slice(0, MAX_FURTHER_PROBLEMS);
   const more = problems.length - listed.length;
-  const text = (one) => within("span", null, element("strong", one.sentence), " ", element("span", one.why, "small"));
-  const line = (one) => within("li", null, symbolOf(one), text(one));
-  show(place("verdicts"), [listed.map((one) => [one.level, one.sentence, one.why]), more], () => listed.length ? [
+  const text = (verdict) => within("span", null, element("strong", verdict.sentence), " ", element("span", verdict.why, "small"));
+  const line = (verdict) => within("li", null, symbolOf(verdict), text(verdict));
+  show(byId("verdicts"), [listed.map((verdict) => [verdict.level, verdict.sentence, verdict.why]), more], () => listed.length ? [
     within("ul", null, ...listed.map(line), more ? element("li", `and ${counted(more, "more problem")}`, "small") : null),
   ] : []);
 }
 
 function showFailovers(notices) {
-  show(place("failovers"), notices, () => notices.map(({ headline, last, cause }) => (
+  show(byId("failovers"), notices, () => notices.map(({ headline, last, cause }) => (
     within("p", null, symbol("fair"), within("span", null, element("strong", headline), element("span", `${last}: ${cause}.`, "account")))
   )));
 }
@@ -64,16 +64,16 @@ function showFailovers(notices) {
 // Sets the banner's colour, and the tab's title and icon.
 export function showLevel([{ level, sentence }, ...rest]) {
   const further = rest.filter(isProblem).length;
-  place("banner").dataset.level = level;
+  byId("banner").dataset.level = level;
   document.title = `${SYMBOLS[level]} ${sentence}${further ? ` (+${further})` : ""}`;
   const href = `/static/${level}.svg`;
-  if (place("icon").getAttribute("href") !== href) place("icon").setAttribute("href", href);
+  if (byId("icon").getAttribute("href") !== href) byId("icon").setAttribute("href", href);
 }
 
 // Makes a screen reader announce each change once, but not every update of an elapsed time.
 function announce(verdicts) {
   const key = JSON.stringify(verdicts.map(({ group, level, step }) => [group?.name, level, step, group?.writes?.node]));
-  if (place("said").dataset.key === key) return;
-  place("said").dataset.key = key;
-  place("said").textContent = verdicts.flatMap(({ sentence, why, step }) => [sentence, why, step.words]).filter(Boolean).join(". ");
+  if (byId("said").dataset.key === key) return;
+  byId("said").dataset.key = key;
+  byId("said").textContent = verdicts.flatMap(({ sentence, why, step }) => [sentence, why, step.words]).filter(Boolean).join(". ");
 }

@@ -4,11 +4,11 @@ import { element, folded, titled, within } from "./parts.js";
 import { absolute, counted, duration, size } from "./format.js";
 import { when } from "./view.js";
 
-const SHOWN = 2;
-const LISTED = 20;
+const MAX_EXPANDED = 2;
+const MAX_LISTED = 20;
 const RECENT_S = 86400;
 const PAUSES = { paused: "paused", unpaused: "resumed" };
-const WHAT = {
+const EVENT_LABELS = {
   formed: "bootstrap on",
   switchover: "switchover to",
   back: "write stall on",
@@ -45,38 +45,38 @@ export function pauseOf(changes, wall_s) {
 }
 
 export function changesOf(changes, wall_s) {
-  return changes.slice(-LISTED).reverse().map((change) => ({ ...change, when: when(change.ended_wall_s, wall_s) }));
+  return changes.slice(-MAX_LISTED).reverse().map((change) => ({ ...change, when: when(change.ended_wall_s, wall_s) }));
 }
 
 export function changesList(name, changes) {
-  const list = (some) => within("ol", "changes", ...some.map(changed));
-  const earlier = changes.slice(SHOWN);
+  const list = (entries) => within("ol", "changes", ...entries.map(changeItem));
+  const earlier = changes.slice(MAX_EXPANDED);
   return changes.length ? [
     element("h3", "Recent history"),
-    list(changes.slice(0, SHOWN)),
+    list(changes.slice(0, MAX_EXPANDED)),
     earlier.length ? folded(`${name} history`, counted(earlier.length, "earlier event"), list(earlier)) : null,
   ] : [];
 }
 
-function changed(change) {
+function changeItem(change) {
   const time = titled(element("time", change.when, "small"), absolute(change.ended_wall_s));
-  const event = WHAT[change.reason] ?? (isFailover(change) ? "failover to" : "re-election of");
-  const what = PAUSES[change.reason] ?? `${event} ${change.leader}`;
+  const event = EVENT_LABELS[change.reason] ?? (isFailover(change) ? "failover to" : "re-election of");
+  const label = PAUSES[change.reason] ?? `${event} ${change.leader}`;
   const downtime = WITHOUT_DOWNTIME.includes(change.reason) ? null : element("span", `${duration(change.duration_s)} of downtime`);
   const steps = isFailover(change) && change.steps?.length > 1 ? phases(change.steps) : [];
-  return within("li", null, element("strong", what), downtime, time, element("p", change.sentence, "small"), ...steps);
+  return within("li", null, element("strong", label), downtime, time, element("p", change.sentence, "small"), ...steps);
 }
 
 // Draws a bar to scale, in which each segment ends with a step. The names are below it, because a segment may be too narrow for one.
 function phases(steps) {
-  const segments = steps.map((step, number) => {
-    const took_s = Math.max(0, step.at_s - (steps[number - 1]?.at_s ?? 0));
-    const segment = titled(element("span", null, step.name), `${duration(took_s)} until ${STEPS[step.name] ?? step.name}`);
-    segment.style.width = `${(100 * took_s) / (steps.at(-1).at_s || 1)}%`;
+  const segments = steps.map((step, index) => {
+    const duration_s = Math.max(0, step.at_s - (steps[index - 1]?.at_s ?? 0));
+    const segment = titled(element("span", null, step.name), `${duration(duration_s)} until ${STEPS[step.name] ?? step.name}`);
+    segment.style.width = `${(100 * duration_s) / (steps.at(-1).at_s || 1)}%`;
     return segment;
   });
-  const named = (step) => element("li", `${STEPS[step.name] ?? step.name} ${duration(step.at_s)}`, step.name);
-  const names = within("ol", "steps", ...steps.map(named));
+  const stepItem = (step) => element("li", `${STEPS[step.name] ?? step.name} ${duration(step.at_s)}`, step.name);
+  const names = within("ol", "steps", ...steps.map(stepItem));
   names.setAttribute("aria-label", "failover steps, with the time since the last write");
   return [within("div", "phases", ...segments), names];
 }

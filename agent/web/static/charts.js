@@ -17,10 +17,10 @@ const PERIODS = {
 };
 
 function shape(tag, attributes, ...children) {
-  const made = document.createElementNS(SVG, tag);
-  for (const [name, value] of Object.entries(attributes)) made.setAttribute(name, value);
-  made.append(...children);
-  return made;
+  const node = document.createElementNS(SVG, tag);
+  for (const [name, value] of Object.entries(attributes)) node.setAttribute(name, value);
+  node.append(...children);
+  return node;
 }
 
 function chart(className, width, label, ...paths) {
@@ -32,22 +32,22 @@ function chart(className, width, label, ...paths) {
 export function lineChart(values, label) {
   const highest = Math.max(...values, 1e-6);
   const step = WIDTH / Math.max(1, values.length - 1);
-  const stretches = [[]];
-  values.forEach((value, number) => {
-    if (value === null) stretches.push([]);
-    else stretches.at(-1).push([step * number, HEIGHT * (1 - (0.92 * value) / highest)]);
+  const segments = [[]];
+  values.forEach((value, index) => {
+    if (value === null) segments.push([]);
+    else segments.at(-1).push([step * index, HEIGHT * (1 - (0.92 * value) / highest)]);
   });
-  const drawn = stretches.filter((points) => points.length);
-  const through = (points) => points.map(([x, y]) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L");
-  const area = drawn.map((points) => `M${points[0][0]} ${HEIGHT}L${through(points)}V${HEIGHT}z`).join("");
-  const line = drawn.map((points) => `M${through(points)}h0`).join("");
+  const drawn = segments.filter((points) => points.length);
+  const pathThrough = (points) => points.map(([x, y]) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L");
+  const area = drawn.map((points) => `M${points[0][0]} ${HEIGHT}L${pathThrough(points)}V${HEIGHT}z`).join("");
+  const line = drawn.map((points) => `M${pathThrough(points)}h0`).join("");
   return chart("line", WIDTH, label, shape("path", { d: area, class: "area" }), shape("path", { d: line }));
 }
 
 function bars(states, label) {
   const letters = [...states];
   const paths = Object.entries(PERIODS).filter(([letter]) => letters.includes(letter)).map(([letter, { level, height }]) => {
-    const d = letters.map((one, number) => (one === letter ? `M${4 * number} ${HEIGHT}v-${height}h3v${height}z` : "")).join("");
+    const d = letters.map((current, index) => (current === letter ? `M${4 * index} ${HEIGHT}v-${height}h3v${height}z` : "")).join("");
     return shape("path", { d, class: level });
   });
   return chart("day", 4 * letters.length - 1, label, ...paths);
@@ -57,13 +57,13 @@ function bars(states, label) {
 export function dayBar(states, last_s, period_s) {
   const counts = Object.entries(PERIODS).map(([letter, { word }]) => [states.split(letter).length - 1, word]);
   const label = `periods of ${period_s / 60} minutes: ${counts.filter(([count]) => count).map((pair) => pair.join(" ")).join(", ")}`;
-  const made = within("span", null, bars(states, label));
-  made.addEventListener("pointermove", (event) => {
-    const box = made.getBoundingClientRect();
-    const number = Math.max(0, Math.min(states.length - 1, Math.floor((states.length * (event.clientX - box.left)) / box.width)));
-    made.title = `From ${absolute(last_s - (states.length - 1 - number) * period_s)}: ${PERIODS[states[number]]?.word}`;
+  const bar = within("span", null, bars(states, label));
+  bar.addEventListener("pointermove", (event) => {
+    const box = bar.getBoundingClientRect();
+    const index = Math.max(0, Math.min(states.length - 1, Math.floor((states.length * (event.clientX - box.left)) / box.width)));
+    bar.title = `From ${absolute(last_s - (states.length - 1 - index) * period_s)}: ${PERIODS[states[index]]?.word}`;
   });
-  return made;
+  return bar;
 }
 
 export const dayLegend = () => Object.entries(PERIODS).map(([letter, { word }]) => within("span", null, bars(letter, "bar for"), word));

@@ -10,32 +10,32 @@ import { valuesOf, withUnit } from "./measurements.js";
 const RETRY_MS = 5000;
 const MAX_SENTENCE = 300; // the overview truncates a longer message
 const SUFFIXES = [["_wall_s", "timestamp_seconds"], ["_bytes", "bytes"], ["_s", "seconds"], ["_ratio", "ratio"]];
-const loaded = new WeakMap();
+const reportStates = new WeakMap();
 
-export function showReport(place, { check, node }, wall_s) {
+export function showReport(container, { check, node }, wall_s) {
   if (node.other !== null) {
     const href = `${node.other.page}?${new URLSearchParams({ check: check.name })}`;
-    show(place, href, () => [within("p", null, link(`Open the measurements and the log on ${node.node}`, href))]);
+    show(container, href, () => [within("p", null, link(`Open the measurements and the log on ${node.node}`, href))]);
     return;
   }
-  if (!loaded.has(place)) loaded.set(place, { run: undefined, at: 0, report: null, problem: "" });
-  const state = loaded.get(place);
+  if (!reportStates.has(container)) reportStates.set(container, { run: undefined, at: 0, report: null, problem: "" });
+  const state = reportStates.get(container);
   if (state.run !== check.last_run_wall_s || (state.problem && Date.now() - state.at > RETRY_MS)) {
     Object.assign(state, { run: check.last_run_wall_s, at: Date.now() });
     get(`/api/v1/checks/${encodeURIComponent(check.name)}`)
       .then((report) => ({ report, problem: "" }), (error) => ({ report: null, problem: problemOf(error) }))
-      .then((outcome) => draw(place, Object.assign(state, outcome), wall_s));
+      .then((outcome) => draw(container, Object.assign(state, outcome), wall_s));
   }
-  draw(place, state, wall_s);
+  draw(container, state, wall_s);
 }
 
-function draw(place, { report, problem }, wall_s) {
+function draw(container, { report, problem }, wall_s) {
   if (report === null) {
-    show(place, problem, () => [element("p", problem || "Loading", "small")]);
+    show(container, problem, () => [element("p", problem || "Loading", "small")]);
     return;
   }
   const { check, log, day, stale_facts_wall_s } = report;
-  const about = [
+  const summary = [
     `${check.level} level`, check.severity && `severity ${check.severity}`, check.every_s && `runs every ${check.every_s} s`,
     check.last_run_wall_s && `last run ${when(check.last_run_wall_s, wall_s)}`,
     check.since_wall_s && `${check.status} ${since(check.since_wall_s, wall_s)}`,
@@ -44,9 +44,9 @@ function draw(place, { report, problem }, wall_s) {
   const facts = Object.entries(report.facts).map(([path, text]) => factOf(path, text, wall_s));
   const isStale = stale_facts_wall_s !== null;
   const title = isStale ? `Stale data, read ${when(stale_facts_wall_s, wall_s)}` : "All data of the last run";
-  const whole = check.sentence.length > MAX_SENTENCE ? check.sentence : "";
-  show(place, [about, whole, values, log, day, facts, title], () => [
-    within("div", "wide", element("p", whole), element("p", about, "small")),
+  const fullMessage = check.sentence.length > MAX_SENTENCE ? check.sentence : "";
+  show(container, [summary, fullMessage, values, log, day, facts, title], () => [
+    within("div", "wide", element("p", fullMessage), element("p", summary, "small")),
     values.length ? within("div", "wide", element("h3", "Measurements"), table(values)) : null,
     day?.latencies_s.some((value) => value !== null) ? latencies(day.latencies_s) : null,
     log.length ? within("div", null, element("h3", "Log of the last run"), steps(log)) : null,
@@ -70,7 +70,7 @@ function latencies(values_s) {
 // Facts are text. By convention their names end with their unit.
 function factOf(path, text, wall_s) {
   const isNumber = /^-?\d+(\.\d+)?(e[-+]?\d+)?$/.test(text);
-  const [suffix, unit] = (isNumber && SUFFIXES.find(([end]) => path.endsWith(end))) || ["", null];
+  const [suffix, unit] = (isNumber && SUFFIXES.find(([ending]) => path.endsWith(ending))) || ["", null];
   const name = path.slice(0, path.length - suffix.length).replaceAll("_", " ").replaceAll(".", " › ");
   if (/lsn$/.test(path) && /^\d+$/.test(text)) return { name, text: lsn(BigInt(text)), help: path };
   return { name, text: unit === null ? text : withUnit(Number(text), unit, wall_s), help: path };

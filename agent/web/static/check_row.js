@@ -9,22 +9,22 @@ import { inBrief, valuesOf } from "./measurements.js";
 
 function emptyRow({ check, node, key }) {
   const cells = ["name", "result", "latency", "availability"].map((name) => element("span", null, name));
-  const made = within("details", "check", within("summary", null, ...cells), element("div", null, "report"));
-  made.dataset.key = key;
-  made.addEventListener("toggle", () => {
+  const details = within("details", "check", within("summary", null, ...cells), element("div", null, "report"));
+  details.dataset.key = key;
+  details.addEventListener("toggle", () => {
     const linked = chosen("check") === check.name ? "" : chosen("check");
-    choose(node.other === null ? { check: made.open ? check.name : linked } : {});
+    choose(node.other === null ? { check: details.open ? check.name : linked } : {});
   });
-  return made;
+  return details;
 }
 
 // Updates the row's element, or creates it if `existing` is undefined. Each cell is redrawn only if it has changed.
-export function showRow(known, row, wall_s) {
-  const made = known ?? emptyRow(row);
-  const [name, result, latency, availability] = made.firstChild.children;
+export function showRow(existing, row, wall_s) {
+  const details = existing ?? emptyRow(row);
+  const [name, result, latency, availability] = details.firstChild.children;
   const { check, node, status } = row;
   const level = STATUS_LEVELS[status] ?? "stale";
-  made.dataset.status = status;
+  details.dataset.status = status;
   show(name, [level, check.kind], () => [
     symbol(level), element("strong", check.name), element("span", [check.kind, node.node].filter(Boolean).join(" · "), "small"),
   ]);
@@ -38,19 +38,19 @@ export function showRow(known, row, wall_s) {
   show(availability, [row.states, share, last_s], () => row.states ? [
     dayBar(row.states, last_s, row.period_s), titled(element("b", share), "Availability: the share of runs that were healthy or degraded"),
   ] : []);
-  if (made.open) showReport(made.lastChild, row, wall_s);
-  return made;
+  if (details.open) showReport(details.lastChild, row, wall_s);
+  return details;
 }
 
 // A stale row has no measurements, because they would look current.
-function showResult(place, { check, node, status }, level, wall_s) {
+function showResult(container, { check, node, status }, level, wall_s) {
   const isStale = status === "stale";
   const values = isStale ? [] : valuesOf(check.measurements, node.measurements, wall_s);
-  const lasts = check.since_wall_s === null ? "" : ` ${since(check.since_wall_s, wall_s)}`;
-  const state = isStale ? `stale, updated ${when(node.wall_s, wall_s)}` : status + (status === "healthy" ? "" : lasts);
+  const sinceText = check.since_wall_s === null ? "" : ` ${since(check.since_wall_s, wall_s)}`;
+  const state = isStale ? `stale, updated ${when(node.wall_s, wall_s)}` : status + (status === "healthy" ? "" : sinceText);
   const message = isStale ? `last result: ${check.status}` : check.sentence;
   const causes = isStale ? [] : check.causes;
-  show(place, [state, message, causes, values], () => [
+  show(container, [state, message, causes, values], () => [
     within(
       "span", "message",
       titled(element("b", state, level), check.since_wall_s === null || isStale ? "" : `since ${absolute(check.since_wall_s)}`), " ",

@@ -9,10 +9,10 @@ import { overviewOf, STATUSES } from "./overview.js";
 
 const PAGE = 50;
 const NO_FILTERS = { q: "", status: "", node: "", type: "" };
-const place = (id) => document.getElementById(id);
-let drawn = new Map();
+const byId = (id) => document.getElementById(id);
+let rowElements = new Map();
 let limit = PAGE;
-let linked = chosen("check"); // the check that the URL named, until it has been opened
+let linkedCheck = chosen("check"); // the check that the URL named, until it has been opened
 
 function filter(changes) {
   limit = PAGE;
@@ -21,30 +21,30 @@ function filter(changes) {
 
 export function showChecks(status, isOffline) {
   const { rows, nodes, problem, isLoaded } = overviewOf(status, isOffline);
-  place("checks").hidden = !status.checks.length && !rows.length && !status.others.some((node) => node.configured_checks);
-  const found = rows.filter(matcher());
-  const matching = found.filter((row) => ["", row.status].includes(chosen("status")));
-  showStatuses(found);
+  byId("checks").hidden = !status.checks.length && !rows.length && !status.others.some((node) => node.configured_checks);
+  const searchResults = rows.filter(matcher());
+  const matching = searchResults.filter((row) => ["", row.status].includes(chosen("status")));
+  showStatuses(searchResults);
   showOptions("node", "All nodes", nodes.map((node) => node.node));
   showOptions("type", "All types", rows.map((row) => row.check.kind));
   const notes = isOffline ? [] : [problem && `The list may be incomplete: ${problem}`, ...nodes.flatMap((node) => notesOf(node, status))];
-  show(place("check-notes"), notes, () => notes.filter(Boolean).map((note) => element("p", `${note}.`, "notice fair")));
+  show(byId("check-notes"), notes, () => notes.filter(Boolean).map((note) => element("p", `${note}.`, "notice fair")));
   showRows(matching, status);
-  const count = `${drawn.size < rows.length ? `${drawn.size} of ` : ""}${counted(rows.length, "check")}`;
-  const matches = matching.length < rows.length && drawn.size < matching.length ? ` (${matching.length} match)` : "";
-  show(place("check-count"), [isLoaded, count, matches], () => [isLoaded ? count + matches : "Loading"]);
-  place("more").hidden = drawn.size >= matching.length;
-  place("clear").hidden = !Object.keys(NO_FILTERS).some(chosen);
+  const count = `${rowElements.size < rows.length ? `${rowElements.size} of ` : ""}${counted(rows.length, "check")}`;
+  const matches = matching.length < rows.length && rowElements.size < matching.length ? ` (${matching.length} match)` : "";
+  show(byId("check-count"), [isLoaded, count, matches], () => [isLoaded ? count + matches : "Loading"]);
+  byId("more").hidden = rowElements.size >= matching.length;
+  byId("clear").hidden = !Object.keys(NO_FILTERS).some(chosen);
 }
 
 // Every word of the search must occur in the name, node, type, message or causes.
 function matcher() {
-  const words = chosen("q").toLowerCase().split(/\s+/).filter(Boolean);
+  const terms = chosen("q").toLowerCase().split(/\s+/).filter(Boolean);
   const [name, kind] = [chosen("node"), chosen("type")];
   return ({ check, node }) => {
     if ((name && name !== node.node) || (kind && kind !== check.kind)) return false;
-    const text = words.length ? [check.name, node.node, check.kind, check.sentence, ...check.causes].join(" ").toLowerCase() : "";
-    return words.every((word) => text.includes(word));
+    const text = terms.length ? [check.name, node.node, check.kind, check.sentence, ...check.causes].join(" ").toLowerCase() : "";
+    return terms.every((term) => text.includes(term));
   };
 }
 
@@ -59,54 +59,54 @@ function notesOf(node, { wall_s }) {
 
 function showStatuses(rows) {
   const counts = STATUSES.map((status) => [status, rows.filter((row) => row.status === status).length]);
-  const offered = [["", rows.length], ...counts.filter(([status, count]) => count || status === chosen("status"))];
-  show(place("statuses"), [offered, chosen("status")], () => offered.map(([status, count]) => {
+  const options = [["", rows.length], ...counts.filter(([status, count]) => count || status === chosen("status"))];
+  show(byId("statuses"), [options, chosen("status")], () => options.map(([status, count]) => {
     const toggle = () => filter({ status: status === chosen("status") ? "" : status });
-    const made = button(status ? `${count} ${status}` : `All ${count}`, toggle);
-    if (status) made.prepend(symbol(STATUS_LEVELS[status] ?? status));
-    made.dataset.name = status || "all";
-    made.setAttribute("aria-pressed", status === chosen("status"));
-    return made;
+    const toggleButton = button(status ? `${count} ${status}` : `All ${count}`, toggle);
+    if (status) toggleButton.prepend(symbol(STATUS_LEVELS[status] ?? status));
+    toggleButton.dataset.name = status || "all";
+    toggleButton.setAttribute("aria-pressed", status === chosen("status"));
+    return toggleButton;
   }));
 }
 
-function showOptions(name, all, values) {
-  const select = place(`${name}-filter`);
-  const offered = [...new Set([...values, chosen(name)])].filter(Boolean).sort();
-  show(select, offered, () => [new Option(all, ""), ...offered.map((value) => new Option(value, value))]);
+function showOptions(name, allLabel, values) {
+  const select = byId(`${name}-filter`);
+  const options = [...new Set([...values, chosen(name)])].filter(Boolean).sort();
+  show(select, options, () => [new Option(allLabel, ""), ...options.map((value) => new Option(value, value))]);
   if (select.value !== chosen(name)) select.value = chosen(name);
 }
 
 // A row that is open or has the focus stays, even if a change of status moves it beyond the page.
 function showRows(rows, status) {
-  const target = linked ? rows.find((row) => row.key === `${status.node}/${linked}`) : undefined;
-  const isInUse = (made) => made !== undefined && (made.open || made.contains(document.activeElement));
-  const page = rows.filter((row, number) => number < limit || row === target || isInUse(drawn.get(row.key)));
-  drawn = new Map(page.map((row) => [row.key, showRow(drawn.get(row.key), row, status.wall_s)]));
-  arrange(place("check-rows"), [...drawn.values()]);
+  const target = linkedCheck ? rows.find((row) => row.key === `${status.node}/${linkedCheck}`) : undefined;
+  const isInUse = (rowElement) => rowElement !== undefined && (rowElement.open || rowElement.contains(document.activeElement));
+  const page = rows.filter((row, index) => index < limit || row === target || isInUse(rowElements.get(row.key)));
+  rowElements = new Map(page.map((row) => [row.key, showRow(rowElements.get(row.key), row, status.wall_s)]));
+  arrange(byId("check-rows"), [...rowElements.values()]);
   if (target === undefined) return;
-  linked = "";
-  drawn.get(target.key).open = true;
-  drawn.get(target.key).firstChild.focus();
+  linkedCheck = "";
+  rowElements.get(target.key).open = true;
+  rowElements.get(target.key).firstChild.focus();
 }
 
-place("legend").append(...dayLegend());
-place("search").value = chosen("q");
-place("search").addEventListener("input", (event) => filter({ q: event.target.value }));
-for (const name of ["node", "type"]) place(`${name}-filter`).addEventListener("change", (event) => filter({ [name]: event.target.value }));
-place("more").addEventListener("click", () => {
+byId("legend").append(...dayLegend());
+byId("search").value = chosen("q");
+byId("search").addEventListener("input", (event) => filter({ q: event.target.value }));
+for (const name of ["node", "type"]) byId(`${name}-filter`).addEventListener("change", (event) => filter({ [name]: event.target.value }));
+byId("more").addEventListener("click", () => {
   const first = limit;
   limit += 2 * PAGE;
   choose({});
-  place("check-rows").children[first]?.firstChild.focus();
+  byId("check-rows").children[first]?.firstChild.focus();
 });
-place("clear").addEventListener("click", () => {
-  place("search").value = "";
+byId("clear").addEventListener("click", () => {
+  byId("search").value = "";
   filter(NO_FILTERS);
-  place("search").focus();
+  byId("search").focus();
 });
 document.addEventListener("keydown", (event) => {
   if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target.closest("input, select, dialog")) return;
   event.preventDefault();
-  place("search").focus();
+  byId("search").focus();
 });

@@ -16,7 +16,7 @@ export function duration(seconds) {
 const SIZES = [["TiB", 2 ** 40], ["GiB", 2 ** 30], ["MiB", 2 ** 20], ["KiB", 2 ** 10]];
 
 export function size(bytes) {
-  const [unit, factor] = SIZES.find(([, least]) => Math.abs(bytes) >= least) ?? [];
+  const [unit, factor] = SIZES.find(([, threshold]) => Math.abs(bytes) >= threshold) ?? [];
   return unit ? `${(bytes / factor).toFixed(1)} ${unit}` : `${Math.round(bytes)} B`;
 }
 

@@ -17,16 +17,16 @@ export function showGates(status) {
 function line(gate) {
   const level = LEVELS[gate.state] ?? "unknown";
   const todo = gate.needs.map((need) => element("span", `${need.name}: ${need.sentence}. ${need.todo}`, "small"));
-  const says = element("span", `${gate.state}: ${gate.sentence}`, level);
-  return within("li", null, symbol(level), element("strong", gate.name), says, ...todo);
+  const stateText = element("span", `${gate.state}: ${gate.sentence}`, level);
+  return within("li", null, symbol(level), element("strong", gate.name), stateText, ...todo);
 }
 
 function cloudspaces(ha) {
-  const clusters = [ha.primary, ha.secondary].filter((place) => place !== null).map((place, number) => {
-    const name = place.cloudspace_name ?? `${number ? "secondary" : "primary"} cluster`;
-    const count = ha.available_nodes[number] ?? null;
+  const clusters = [ha.primary, ha.secondary].filter((cluster) => cluster !== null).map((cluster, index) => {
+    const name = cluster.cloudspace_name ?? `${index ? "secondary" : "primary"} cluster`;
+    const count = ha.available_nodes[index] ?? null;
     const nodes = count === null ? "node count unknown" : `${count} node${count === 1 ? "" : "s"} ready`;
-    return `${name}${place.region ? ` (${place.region})` : ""}: ${nodes}`;
+    return `${name}${cluster.region ? ` (${cluster.region})` : ""}: ${nodes}`;
   });
   const summary = `HA ${ha.enabled ? "enabled" : "disabled"}. ${clusters.join(". ")}`;
   return [element("p", summary), ...ha.differences.map((difference) => element("p", difference, "fair"))];

@@ -15,7 +15,7 @@ export const withUnit = (value, unit, wall_s) => UNITS[unit]?.(value, wall_s) ??
 // A sample without a description is left out.
 export function valuesOf(samples, descriptions, wall_s) {
   return samples.flatMap(({ metric, value, labels }) => {
-    const description = descriptions.find((one) => one.metric === metric);
+    const description = descriptions.find((entry) => entry.metric === metric);
     if (!description) return [];
     const { title, unit, help } = description;
     const text = withUnit(value, unit, wall_s);
@@ -28,8 +28,8 @@ export function valuesOf(samples, descriptions, wall_s) {
 // A count and the headroom of the same resource share one entry.
 export function inBrief(values) {
   return [...new Set(values.map((value) => value.name))].map((name) => {
-    const same = values.filter((value) => value.name === name).sort((one, other) => (one.ratio !== null) - (other.ratio !== null));
-    const parts = same.flatMap(({ text, ratio }) => [" ", ratio === null ? null : gauge(ratio), element("b", text)]);
-    return titled(within("span", "value", element("span", name), ...parts), same.map((value) => value.help).join(" "));
+    const sameName = values.filter((value) => value.name === name).sort((a, b) => (a.ratio !== null) - (b.ratio !== null));
+    const parts = sameName.flatMap(({ text, ratio }) => [" ", ratio === null ? null : gauge(ratio), element("b", text)]);
+    return titled(within("span", "value", element("span", name), ...parts), sameName.map((value) => value.help).join(" "));
   });
 }

@@ -8,7 +8,7 @@ const QUESTIONS = {
   resume: (name) => [`Resume ${name}`, "Automatic failover will be turned back on.", "Resume"],
 };
 const POLL_MS = 500;
-const PATIENCE_MS = 120000;
+const TIMEOUT_MS = 120000;
 const dialog = document.getElementById("order");
 const form = dialog.querySelector("form");
 const part = (name) => document.getElementById(`order-${name}`);
@@ -16,7 +16,7 @@ let current = null;
 
 // Opens the dialog. `send` performs the request and returns a message about its result. `targets` are the nodes to choose from, and
 // `asksReason` is whether a reason is recorded.
-function ask({ title, question, go, targets = [], why, send }) {
+function openDialog({ title, question, go, targets = [], why: asksReason, send }) {
   current = { go, send, sure: false };
   part("title").textContent = title;
   part("question").textContent = question;
@@ -25,7 +25,7 @@ function ask({ title, question, go, targets = [], why, send }) {
   part("go").disabled = false;
   part("leave").textContent = "Cancel";
   part("to").hidden = targets.length === 0;
-  part("why").hidden = !why;
+  part("why").hidden = !asksReason;
   form.elements.node.replaceChildren(new Option("best candidate", ""), ...targets.map((name) => new Option(name)));
   dialog.showModal();
 }
@@ -33,11 +33,15 @@ function ask({ title, question, go, targets = [], why, send }) {
 export function askFor(kind, group) {
   const [title, question, go] = QUESTIONS[kind](group.name);
   // The members of a standby site with its own coordinator can be promoted only with `quorate switchover --site`.
-  const apart = (group.sites ?? []).filter((site) => site.coordinator_up !== null && !site.is_active).flatMap((site) => site.nodes);
-  const standbys = group.members.filter((one) => one.role === "standby" && !apart.includes(one.name)).map((one) => one.name);
+  const standbySiteNodes = (group.sites ?? [])
+    .filter((site) => site.coordinator_up !== null && !site.is_active)
+    .flatMap((site) => site.nodes);
+  const standbys = group.members
+    .filter((member) => member.role === "standby" && !standbySiteNodes.includes(member.name))
+    .map((member) => member.name);
   const targets = kind === "switchover" && !group.sentinels.length ? standbys : [];
   const warnings = kind === "switchover" ? (group.warnings ?? []).map((warning) => `Warning: ${warning}.`) : [];
-  ask({ title, question: [question, ...warnings].join(" "), go, targets, why: true, send: () => carryOut(kind, group.name) });
+  openDialog({ title, question: [question, ...warnings].join(" "), go, targets, why: true, send: () => submitRequest(kind, group.name) });
 }
 
 export function askToApprove(run) {
@@ -46,7 +50,7 @@ export function askToApprove(run) {
     await post(`/api/v1/remediations/${encodeURIComponent(run.identity)}/approve`, {});
     return "Approved. The run continues.";
   };
-  ask({ title: `Approve ${run.remediation} on ${run.node}`, question, go: "Approve", why: false, send });
+  openDialog({ title: `Approve ${run.remediation} on ${run.node}`, question, go: "Approve", why: false, send });
 }
 
 part("leave").addEventListener("click", () => dialog.close());
@@ -73,18 +77,18 @@ function headers() {
   return { "Content-Type": "application/json", ...(token ? { Authorization: `Bearer ${token}` } : {}) };
 }
 
-const post = (path, wish) => request(path, { method: "POST", headers: headers(), body: JSON.stringify(wish) });
+const post = (path, body) => request(path, { method: "POST", headers: headers(), body: JSON.stringify(body) });
 
-async function carryOut(kind, group) {
+async function submitRequest(kind, group) {
   const { node, why } = form.elements;
-  const to = kind === "switchover" && node.value ? { node: node.value } : {};
-  const { identity } = await post("/api/v1/intents", { kind, group, why: why.value, ...to });
+  const target = kind === "switchover" && node.value ? { node: node.value } : {};
+  const { identity } = await post("/api/v1/intents", { kind, group, why: why.value, ...target });
   const path = `/api/v1/intents/${encodeURIComponent(group)}/${encodeURIComponent(identity)}`;
-  const end = Date.now() + PATIENCE_MS;
-  while (Date.now() < end) {
+  const deadline = Date.now() + TIMEOUT_MS;
+  while (Date.now() < deadline) {
     part("answer").textContent = "The request was submitted. Waiting for the leader.";
-    const found = await request(path, { headers: headers() });
-    if (found.outcome) return found.outcome === "expired" ? found.sentence : `${found.outcome}: ${found.sentence}`;
+    const intent = await request(path, { headers: headers() });
+    if (intent.outcome) return intent.outcome === "expired" ? intent.sentence : `${intent.outcome}: ${intent.sentence}`;
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
   return "The request has not finished yet. Check the status of the group.";

@@ -12,7 +12,7 @@ const isNumber = (value) => typeof value === "number";
 
 // Returns the group's open job, or null.
 export function jobOf(status, name, wall_s) {
-  const job = status.jobs?.open.find((one) => one.subject === name);
+  const job = status.jobs?.open.find((entry) => entry.subject === name);
   if (!job) return null;
   return { ...job, events: null, results: null, since: when(job.started_wall_s, wall_s) };
 }
@@ -37,18 +37,18 @@ export function jobParts(job) {
 
 // Returns one row for the backups and for each kind of drill.
 export function protectionOf(status, name, wall_s) {
-  const kinds = status.jobs?.kinds.filter((one) => one.subject === name) ?? [];
-  const backups = status.backups?.find((one) => one.group === name);
+  const kinds = status.jobs?.kinds.filter((entry) => entry.subject === name) ?? [];
+  const backups = status.backups?.find((entry) => entry.group === name);
   return [
-    ...(backups ? [backupRow(backups, kinds.find((one) => one.kind === "backup"), wall_s)] : []),
-    ...kinds.filter((one) => one.kind in DRILLS).map((one) => drillRow(one, wall_s)),
+    ...(backups ? [backupRow(backups, kinds.find((entry) => entry.kind === "backup"), wall_s)] : []),
+    ...kinds.filter((entry) => entry.kind in DRILLS).map((entry) => drillRow(entry, wall_s)),
   ];
 }
 
 const nextOf = (kind) => kind?.next_wall_s ? [`next ${absolute(kind.next_wall_s)}${kind.is_overdue ? " (overdue)" : ""}`] : [];
 
 function backupRow(backups, kind, wall_s) {
-  const newest = backups.repositories.flatMap((one) => one.backups).sort((a, b) => b.ended_wall_s - a.ended_wall_s)[0];
+  const newest = backups.repositories.flatMap((repository) => repository.backups).sort((a, b) => b.ended_wall_s - a.ended_wall_s)[0];
   const facts = newest ? [when(newest.ended_wall_s, wall_s), newest.type, newest.size_bytes && size(newest.size_bytes)] : [];
   const failure = kind?.has_failed && kind.last?.outcome === "failed" ? `The last backup failed: ${kind.last.sentence}` : "";
   const level = STATUS_LEVELS[backups.status] ?? "unknown";
@@ -57,16 +57,16 @@ function backupRow(backups, kind, wall_s) {
     level: level === "good" && failure ? "fair" : level,
     text: facts.filter(Boolean).join(", ") || (backups.status === "unknown" ? "unknown" : "none"),
     problems: [backups.status === "healthy" ? "" : backups.sentence, failure].filter(Boolean),
-    notes: [...backups.repositories.map((one) => rangesOf(one, backups.repositories.length > 1)), ...nextOf(kind)],
+    notes: [...backups.repositories.map((repository) => rangesOf(repository, backups.repositories.length > 1)), ...nextOf(kind)],
     report: [],
   };
 }
 
 function rangesOf(repository, isOneOfSeveral) {
   const span = (from, to) => from === to ? absolute(from) : `${absolute(from)} to ${absolute(to)}`;
-  const spans = (ranges) => ranges.map((one) => span(one.from_wall_s, one.to_wall_s)).join(", ");
+  const spans = (ranges) => ranges.map((range) => span(range.from_wall_s, range.to_wall_s)).join(", ");
   const { restorable, holes } = repository;
-  const areSnapshots = restorable.length > 1 && restorable.every((one) => one.from_wall_s === one.to_wall_s);
+  const areSnapshots = restorable.length > 1 && restorable.every((range) => range.from_wall_s === range.to_wall_s);
   const times = areSnapshots ? `snapshots from ${span(restorable[0].from_wall_s, restorable.at(-1).to_wall_s)}` : spans(restorable);
   const gaps = holes.length ? `; not ${spans(holes)}` : "";
   const text = repository.problem && !restorable.length ? `unknown (${repository.problem})` : `${times || "nothing"}${gaps}`;
@@ -77,9 +77,9 @@ function drillRow(kind, wall_s) {
   const { last } = kind;
   const row = { name: DRILLS[kind.kind], level: "unknown", text: "never run", problems: [], notes: nextOf(kind), report: [] };
   if (!last) return row;
-  const measured = ["rto", "rpo"].filter((one) => isNumber(last.results[`${one}_s`])).map((one) => {
-    const objective = last.results[`${one}_objective_s`];
-    return `${one.toUpperCase()} ${duration(last.results[`${one}_s`])}${isNumber(objective) ? ` (objective ${duration(objective)})` : ""}`;
+  const measured = ["rto", "rpo"].filter((key) => isNumber(last.results[`${key}_s`])).map((key) => {
+    const objective = last.results[`${key}_objective_s`];
+    return `${key.toUpperCase()} ${duration(last.results[`${key}_s`])}${isNumber(objective) ? ` (objective ${duration(objective)})` : ""}`;
   });
   const hasPassed = last.outcome === "succeeded";
   return {

@@ -13,10 +13,10 @@ export const asking = (runs) => runs.filter((run) => run.state === "asks");
 
 export function asked(run) {
   const approve = button("Approve…", () => askToApprove(run));
-  const words = `Approval needed for ${run.remediation} on ${run.node} (alert ${run.alert})`;
-  const made = todo(words, `quorate remediation approve ${run.identity}`, approve);
-  made.classList.add("fair");
-  return made;
+  const description = `Approval needed for ${run.remediation} on ${run.node} (alert ${run.alert})`;
+  const step = todo(description, `quorate remediation approve ${run.identity}`, approve);
+  step.classList.add("fair");
+  return step;
 }
 
 export function showRemediations(runs, wall_s) {
@@ -33,10 +33,10 @@ export function showRemediations(runs, wall_s) {
 
 function line(run) {
   const level = ENDED[run.state] ?? "fair";
-  const by = run.approved_by ? element("span", `approved by ${run.approved_by}`, "small") : null;
+  const approver = run.approved_by ? element("span", `approved by ${run.approved_by}`, "small") : null;
   const state = element("span", LABELS[run.state] ?? run.state, level);
   return within(
     "li", null, symbol(level), element("strong", `${run.remediation} on ${run.node}`), state,
-    element("span", `${run.alert}, ${run.when}`, "small"), element("span", run.sentence, "small"), by,
+    element("span", `${run.alert}, ${run.when}`, "small"), element("span", run.sentence, "small"), approver,
   );
 }

@@ -1,16 +1,16 @@
 // Fetches the web UI's data, only from its own agent. The agent announces changes on an event stream; without one, the page polls.
 
 const TIMEOUT_MS = 5000;
-const ASK_MS = 1000; // the poll interval without an event stream
-const SILENT_MS = 8000; // the agent signals at least every 5 s
-const UNSEEN_MS = 10000; // a hidden tab still updates its title and icon
-const AGAIN_MS = 30000;
+const POLL_MS = 1000; // the poll interval without an event stream
+const STREAM_TIMEOUT_MS = 8000; // the agent signals at least every 5 s
+const HIDDEN_POLL_MS = 10000; // a hidden tab still updates its title and icon
+const RECONNECT_MS = 30000;
 
 export async function request(path, options) {
-  const answer = await fetch(location.origin + path, options); // a relative URL is rejected if the page's own URL has credentials
-  const said = await answer.json();
-  if (!answer.ok) throw new Error(said.error);
-  return said;
+  const response = await fetch(location.origin + path, options); // a relative URL is rejected if the page's own URL has credentials
+  const body = await response.json();
+  if (!response.ok) throw new Error(body.error);
+  return body;
 }
 
 export const get = (path) => request(path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
@@ -20,29 +20,29 @@ export function problemOf(error) {
 }
 
 // Calls `refresh` immediately, after every change, and at least every few seconds, but never concurrently.
-export function follow(look) {
+export function follow(refresh) {
   let stream = null;
   let timer = null;
-  let busy = false;
-  let wanted = false;
+  let isBusy = false;
+  let isPending = false;
 
-  function rest_ms(soon) {
-    if (document.hidden) return UNSEEN_MS;
-    return stream?.readyState === EventSource.OPEN && !soon ? SILENT_MS : ASK_MS;
+  function delay_ms(shouldPollSoon) {
+    if (document.hidden) return HIDDEN_POLL_MS;
+    return stream?.readyState === EventSource.OPEN && !shouldPollSoon ? STREAM_TIMEOUT_MS : POLL_MS;
   }
 
-  async function again() {
+  async function poll() {
     clearTimeout(timer);
-    wanted = true;
-    if (busy) return;
-    busy = true;
-    while (wanted) {
-      wanted = false;
-      const soon = await look();
+    isPending = true;
+    if (isBusy) return;
+    isBusy = true;
+    while (isPending) {
+      isPending = false;
+      const shouldPollSoon = await refresh();
       clearTimeout(timer);
-      timer = setTimeout(again, rest_ms(soon));
+      timer = setTimeout(poll, delay_ms(shouldPollSoon));
     }
-    busy = false;
+    isBusy = false;
   }
 
   // A browser allows only a few connections to one agent, so a hidden tab closes its stream.
@@ -50,12 +50,12 @@ export function follow(look) {
     stream?.close();
     stream = document.hidden ? null : new EventSource("/api/v1/live");
     if (stream === null) return;
-    stream.addEventListener("message", again);
-    stream.addEventListener("error", again);
+    stream.addEventListener("message", poll);
+    stream.addEventListener("error", poll);
   }
 
   document.addEventListener("visibilitychange", listen);
-  setInterval(() => stream?.readyState === EventSource.CLOSED && listen(), AGAIN_MS);
+  setInterval(() => stream?.readyState === EventSource.CLOSED && listen(), RECONNECT_MS);
   listen();
-  again();
+  poll();
 }

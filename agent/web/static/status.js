@@ -12,29 +12,29 @@ import { showTraffic } from "./traffic.js";
 import { refreshOverview } from "./overview.js";
 import { asking, showRemediations } from "./remediations.js";
 
-const KEPT_MS = 10000; // the minimum interval between requests that the agent passes on to the coordinator
-const TIMES = 3; // how often the history is fetched in quick succession after a change
+const CACHE_MS = 10000; // the minimum interval between requests that the agent passes on to the coordinator
+const HISTORY_FETCHES = 3; // how often the history is fetched in quick succession after a change
 const histories = new Map();
 const runs = { at: 0, entries: [] };
-const times = document.getElementById("times");
-let answeredAt = null;
-let last = null;
-let silence = "";
+const timesButton = document.getElementById("times");
+let lastResponseAt = null;
+let lastStatus = null;
+let connectionError = "";
 
 // The history is written shortly after the event, so it counts as complete only after several fetches.
-const isTold = (group) => histories.get(group.name)?.times >= TIMES;
+const isHistoryComplete = (group) => histories.get(group.name)?.times >= HISTORY_FETCHES;
 
 async function refreshHistory(group) {
-  const known = histories.get(group.name) ?? { key: "", at: 0, times: 0, entries: [], isAsked: false };
+  const cached = histories.get(group.name) ?? { key: "", at: 0, times: 0, entries: [], isAsked: false };
   const key = `${group.epoch} ${group.paused}`;
-  if (known.isAsked || (known.key === key && known.times >= TIMES && Date.now() - known.at < KEPT_MS)) return;
-  histories.set(group.name, { ...known, isAsked: true });
-  const entries = await get(`/api/v1/history/${encodeURIComponent(group.name)}`).catch(() => known.entries);
-  histories.set(group.name, { key, at: Date.now(), times: known.key === key ? known.times + 1 : 1, entries, isAsked: false });
+  if (cached.isAsked || (cached.key === key && cached.times >= HISTORY_FETCHES && Date.now() - cached.at < CACHE_MS)) return;
+  histories.set(group.name, { ...cached, isAsked: true });
+  const entries = await get(`/api/v1/history/${encodeURIComponent(group.name)}`).catch(() => cached.entries);
+  histories.set(group.name, { key, at: Date.now(), times: cached.key === key ? cached.times + 1 : 1, entries, isAsked: false });
 }
 
 async function refreshRuns() {
-  if (Date.now() - runs.at < KEPT_MS) return;
+  if (Date.now() - runs.at < CACHE_MS) return;
   runs.at = Date.now();
   runs.entries = await get("/api/v1/remediations").catch(() => runs.entries);
 }
@@ -53,61 +53,64 @@ function showNode(status) {
 }
 
 function showStatus() {
-  if (last === null) return;
-  const pastOf = (group) => histories.get(group.name)?.entries ?? [];
-  const verdicts = verdictsOf(last);
-  showBanner(verdicts, last, pastOf, asking(runs.entries));
+  if (lastStatus === null) return;
+  const historyOf = (group) => histories.get(group.name)?.entries ?? [];
+  const verdicts = verdictsOf(lastStatus);
+  showBanner(verdicts, lastStatus, historyOf, asking(runs.entries));
   const groups = verdicts.map((verdict) => verdict.group).filter(Boolean);
-  const cards = groups.map((group) => showGroup(group, pastOf(group), last, group === verdicts[0].group));
+  const cards = groups.map((group) => showGroup(group, historyOf(group), lastStatus, group === verdicts[0].group));
   arrange(document.getElementById("groups"), cards);
-  showRemediations(runs.entries, last.wall_s);
-  showChecks(silence ? { ...last, wall_s: last.wall_s + (Date.now() - answeredAt) / 1000 } : last, silence !== "");
-  showTraffic(last);
-  showGates(last);
-  showNode(last);
-  if (!silence) showLevel(verdicts);
+  showRemediations(runs.entries, lastStatus.wall_s);
+  showChecks(
+    connectionError ? { ...lastStatus, wall_s: lastStatus.wall_s + (Date.now() - lastResponseAt) / 1000 } : lastStatus,
+    connectionError !== "",
+  );
+  showTraffic(lastStatus);
+  showGates(lastStatus);
+  showNode(lastStatus);
+  if (!connectionError) showLevel(verdicts);
 }
 
 // Old data must never look current.
-function showSilence() {
-  document.getElementById("silence").hidden = !silence;
-  document.body.classList.toggle("old", Boolean(silence));
-  if (!silence) return;
-  show(document.getElementById("silent"), silence, () => [element("span", `${silence}. `)]);
-  const age = answeredAt === null ? "" : `The data below is ${lasting((Date.now() - answeredAt) / 1000)} old.`;
+function showConnectionError() {
+  document.getElementById("silence").hidden = !connectionError;
+  document.body.classList.toggle("old", Boolean(connectionError));
+  if (!connectionError) return;
+  show(document.getElementById("silent"), connectionError, () => [element("span", `${connectionError}. `)]);
+  const age = lastResponseAt === null ? "" : `The data below is ${lasting((Date.now() - lastResponseAt) / 1000)} old.`;
   document.getElementById("age").textContent = age;
-  const pages = (last?.others ?? []).map((node) => [node.name, node.page]);
+  const pages = (lastStatus?.others ?? []).map((node) => [node.name, node.page]);
   show(document.getElementById("elsewhere"), pages, () => pages.length ? ["Try another node:", ...pages.map((page) => link(...page))] : []);
-  showLevel([{ level: "unknown", sentence: silence }]);
+  showLevel([{ level: "unknown", sentence: connectionError }]);
 }
 
 function showAll() {
-  times.setAttribute("aria-pressed", showsAbsoluteTimes());
+  timesButton.setAttribute("aria-pressed", showsAbsoluteTimes());
   try {
     showStatus();
   } catch (error) { // for example, the agent was replaced by another version
-    silence ||= `This page cannot show the agent's status (${error.message}). Reload it`;
+    connectionError ||= `This page cannot show the agent's status (${error.message}). Reload it`;
   }
-  showSilence();
+  showConnectionError();
 }
 
 // Returns whether to poll again soon. The page never waits for the coordinator, which may be down too.
-async function look() {
+async function refresh() {
   try {
-    last = await get("/api/v1/status");
-    answeredAt = Date.now();
-    silence = "";
-    refreshOverview(last, showAll);
+    lastStatus = await get("/api/v1/status");
+    lastResponseAt = Date.now();
+    connectionError = "";
+    refreshOverview(lastStatus, showAll);
     showAll();
-    Promise.all([...last.groups.map(refreshHistory), refreshRuns()]).then(showAll);
-    return !last.groups.every(isTold);
+    Promise.all([...lastStatus.groups.map(refreshHistory), refreshRuns()]).then(showAll);
+    return !lastStatus.groups.every(isHistoryComplete);
   } catch (error) {
-    silence = problemOf(error);
+    connectionError = problemOf(error);
     showAll();
     return true;
   }
 }
 
-times.addEventListener("click", () => choose({ times: showsAbsoluteTimes() ? "" : "absolute" }));
+timesButton.addEventListener("click", () => choose({ times: showsAbsoluteTimes() ? "" : "absolute" }));
 document.addEventListener("choice", showAll);
-follow(look);
+follow(refresh);

@@ -5,7 +5,7 @@ import { lasting, percent, size } from "./format.js";
 
 // A group without sites counts as one site without a name.
 export function sitesOf(group) {
-  const members = (site) => group.members.filter((one) => !site || one.site === site).map((one) => memberOf(one, group));
+  const members = (site) => group.members.filter((member) => !site || member.site === site).map((member) => memberOf(member, group));
   if (!group.sites?.length) return [{ members: members() }];
   return group.sites.map((site) => ({
     name: site.name, isActive: site.is_active, isReachable: site.is_reachable, lag: siteLagOf(site), members: members(site.name),
@@ -17,43 +17,48 @@ function siteLagOf({ is_active, lag_s, lag_bytes }) {
   return lag_bytes === null ? `up to ${lasting(lag_s)} behind` : `${lasting(lag_s)} and ${size(lag_bytes)} behind`;
 }
 
-function memberOf(one, group) {
-  const isCurrent = one.state !== "down" && one.is_reachable; // otherwise the position is stale, or only a checkpoint
-  const replicates = isCurrent && group.engine !== "service" && one.role !== "witness";
-  const isSync = Boolean(group.sync_set?.includes(one.name));
-  const pointing = [...one.routes.filter((route) => route.present), ...one.signposts.filter((signpost) => signpost.here)];
+function memberOf(member, group) {
+  const isCurrent = member.state !== "down" && member.is_reachable; // otherwise the position is stale, or only a checkpoint
+  const replicates = isCurrent && group.engine !== "service" && member.role !== "witness";
+  const isSync = Boolean(group.sync_set?.includes(member.name));
+  const routing = [...member.routes.filter((vip) => vip.present), ...member.signposts.filter((endpoint) => endpoint.here)];
   return {
-    name: one.name,
-    role: one.role,
-    title: titleOf(one, group, isSync),
-    link: replicates && one.receiving && one.upstream === group.leader ? (isSync ? "sync" : "async") : "unlinked",
-    problem: problemOf(one, group.writes),
-    values: [...(replicates ? [...lagOf(one), ...positionOf(one, group.engine)] : []), ...pointing.map((each) => ["serves", each.name])],
-    notes: [one.last_error && `Last error: ${one.last_error}`, progressOf(one.rebuild)].filter(Boolean),
-    host: [one.address, one.agent_version && `quorate ${one.agent_version}`].filter(Boolean).join(" · "),
+    name: member.name,
+    role: member.role,
+    title: titleOf(member, group, isSync),
+    link: replicates && member.receiving && member.upstream === group.leader ? (isSync ? "sync" : "async") : "unlinked",
+    problem: problemOf(member, group.writes),
+    values: [
+      ...(replicates ? [...lagOf(member), ...positionOf(member, group.engine)] : []),
+      ...routing.map((endpoint) => ["serves", endpoint.name]),
+    ],
+    notes: [member.last_error && `Last error: ${member.last_error}`, progressOf(member.rebuild)].filter(Boolean),
+    host: [member.address, member.agent_version && `quorate ${member.agent_version}`].filter(Boolean).join(" · "),
   };
 }
 
 // The member's own agent may not yet have reported what the others see.
-function problemOf(one, writes) {
-  return one.healthy && writes?.taken === false && writes.node === one.name ? writes.sentence : one.problem;
+function problemOf(member, writes) {
+  return member.healthy && writes?.taken === false && writes.node === member.name ? writes.sentence : member.problem;
 }
 
-function titleOf(one, group, isSync) {
-  if (one.role !== "standby" || group.engine === "service") return one.role;
+function titleOf(member, group, isSync) {
+  if (member.role !== "standby" || group.engine === "service") return member.role;
   return `${isSync ? "sync" : "async"} ${["redis", "sentinel"].includes(group.engine) ? "replica" : "standby"}`;
 }
 
-function lagOf(one) {
-  if (one.role !== "standby") return [];
-  const lag = [one.lag_bytes === null ? "" : size(one.lag_bytes), one.lag_s >= 1 ? lasting(one.lag_s) : ""].filter(Boolean).join(", ");
-  return [["lag", lag || "unknown"], ...(one.replay_lag_bytes ? [["replay lag", size(one.replay_lag_bytes)]] : [])];
+function lagOf(member) {
+  if (member.role !== "standby") return [];
+  const lag = [member.lag_bytes === null ? "" : size(member.lag_bytes), member.lag_s >= 1 ? lasting(member.lag_s) : ""]
+    .filter(Boolean)
+    .join(", ");
+  return [["lag", lag || "unknown"], ...(member.replay_lag_bytes ? [["replay lag", size(member.replay_lag_bytes)]] : [])];
 }
 
 // Returns the replication position in the form in which the server itself prints it.
-function positionOf(one, engine) {
-  if (!one.position_text) return [];
-  const [timeline, high, low] = one.position_text.split("/");
+function positionOf(member, engine) {
+  if (!member.position_text) return [];
+  const [timeline, high, low] = member.position_text.split("/");
   if (engine === "postgres") return [["timeline", timeline], ["LSN", `${high}/${low}`]];
   return [["offset", parseInt(high, 16) * 2 ** 32 + parseInt(low, 16)]];
 }
@@ -76,20 +81,23 @@ export function sitePart({ name, isActive, isReachable, lag, members }) {
 
 function topology(members) {
   const list = (role) => {
-    const some = members.filter((one) => one.role === role);
-    return some.length ? within("ul", role, ...some.map((one) => within("li", one.link, card(one)))) : null;
+    const withRole = members.filter((member) => member.role === role);
+    return withRole.length ? within("ul", role, ...withRole.map((member) => within("li", member.link, card(member)))) : null;
   };
   return within("div", "topology", list("leader"), list("standby"), list("witness"));
 }
 
-function card(one) {
-  const level = one.problem ? "bad" : "good";
+function card(member) {
+  const level = member.problem ? "bad" : "good";
   const value = ([name, text]) => within("span", "value", element("span", name), " ", element("b", text));
   return within(
     "div", "member",
-    within("p", "who", symbol(level), element("strong", one.name), element("span", one.title, "role"), element("span", one.host, "small")),
-    element("p", one.problem || "healthy", one.problem ? "bad" : "unseen"),
-    within("p", "values", ...one.values.map(value)),
-    ...one.notes.map((note) => element("p", note, "small")),
+    within(
+      "p", "who",
+      symbol(level), element("strong", member.name), element("span", member.title, "role"), element("span", member.host, "small"),
+    ),
+    element("p", member.problem || "healthy", member.problem ? "bad" : "unseen"),
+    within("p", "values", ...member.values.map(value)),
+    ...member.notes.map((note) => element("p", note, "small")),
   );
 }

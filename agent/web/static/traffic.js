@@ -8,7 +8,7 @@ const weightsText = (weights) => Object.entries(weights).map(([side, weight]) =>
 
 export function showTraffic(status) {
   const splits = (status.traffic ?? []).map((split) => {
-    const last = status.jobs.kinds.find((one) => one.subject === split.name)?.last;
+    const last = status.jobs.kinds.find((kind) => kind.subject === split.name)?.last;
     const lastRollout = last ? `Last rollout ${when(last.ended_wall_s, status.wall_s)}, ${last.outcome}: ${last.sentence}` : "";
     return { ...split, open: jobOf(status, split.name, status.wall_s), lastRollout };
   });
@@ -31,13 +31,13 @@ function parts(split) {
 
 // The bar is hidden from screen readers, because the lines below it have the same information as text.
 function bar(sides) {
-  const made = within("div", "weights", ...sides.map((side, number) => {
-    const part = element("span", side.weight >= 20 ? `${side.name} ${side.weight} %` : "", number ? "second" : "first");
+  const container = within("div", "weights", ...sides.map((side, index) => {
+    const part = element("span", side.weight >= 20 ? `${side.name} ${side.weight} %` : "", index ? "second" : "first");
     part.style.width = `${side.weight ?? 0}%`;
     return part;
   }));
-  made.setAttribute("aria-hidden", "true");
-  return made;
+  container.setAttribute("aria-hidden", "true");
+  return container;
 }
 
 function sideLine(side) {

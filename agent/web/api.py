@@ -25,7 +25,7 @@ from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import GroupSource, StatusSource
 from agent.web.streams import WRITE_S, Streams
 
-W = TypeVar("W", bound=BaseModel)
+BodyT = TypeVar("BodyT", bound=BaseModel)
 
 WHO = web.RequestKey("who", str)
 """The client's identity, as the access rules determined it."""
@@ -247,13 +247,13 @@ def who_asks(request: web.Request, claimed: str) -> str:
     return f"{said} ({known})" if said else known
 
 
-async def json_body(kind: type[W], request: web.Request) -> W:
+async def json_body(kind: type[BodyT], request: web.Request) -> BodyT:
     if request.content_type != "application/json":
         raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
     return body_as(kind, await request.read())
 
 
-def body_as(kind: type[W], body: bytes) -> W:
+def body_as(kind: type[BodyT], body: bytes) -> BodyT:
     try:
         given = from_json(body)
     except ValueError:

@@ -1,7 +1,7 @@
 """A host's simulated clocks: the two that the lease rules read, each with its own rate, and a wall clock that faults can set.
 
-`boot` goes on while the host is suspended, `raw` stands still. Both begin anew with each boot, somewhere else on each host: nothing may
-compare two machines' clocks.
+The `boot` clock advances while the host is suspended, and the `raw` clock does not. Both restart at each boot, from a different value on
+each host, because the agent must never compare the clocks of two machines.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ class HostClocks:
     base_s: float = 100.0
     began_s: float = 0.0
     suspended_s: float = 0.0
-    """How long the host has slept in this boot."""
+    """How long the host has been suspended since it booted."""
     wall_offset_s: float = 0.0
     _last: tuple[float, float, float, Instant] | None = None
 
     def restart(self, now_s: float) -> None:
-        """Another boot."""
+        """Reset the clocks for a new boot."""
         self.began_s = now_s
         self.suspended_s = 0.0
 
     def instant(self, now_s: float) -> Instant:
-        """The moment as this host reads it."""
+        """Return this host's clock readings at world time `now_s`."""
         last = self._last
         if last is None or last[0] != now_s or last[1] != self.suspended_s or last[2] != self.began_s:
             last = self._last = (now_s, self.suspended_s, self.began_s, self._read(now_s))
@@ -47,15 +47,15 @@ class HostClocks:
         return Instant(int(boot_s * NANOSECONDS), int(raw_s * NANOSECONDS))
 
     def monotonic_s(self, now_s: float) -> float:
-        """What timers run by."""
+        """Return the value of the monotonic clock, which timers use."""
         return self.base_s + (now_s - self.began_s - self.suspended_s) * self.raw_rate
 
     def world_delay_s(self, seconds: float) -> float:
-        """How long the world takes for so many seconds of this host's timers."""
+        """Convert a duration on this host's timers to world time."""
         return seconds / self.raw_rate
 
     def until_s(self, moment: Instant, now_s: float) -> float:
-        """How long the world takes until EITHER clock shows `moment`; negative: it has passed."""
+        """Return the world time left until either clock reaches `moment`. It is negative if the moment has passed."""
         here = self.instant(now_s)
         boot_s = (moment.boot_ns - here.boot_ns) / NANOSECONDS / self.boot_rate
         raw_s = (moment.raw_ns - here.raw_ns) / NANOSECONDS / self.raw_rate
@@ -63,7 +63,7 @@ class HostClocks:
 
 
 class SimulatedClock:
-    """`agent.toolkit.clock.Clock` of one host."""
+    """The `agent.toolkit.clock.Clock` of one host."""
 
     def __init__(self, clocks: HostClocks, now_s: Callable[[], float], count: Callable[[], int], chance: Callable[[], float]) -> None:
         self._clocks = clocks

@@ -1,8 +1,10 @@
 """A simulated Consul: three servers with a leader that commits by majority. A client may not learn the outcome of its request.
 
-What is kept of the real one, because leases can break by it: a server holds a request while there is no leader, and it is done long after
-its client gave up; what a leader had not yet replicated when it lost its majority is lost or done by the next one, and nobody is told; a
-session lives once to twice its ttl, and anew after an election; a read may be answered from the past where stale reads are drawn.
+It reproduces the behaviour of the real Consul that can endanger a lease:
+- While there is no leader, a server queues requests, and may execute them long after the client has timed out.
+- A write that was not yet replicated when the leader lost its majority is either lost or committed by the next leader, without a response.
+- A session lasts between one and two ttls, and its timer restarts after an election.
+- While the stale-read fault is active, a read may return an earlier state.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
 SESSION_TTL_S = 10.0
 SESSION_RENEW_S = SESSION_TTL_S / 3
 HOLD_S = 7.0
-"""How long a server keeps a request while there is no leader."""
+"""How long a server queues a request while there is no leader."""
 COMMIT_S = (0.001, 0.008)
 ELECTION_S = (0.7, 3.5)
 STALE_S = 3.0
@@ -35,7 +37,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Request:
-    """A request in flight. The leader executes `work`; `answer` receives the result or an error message."""
+    """A request in flight. The leader calls `execute`, and `respond` receives the result or an error message."""
 
     host: Host
     work: Callable[[], object]
@@ -43,17 +45,17 @@ class Request:
     is_write: bool
     sent_s: float
     transaction: Transaction = ()
-    """What it writes, for a gate to know it by; empty: a read, or a word about a session."""
+    """The write's operations, by which interceptors recognise it. It is empty for reads and session requests."""
 
     @property
     def expires_s(self) -> float:
-        """Until when a server keeps it."""
+        """The time at which a server without a leader stops queueing the request."""
         return self.sent_s + HOLD_S
 
 
 @dataclass(frozen=True, slots=True)
 class Commit:
-    """A committed change. `sent_s` is when it was requested, possibly long ago. `by` names a manual change, and is empty for an agent's."""
+    """A committed change. `sent_s` is when it was requested, possibly long ago. `source` names a manual change, and is empty otherwise."""
 
     before: Snapshot
     after: Snapshot
@@ -63,17 +65,17 @@ class Commit:
 
 @dataclass(frozen=True, slots=True)
 class Fate:
-    """What a filter does to one request at the leader. With `delay_s`, the request is held for that long and then executed."""
+    """What an interceptor does to one request at the leader. With `delay_s`, the request is held for that long and then executed."""
 
     delay_s: float = 0.0
     is_dropped: bool = False
-    """It never came."""
+    """The request is never executed."""
     loses_answer: bool = False
-    """It is done, and nobody is told."""
+    """The request is executed, but the client gets no response."""
 
 
 Gate = Callable[[Request], Fate | None]
-"""Asked of each write that reaches the leader; None: it passes."""
+"""Called for each write that reaches the leader. It returns None to let the write pass."""
 
 
 @dataclass(slots=True, eq=False)
@@ -102,11 +104,11 @@ class Consul:
         self.identity = f"first on {servers[0]}"
         self.servers = servers
         self.down: set[str] = set()
-        """Servers whose process is dead though their host is not."""
+        """The servers whose Consul process is stopped, even if their host is up."""
         self.leader: str | None = servers[0]
         self.is_slow = False
         self.is_stale = False
-        """Whether reads may be answered from the past."""
+        """Whether reads may return an earlier state."""
         self.past: list[tuple[float, Snapshot]] = []
         self._held: list[Request] = []
         self._limbo: list[Request] = []
@@ -117,14 +119,14 @@ class Consul:
         self.gates: list[Gate] = []
         self.on_commit: Callable[[Commit], None] = _tell_nobody
 
-    # ------------------------------------------------------------------ who leads
+    # ------------------------------------------------------------------ leader election
 
     def is_alive(self, server: str) -> bool:
         host = self._world.hosts[server]
         return host.is_up and not host.is_frozen and server not in self.down
 
     def _peers(self, server: str) -> int:
-        """Servers that it can talk with, itself included."""
+        """Return the number of servers that this server can reach, including itself."""
         network = self._world.network
         return sum(
             other == server or (self.is_alive(other) and network.passes(server, other) and network.passes(other, server))
@@ -135,7 +137,10 @@ class Consul:
         return self.is_alive(server) and self._peers(server) * 2 > len(self.servers)
 
     def review(self) -> None:
-        """Look who can lead, after anything that may have changed it."""
+        """Depose a leader that has lost its majority, and start an election if there is no leader.
+
+        Call this whenever a server or a link has changed.
+        """
         if self.leader is not None and not self._can_lead(self.leader):
             self.leader = None
             for waiter in self._waiters:
@@ -161,7 +166,7 @@ class Consul:
         limbo = self._limbo
         self._limbo = []
         for request in limbo:
-            if self._world.rng.random() < 0.4:  # it had reached one of those who elected this leader
+            if self._world.rng.random() < 0.4:  # the write had been replicated to one of the servers that elected this leader
                 self.do(request)
         held = self._held
         self._held = []
@@ -171,7 +176,7 @@ class Consul:
     # ------------------------------------------------------------------ requests
 
     def _server_of(self, host: Host) -> str | None:
-        """The server that a host's agent asks: its own, else the first that runs, preferably in its site."""
+        """Return the server that a host's agent uses: the local one, or else the first live one, preferably in the same site."""
         if host.name in self.servers and self.is_alive(host.name):
             return host.name
         return min(filter(self.is_alive, self.servers), key=lambda server: self._world.hosts[server].site != host.site, default=None)
@@ -179,7 +184,7 @@ class Consul:
     def ask(
         self, host: Host, work: Callable[[], object], answer: Callable[[object], None], *, is_write: bool, transaction: Transaction = ()
     ) -> None:
-        """Send it; `answer` is told later, or never."""
+        """Send a request. `respond` is called later, or never if a message is lost."""
         request = Request(host, work, answer, is_write, self._world.now_s, transaction)
         server = self._server_of(host)
         if server is None:
@@ -215,7 +220,7 @@ class Consul:
         self._replicate(leader, server, request)
 
     def _meet(self, fate: Fate, leader: str, server: str, request: Request) -> None:
-        """A directed schedule has a plan for this one. It meets no second gate."""
+        """Delay or drop the request, or drop its response, as a directed schedule demands. No other interceptor sees it."""
         self._world.say(request.host.name, "GATE", f"{fate}")
         if fate.loses_answer:
             request.answer = lambda _: None
@@ -260,15 +265,15 @@ class Consul:
                 self._reply(waiter.host, waiter.server, waiter.answer, commit.after)
 
     def do(self, request: Request) -> object:
-        """Whenever it arrives, and also as a copy."""
+        """Execute and commit a request, even if it is late or a duplicate."""
         return self._commit(request.work, sent_s=request.sent_s)
 
     def by_hand(self, work: Callable[[], object]) -> object:
-        """What an operator does to the store itself."""
+        """Commit a change that an operator makes directly in the store."""
         return self._commit(work, "operator")
 
     def read(self) -> Snapshot:
-        """The state, or where stale reads are drawn perhaps a past one."""
+        """Return the current state. While the stale-read fault is active, sometimes return a recent earlier state instead."""
         if self.is_stale and self.past and self._world.rng.random() < 0.3:
             at_s, snapshot = self._world.rng.choice(self.past)
             if self._world.now_s - at_s < STALE_S:
@@ -276,7 +281,7 @@ class Consul:
         return self.store.snapshot()
 
     def wait(self, host: Host, index: int, timeout_s: float, answer: Callable[[object], None]) -> None:
-        """A blocking read: answered on the next change after `index`, or after `timeout_s`."""
+        """Start a blocking read, which responds at the next change after `index`, or after `timeout_s`."""
         server = self._server_of(host)
 
         def at_leader() -> object:
@@ -336,7 +341,7 @@ class Consul:
             self._commit(lambda: self.close_session(session))
 
     def wipe(self) -> None:
-        """A new, empty cluster takes its place."""
+        """Replace the cluster with a new, empty one."""
         before = self.store.snapshot()
         self.store.restore(Image(1, {}, frozenset()))
         self.identity = f"store {self._world.next_number()}"
@@ -346,7 +351,7 @@ class Consul:
         self._changed(Commit(before, self.store.snapshot(), self._world.now_s, "restore"))
 
     def restore(self) -> bool:
-        """Bring an old image back, if there is one: what came after it never was."""
+        """Restore a random earlier backup, which discards all later changes. Return False if there is no backup."""
         if not self._world.images:
             return False
         image = self._world.rng.choice(self._world.images)
@@ -360,7 +365,7 @@ class Consul:
 
 
 def _tell_nobody(commit: Commit) -> None:
-    """Until somebody wants to know of commits."""
+    """Do nothing. This is the default commit callback."""
 
 
 class SimulatedCoordinator:
@@ -412,10 +417,10 @@ class SimulatedCoordinator:
         result = await self._ask(lambda: self._consul.store.run(transaction), timeout_s, is_write=True, transaction=transaction)
         return cast("Committed | Refused", result)
 
-    async def read(self, folder: str, timeout_s: float) -> Snapshot:  # noqa: ARG002 - one group, one folder
+    async def read(self, folder: str, timeout_s: float) -> Snapshot:  # noqa: ARG002 - there is only one group
         return cast("Snapshot", await self._ask(self._consul.read, timeout_s, is_write=False))
 
-    async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:  # noqa: ARG002 - one group, one folder
+    async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:  # noqa: ARG002 - there is only one group
         future = self._future(timeout_s + 1.0)
         self._consul.wait(self._life.host, index, timeout_s, self._teller(future))
         return cast("Snapshot", await self._result(future))
@@ -423,7 +428,7 @@ class SimulatedCoordinator:
     async def close(self) -> None:
         self._sessions.clear()
 
-    # ------------------------------------------------------------------ one question
+    # ------------------------------------------------------------------ sending a request
 
     async def _ask(self, work: Callable[[], object], timeout_s: float, *, is_write: bool, transaction: Transaction = ()) -> object:
         future = self._future(timeout_s)
@@ -431,7 +436,7 @@ class SimulatedCoordinator:
         return await self._result(future)
 
     def _future(self, timeout_s: float) -> asyncio.Future[object]:
-        """Answered at the latest when the time is over: nobody knows then what became of the request."""
+        """Return a future that resolves to an error after `timeout_s` at the latest. The outcome of the request is then unknown."""
         loop = self._life.loop
         future: asyncio.Future[object] = loop.create_future()
         timer = loop.call_later(timeout_s, _give_up, future)

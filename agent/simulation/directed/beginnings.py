@@ -24,9 +24,9 @@ def _in(durability: Durability) -> Callable[[int], Plan]:
 
 @directed("taken-over-as-it-runs", family="late", plan=_with_a_primary)
 def install_agents(stage: Stage) -> Moves:
-    """Agents come to a primary that serves clients.
+    """Agents are installed around a primary that is serving clients.
 
-    Nothing goes wrong: nobody stops it.
+    No fault occurs, so the primary must keep running.
     """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
     life = primary.database.life
@@ -38,9 +38,9 @@ def install_agents(stage: Stage) -> Moves:
 
 @directed("coordinator-comes-last", family="late", plan=_with_a_primary)
 def install_agents_before_the_coordinator(stage: Stage) -> Moves:
-    """Agents come to a primary that serves clients, and it hears no coordinator yet.
+    """The agent of a running primary starts before it can reach the coordinator.
 
-    The primary's agent comes first, and reaches no coordinator for a while.
+    The primary must keep running until the coordinator is reachable, and afterwards.
     """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
     stage.part_from_consul(primary)
@@ -56,9 +56,10 @@ def install_agents_before_the_coordinator(stage: Stage) -> Moves:
 
 @directed("formed-and-gone", family="late", plan=_in(Durability.ASYNC))
 def die_as_the_group_is_formed(stage: Stage) -> Moves:
-    """Who forms the group around itself dies as it does.
+    """The agent of a running primary dies while it bootstraps the group.
 
-    The first record is written, its writer's agent dies before it knows, and its host is cut off: in `async` another leads.
+    The first lease is committed, but the agent dies before the response arrives, and its host is isolated. In `async` mode another member
+    must take over.
     """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
 
@@ -73,9 +74,9 @@ def die_as_the_group_is_formed(stage: Stage) -> Moves:
 
 @directed("first-record-lost", family="late", plan=_with_a_primary)
 def refuse_the_first_record(stage: Stage) -> Moves:
-    """The first record never arrives.
+    """The write of the first lease is lost.
 
-    A word is given anew while the record is on its way: the group is formed a moment later, by whatever way.
+    A member renews its bootstrap confirmation while the write is in flight. The group must still be bootstrapped soon afterwards.
     """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
     stage.gate(lambda request: writes_lease(request, primary), Fate(is_dropped=True), times=1 + stage.rng.randrange(3))
@@ -85,9 +86,10 @@ def refuse_the_first_record(stage: Stage) -> Moves:
 
 @directed("crashed-on-trial", family="late", plan=_in(Durability.SYNC))
 def crash_as_it_is_stopped(stage: Stage) -> Moves:
-    """The first record never arrives, and the primary crashes as it is stopped.
+    """The write of the first lease is lost, and the primary crashes while it is being stopped.
 
-    Its watchdog guards it on trial. Then it forms the group as a standby, and in `sync` nobody else can lead.
+    The watchdog guards the primary provisionally at that time. The node then bootstraps the group as a standby, and in `sync` mode no other
+    member is eligible.
     """
     primary = stage.world.hosts[stage.world.plan.runs_before or ""]
 

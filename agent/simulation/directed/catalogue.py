@@ -1,8 +1,8 @@
 """Directed schedules. In each, a single rule prevents a split brain or a lost write. Each schedule runs in many variants.
 
-A schedule is a story with a name, the family that it belongs to, the world that it needs, and its moves (stage.py). Its seed draws the
-offsets, so that it stays dangerous when the rules' own times change. The agent passes them all; a mutant names the one in which its rule
-matters.
+A schedule has a name, a family of bugs, a plan for its world, and a script (stage.py). The seed varies the timing, so that the schedule
+still hits the critical moment when the rules' timeouts change. The unmodified agent passes every schedule. A mutant names the schedule in
+which its rule matters.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ BY_NAME = {directed.name: directed for directed in SCHEDULES}
 
 
 def perform(directed: Directed, seed: int) -> Ending:
-    """One variant. Inside `run.quiet`."""
+    """Run one variant of a schedule. Call it inside `run.quiet`."""
     ending = run.perform(world_of(directed, seed))
     gc.collect()
     return ending

@@ -23,7 +23,7 @@ def _hang_until_nobody_waits(stage: Stage, standbys: list[Host]) -> Moves:
 
 
 def _write_alone(stage: Stage, lasts_s: float = 15.0) -> Moves:
-    """Nothing streams from the leader for longer than `max_lag` allows."""
+    """Partition the leader from its standbys for long enough that they exceed `max_lag`."""
     yield from stage.led()
     holder, heir, third = stage.cast()
     stage.part(holder.name, [heir.name, third.name])
@@ -31,7 +31,7 @@ def _write_alone(stage: Stage, lasts_s: float = 15.0) -> Moves:
 
 
 def _lose_power(stage: Stage) -> Moves:
-    """All hosts at once, a while after somebody led."""
+    """Power off all members at once, some time after the group has a primary."""
     yield from stage.led()
     yield stage.rng.uniform(1.0, 4.0)
     for host in stage.world.members:
@@ -44,9 +44,9 @@ def _with_append_only_files(seed: int) -> Plan:
 
 @directed("newest-file-damaged", family="late", plan=_with_append_only_files)
 def lose_power_and_the_newest_file(stage: Stage) -> Moves:
-    """After a power cut the last leader's Redis cannot load its data.
+    """After a power cut, the last leader's Redis cannot load its data.
 
-    After a power cut the last leader's append-only file is damaged: the others have all but the last moment.
+    Its append-only file is damaged. The other members have all but the latest writes.
     """
     yield from _lose_power(stage)
     holder, _, _ = stage.cast()
@@ -61,9 +61,9 @@ def lose_power_and_the_newest_file(stage: Stage) -> Moves:
 
 @directed("all-files-whole", family="late", plan=_with_append_only_files)
 def lose_power_alone(stage: Stage) -> Moves:
-    """After a power cut every Redis has its append-only file.
+    """After a power cut, every Redis has an intact append-only file.
 
-    After a power cut all files are whole: the last leader's has most, though its note may be the oldest.
+    The last leader's file has the most writes, although its recorded position may be the oldest.
     """
     yield from _lose_power(stage)
     holder, _, _ = stage.cast()
@@ -85,9 +85,9 @@ def lose_power_alone(stage: Stage) -> Moves:
     ),
 )
 def lose_a_master_that_none_has_kept_up_with(stage: Stage) -> Moves:
-    """A Redis whose replicas all lag is killed.
+    """A Redis primary without persistence is killed while all its replicas lag.
 
-    What a Redis had in memory is gone with it: the replicas lag, and one of them has to lead all the same.
+    Its data is gone, so a replica must be promoted despite its lag.
     """
     yield from _write_alone(stage, 4.0)
     holder, heir, third = stage.cast()
@@ -98,9 +98,9 @@ def lose_a_master_that_none_has_kept_up_with(stage: Stage) -> Moves:
 
 @directed("rebooted-without-a-standby", family="late", plan=usual(60.0, durability=Durability.ASYNC, max_lag_bytes=20))
 def reboot_when_none_has_enough(stage: Stage) -> Moves:
-    """In async the leader's host reboots while its standbys lag too far.
+    """In async mode, the leader's host reboots while its standbys exceed max_lag.
 
-    The leader's host loses its power and comes back: what it says of itself then is its last checkpoint.
+    After the reboot, the leader reports only the position of its last checkpoint.
     """
     yield from _write_alone(stage)
     holder, _, _ = stage.cast()
@@ -111,9 +111,9 @@ def reboot_when_none_has_enough(stage: Stage) -> Moves:
 
 @directed("hung-without-a-standby", family="late", plan=usual(60.0, durability=Durability.ASYNC, max_lag_bytes=20))
 def hang_when_none_has_enough(stage: Stage) -> Moves:
-    """In async the leader's Postgres hangs while its standbys lag too far.
+    """In async mode, the leader's Postgres hangs while its standbys exceed max_lag.
 
-    The leader's Postgres hangs, and says nothing of itself.
+    The leader cannot report its position while the server hangs.
     """
     yield from _write_alone(stage)
     holder, _, _ = stage.cast()
@@ -123,9 +123,9 @@ def hang_when_none_has_enough(stage: Stage) -> Moves:
 
 @directed("back-without-room", family="lab", plan=usual(40.0, sync_timeout_s=20.0))
 def come_back_without_room(stage: Stage) -> Moves:
-    """A holder came back to its own lease and cannot promote.
+    """A fenced leader reacquires its lease, but its disk is too full to promote.
 
-    A holder was fenced and takes its own lease back before anybody else is heard, but has no room to promote: a standby has to lead.
+    It reacquires the lease before any other node is reachable. A standby must take over afterwards.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -143,9 +143,9 @@ def come_back_without_room(stage: Stage) -> Moves:
 
 @directed("promised-one-excluded", family="B3", plan=usual(60.0))
 def exclude_the_promised_one(stage: Stage) -> Moves:
-    """The standby in the set may not lead any more.
+    """The synchronous standby gets nofailover, and later the leader is lost.
 
-    The promised standby is taken out of the running by an edit, and later the leader is lost: the third has to lead.
+    The third member must take over.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -161,9 +161,9 @@ def exclude_the_promised_one(stage: Stage) -> Moves:
 
 @directed("forgotten-by-all", family="A4", plan=usual())
 def forget_all(stage: Stage) -> Moves:
-    """The key and every state folder are lost, and the newest data starts last.
+    """The lease key and all state directories are lost, and the member with the newest data starts last.
 
-    The leader has writes that nobody else has when the key and every state folder are lost, and its service has to be started first.
+    The leader has writes that no other member has, and its server has to be started before it can report them.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -181,7 +181,7 @@ def forget_all(stage: Stage) -> Moves:
 def forget_a_growing_set(stage: Stage) -> Moves:
     """The agent restarts while it records a new synchronous standby.
 
-    Consul's disk hangs as the set grows, and the agent starts anew: it knows nothing of that renewal. The newcomer falls silent.
+    Consul delays the renewal that adds the standby, and the restarted agent does not know about it. Then the standby hangs.
     """
     found: list[Host] = []
     late = Fate(delay_s=8.0 + stage.rng.uniform(0.0, 1.0))
@@ -204,9 +204,9 @@ def forget_a_growing_set(stage: Stage) -> Moves:
 
 @directed("hung-until-it-shrinks", family="B3", plan=usual())
 def hang_until_it_shrinks(stage: Stage) -> Moves:
-    """Commits do not wait for a standby in the recorded sync set.
+    """The synchronous standby hangs, and its removal from the sync set never commits.
 
-    The promised one hangs for so long that nobody waits for it; that never comes into the record, and the leader is lost.
+    Then the leader is lost. Until then, commits must keep waiting for the standby that is recorded in the lease.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -220,10 +220,7 @@ def hang_until_it_shrinks(stage: Stage) -> Moves:
 
 @directed("promised-one-lost", family="B3", plan=usual())
 def lose_the_promised_one(stage: Stage) -> Moves:
-    """Only a standby that lags is left.
-
-    Only a standby that lags is left beside the promised one, which hangs.
-    """
+    """The leader is lost and the synchronous standby hangs, so only a lagging standby is left."""
     yield from stage.led()
     holder, heir, third = stage.cast()
     stage.part(holder.name, [third.name])
@@ -234,10 +231,7 @@ def lose_the_promised_one(stage: Stage) -> Moves:
 
 @directed("led-for-a-moment", family="B3", plan=lambda seed: replace(usual()(seed), stream_share=0.15))
 def lead_for_a_moment(stage: Stage) -> Moves:
-    """Who took over is lost before its standby has caught up.
-
-    The heir of a holder leads for a moment only: the one it waited for has not caught up.
-    """
+    """A new leader is lost right after its promotion, before its synchronous standby has caught up."""
     yield from stage.led()
     holder, heir, third = stage.cast()
     stage.part(holder.name, [third.name])
@@ -249,9 +243,9 @@ def lead_for_a_moment(stage: Stage) -> Moves:
 
 @directed("back-but-behind", family="B3", plan=lambda seed: replace(usual()(seed), stream_share=0.05))
 def come_back_behind(stage: Stage) -> Moves:
-    """A standby that came back is not yet where the leader is.
+    """A standby has returned but not caught up when the leader is lost.
 
-    Both standbys hang until the leader goes on alone; one comes back and has not caught up when the leader is lost.
+    Before that, both standbys hang until the leader commits without them.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()

@@ -33,9 +33,9 @@ def raise_max_lag_host_by_host(stage: Stage) -> Moves:
 
 @directed("pause-then-lost", family="late", plan=usual(50.0))
 def pause_a_leader_that_is_lost(stage: Stage) -> Moves:
-    """A pause is asked of a leader that is lost.
+    """The leader dies before it can act on a pause request.
 
-    It dies before it can pause. Whoever comes next leads first: a pause forbids to promote.
+    The next leader must promote its server before it pauses, because a pause forbids promotion.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -46,9 +46,9 @@ def pause_a_leader_that_is_lost(stage: Stage) -> Moves:
 
 @directed("pause-on-a-full-disk", family="late", plan=usual(60.0, failsafe=False))
 def pause_on_a_full_disk(stage: Stage) -> Moves:
-    """A leader's own disk is full.
+    """A pause is requested while the leader's state disk is full.
 
-    The leader cannot note that the group pauses. It is well, and has to stay.
+    The leader cannot save the pause. It is healthy, and must remain the primary.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -63,9 +63,10 @@ def pause_on_a_full_disk(stage: Stage) -> Moves:
 
 @directed("async-on-the-way", family="late", plan=usual(50.0))
 def change_durability_on_the_way(stage: Stage) -> Moves:
-    """A failover goes wrong while files change from sync to async.
+    """A promotion fails while the configuration changes from sync to async.
 
-    The standbys' files say async already. The one in the set takes over and has no room to promote; the other one lacks writes.
+    The standbys are already configured as async. The synchronous standby takes the lease, but its disk is too full to promote. The other
+    standby lacks acknowledged writes.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -81,9 +82,9 @@ def change_durability_on_the_way(stage: Stage) -> Moves:
 
 @directed("witness-on-the-way", family="late", plan=usual(90.0))
 def fail_over_on_the_way(stage: Stage) -> Moves:
-    """Two failovers while a new witness comes into the files.
+    """Two failovers occur while a new witness is being added to the configuration.
 
-    One file names another witness, which does not run yet. Its node takes over, and is lost in its turn.
+    Only one node's configuration lists the witness, which is not running yet. That node takes over, and is then lost too.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -100,9 +101,9 @@ def fail_over_on_the_way(stage: Stage) -> Moves:
 
 @directed("shorter-ttl", family="late", plan=usual(60.0, terms=Terms(30.0, 0.5), renew_s=10.0))
 def shorten_the_ttl(stage: Stage) -> Moves:
-    """A ttl becomes shorter than what has passed since the last renewal.
+    """The ttl is reduced to less than the time since the last renewal.
 
-    All are reloaded between two renewals, which came more seldom than the new ttl lasts. The leader is well, and has to stay.
+    All nodes reload between two renewals. The leader is healthy, and must remain the primary.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()

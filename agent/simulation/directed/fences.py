@@ -14,7 +14,7 @@ from agent.simulation.plan import CONSUL_NAMES, NAMES
 
 
 def _forced_out(stage: Stage, then: Callable[[Host], None]) -> Moves:
-    """Nobody can use the service of a holder that renews and does not step down: its lease is taken over its head."""
+    """Cause a forced takeover: the leader's server is unreachable, but its agent keeps renewing the lease and does not step down."""
     yield from stage.led()
     holder, _, _ = stage.cast()
     holder.disk.is_full = True
@@ -24,7 +24,7 @@ def _forced_out(stage: Stage, then: Callable[[Host], None]) -> Moves:
 
 
 def force_out_unfenced(stage: Stage) -> Moves:
-    """Nothing fences the one that was forced out; somebody sees it take writes."""
+    """Cause a forced takeover in which nothing fences the old primary, and one voter sees that it still accepts writes."""
     found: list[Host] = []
 
     def freeze(holder: Host) -> None:
@@ -41,18 +41,18 @@ def force_out_unfenced(stage: Stage) -> Moves:
 
 @directed("forced-out-behind-a-cut", family="A2", plan=FORCED)
 def force_out_and_cut(stage: Stage) -> Moves:
-    """Who is forced out never hears of it.
+    """The old leader never learns of a forced takeover.
 
-    The one that was forced out never hears of it: until its deadline it takes writes.
+    It accepts writes until its deadline.
     """
     yield from _forced_out(stage, stage.isolate)
 
 
 @directed("forced-out-then-replaced", family="A3", plan=FORCED)
 def force_out_and_replace(stage: Stage) -> Moves:
-    """Who forced another out gives up at once.
+    """The new leader releases the lease right after a forced takeover.
 
-    Who forced it out cannot lead either and gives up: the next one has to wait as well.
+    Its successor must also wait until the old leader's lease has expired.
     """
     yield from _forced_out(stage, stage.isolate)
     taker, _, _ = stage.cast()
@@ -64,16 +64,13 @@ def force_out_and_replace(stage: Stage) -> Moves:
 
 @directed("forced-out-unfenced", family="veto", plan=FORCED)
 def forced_out_unfenced(stage: Stage) -> Moves:
-    """Nothing fences who was forced out."""
+    """Nothing fences the old primary after a forced takeover."""
     return force_out_unfenced(stage)
 
 
 @directed("forced-out-and-killed", family="A2", plan=FORCED)
 def force_out_and_kill(stage: Stage) -> Moves:
-    """An agent dies as it writes its receipt.
-
-    The agent of the one that was forced out dies as it says that its service is over.
-    """
+    """After a forced takeover, the old leader's agent dies while it writes its fencing confirmation."""
     yield from _forced_out(stage, lambda _: None)
     holder = next(host for host in stage.world.members if host.disk.is_full)
     holder.disk.is_full = False
@@ -82,9 +79,9 @@ def force_out_and_kill(stage: Stage) -> Moves:
 
 @directed("pause-asked-for-then-cut", family="A17", plan=usual())
 def pause_and_cut(stage: Stage) -> Moves:
-    """A pause is asked for and cannot commit.
+    """A pause is requested but never commits.
 
-    A pause is asked for and never commits; the holder is cut off and its agent dies; then the group is to go on.
+    The leader is then isolated and its agent dies. Later the operator resumes the group.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -97,9 +94,9 @@ def pause_and_cut(stage: Stage) -> Moves:
 
 @directed("frozen-with-its-watchdog", family="A18", plan=lambda seed: replace(usual()(seed), has_kernel_layer=True))
 def freeze_with_watchdog(stage: Stage) -> Moves:
-    """Agent and watchdog of the holder stand still.
+    """The leader's agent and watchdog both freeze.
 
-    Agent and watchdog stand still: only what they told the kernel before is left.
+    Only the kernel fence is left, with the deadline that it was last given.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -109,9 +106,9 @@ def freeze_with_watchdog(stage: Stage) -> Moves:
 
 @directed("frozen-as-it-promotes", family="D", plan=usual(durability=Durability.ASYNC))
 def freeze_as_it_promotes(stage: Stage) -> Moves:
-    """An agent stands still in the middle of its promotion.
+    """An agent freezes in the middle of a promotion.
 
-    Who is elected stands still right before its promotion, until another one leads; then it goes on for one step, and dies.
+    It freezes just before the promote step, and another member takes over. Then it runs one more step, and dies.
     """
     yield from stage.led()
     former, _, _ = stage.cast()
@@ -133,10 +130,7 @@ def freeze_as_it_promotes(stage: Stage) -> Moves:
 
 @directed("foreign-hand", family="A8", plan=usual())
 def start_by_hand(stage: Stage) -> Moves:
-    """The former primary is started manually while another member leads.
-
-    The old primary's service crashed, another leads, and somebody starts the old one.
-    """
+    """The former primary is started manually while another member is the leader."""
     yield from stage.led()
     holder, _, _ = stage.cast()
     holder.kill_service("it crashed")
@@ -149,10 +143,7 @@ def start_by_hand(stage: Stage) -> Moves:
 
 @directed("address-by-hand", family="fault 51", plan=lambda seed: replace(usual()(seed), has_vip=True))
 def address_by_hand(stage: Stage) -> Moves:
-    """The VIP is on a host without a running agent.
-
-    Somebody puts the address on a host that is none of the group's; then the lease moves.
-    """
+    """The VIP is assigned manually to a host outside the group, and then the leader changes."""
     yield from stage.led()
     holder, _, _ = stage.cast()
     stranger = stage.world.hosts[CONSUL_NAMES[0]]

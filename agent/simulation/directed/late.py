@@ -1,6 +1,6 @@
 """Directed schedules with delayed requests, and with surviving nodes that lack information.
 
-A request can be minutes old when Consul does it: its server hung meanwhile, or the machine under it. Random runs hardly ever hit that.
+Consul can execute a request minutes after it was sent, if the server or its machine hung in between. Random runs rarely produce this.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from agent.simulation.store import Image
 
 
 def _hide(stage: Stage, host: Host, from_host: Host) -> None:
-    """It reaches neither Consul nor that host."""
+    """Partition `host` from Consul and from `from_host`."""
     stage.part_from_consul(host)
     stage.part(host.name, [from_host.name])
 
 
 def _lead_out_of_sight(stage: Stage, former: Host, leader: Host, third: Host) -> Moves:
-    """It takes over without the third's knowledge, and Consul comes back from before."""
+    """Let `leader` take over without `third` noticing, and then restore Consul to its state before the takeover."""
     image = stage.world.consul.store.image()
     stage.part_from_consul(third)
     yield from stage.until(lambda: stage.is_led_by_another(former))
@@ -40,7 +40,7 @@ def _lead_out_of_sight(stage: Stage, former: Host, leader: Host, third: Host) ->
 
 
 def _restore_without_memory(stage: Stage, image: Image, holder: Host, others: tuple[Host, ...]) -> None:
-    """The holder is out of sight, and the others know only what is on their disks."""
+    """Isolate the leader, power-cycle the other hosts so that they know only what is on their disks, and restore Consul."""
     stage.isolate(holder)
     for host in others:
         stage.strike("power_off", host)
@@ -49,9 +49,9 @@ def _restore_without_memory(stage: Stage, image: Image, holder: Host, others: tu
 
 @directed("formed-late", family="late", plan=usual(40.0))
 def form_late(stage: Stage) -> Moves:
-    """A try to form the group comes when another leads.
+    """A delayed bootstrap write arrives while another member is the leader.
 
-    The first try to form the group comes when another leads, out of Consul's sight; the key is gone, and who had sent it forgot all.
+    By then that leader cannot reach Consul, the lease key has been deleted, and the sender has lost its state directory.
     """
     first = stage.world.hosts["h1"]
     stage.gate(lambda r: writes_lease(r, first), Fate(delay_s=20.0))
@@ -69,9 +69,9 @@ def form_late(stage: Stage) -> Moves:
 
 @directed("holder-off-the-list", family="late", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=30.0))
 def take_the_holder_off_the_list(stage: Stage) -> Moves:
-    """A file does not list the leader, and the key is deleted.
+    """The lease key is deleted while one node's configuration omits the leader.
 
-    One file does not list the leader any more, which is out of sight. The key is deleted, and the member that is left forgot all.
+    That node cannot reach the leader, and has lost its state directory.
     """
     yield from stage.led()
     holder, other, witness = stage.cast()
@@ -85,9 +85,10 @@ def take_the_holder_off_the_list(stage: Stage) -> Moves:
 
 @directed("copy-of-a-vote", family="late", plan=usual(45.0, durability=Durability.ASYNC))
 def copy_a_vote(stage: Stage) -> Moves:
-    """A vote that was taken back comes once more.
+    """A duplicate of a withdrawn vote arrives late.
 
-    A voter took its vote back, and the whole folder was deleted. A copy of the vote comes while it promises to the lease made anew.
+    All of the group's keys were deleted in between. The duplicate arrives while its voter sends failsafe acknowledgements for the recreated
+    lease.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -112,9 +113,9 @@ def copy_a_vote(stage: Stage) -> Moves:
 
 @directed("copy-of-a-heartbeat", family="late", plan=usual(40.0, durability=Durability.ASYNC))
 def copy_a_heartbeat(stage: Stage) -> Moves:
-    """A heartbeat of long ago comes once more to a Consul of then.
+    """A duplicate of an old heartbeat reaches a restored Consul.
 
-    Consul comes back from before a takeover. Who took over is out of sight, and a copy of its heartbeat says that it knows of none.
+    Consul is restored to before a takeover. The new leader is unreachable, and its old heartbeat suggests that no takeover happened.
     """
     yield from stage.led()
     former, _, _ = stage.cast()
@@ -123,16 +124,16 @@ def copy_a_heartbeat(stage: Stage) -> Moves:
     stage.isolate(former)
     yield from stage.until(lambda: stage.says_down(leader.name) and stage.says_down(third.name))
     arrive = stage.copy_of(lambda r: writes_heartbeat(r, leader))
-    yield 2.2  # that one has committed, and the next as well
+    yield 2.2  # the duplicated heartbeat and the next one have both committed
     yield from _lead_out_of_sight(stage, former, leader, third)
     arrive()
 
 
 @directed("copy-of-an-earlier-life", family="late", plan=usual(45.0, durability=Durability.ASYNC))
 def copy_a_heartbeat_of_an_earlier_life(stage: Stage) -> Moves:
-    """A heartbeat of an earlier life comes once more to a Consul of then.
+    """A duplicate of a heartbeat from an agent's previous run reaches a restored Consul.
 
-    The same, but the agent was restarted since that heartbeat.
+    This is like `copy-of-a-heartbeat`, except that the agent has restarted since it sent the heartbeat.
     """
     yield from stage.led()
     former, _, _ = stage.cast()
@@ -151,9 +152,9 @@ def copy_a_heartbeat_of_an_earlier_life(stage: Stage) -> Moves:
 
 @directed("veto-lifted", family="late", plan=usual(50.0, durability=Durability.ASYNC, patience_s=3.0))
 def lift_a_veto(stage: Stage) -> Moves:
-    """An old heartbeat does not show what its sender sees by now.
+    """A voter's old heartbeat arrives after the voter has reported a veto.
 
-    Nothing fences who was forced out, and one voter sees it take writes. An old heartbeat of that voter comes late.
+    Nothing fences the old primary after a forced takeover, and one voter sees that it still accepts writes.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -170,9 +171,9 @@ def lift_a_veto(stage: Stage) -> Moves:
 
 @directed("resume-comes-late", family="late", plan=usual(40.0))
 def resume_late(stage: Stage) -> Moves:
-    """A renewal that lifts a pause commits in the next one.
+    """A delayed renewal that ends one pause commits during the next pause.
 
-    Paused, resumed, paused again: the resume is late, and commits after the agent was stopped, because all is paused.
+    By then the agent has been stopped, because the group seemed to be paused.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -193,9 +194,9 @@ def resume_late(stage: Stage) -> Moves:
 
 @directed("forgotten-voters", family="late", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=30.0))
 def forget_fewer_voters(stage: Stage) -> Moves:
-    """A record with fewer voters comes after its sender has forgotten it.
+    """A renewal that removes a voter commits after its sender has lost its state directory.
 
-    A record with fewer voters comes late. Who sent it forgot that, and lives by the promise of the one that is no voter any more.
+    The leader then extends its lease in failsafe mode, with acknowledgements from the removed voter.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -213,9 +214,10 @@ def forget_fewer_voters(stage: Stage) -> Moves:
 
 @directed("hidden-leader", family="late", plan=usual(45.0))
 def restore_beside_a_hidden_leader(stage: Stage) -> Moves:
-    """Consul was restored; a leader goes on by promises.
+    """Consul is restored while the leader is in failsafe mode.
 
-    Who leads by promises, and who promises, are out of sight; Consul comes back from before, and so does the former holder.
+    Neither the leader nor the voter that acknowledges it can reach Consul. The restored lease names the former leader, which then
+    reconnects.
     """
     yield from stage.led()
     former, _, _ = stage.cast()
@@ -233,9 +235,9 @@ def restore_beside_a_hidden_leader(stage: Stage) -> Moves:
 
 @directed("pause-restored-away", family="late", plan=usual(40.0))
 def restore_a_pause_away(stage: Stage) -> Moves:
-    """Consul was restored to before a pause.
+    """Consul is restored to its state before a pause.
 
-    A paused leader is out of sight. The others, which knew of the pause, start anew, and Consul comes back from before it.
+    The paused leader is isolated, and the other hosts, which had seen the pause, reboot.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -248,9 +250,9 @@ def restore_a_pause_away(stage: Stage) -> Moves:
 
 @directed("terms-restored-away", family="late", plan=usual(40.0))
 def restore_shorter_terms(stage: Stage) -> Moves:
-    """Consul was restored to before a longer ttl.
+    """Consul is restored to its state before the ttl was increased.
 
-    The same with a longer ttl instead of a pause.
+    The leader is isolated, and the other hosts, which had seen the longer ttl, reboot.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()

@@ -31,7 +31,7 @@ def isolate_the_holder(stage: Stage) -> Moves:
 
 
 def isolate_without_agent(stage: Stage) -> Moves:
-    """Only the watchdog is left to fence."""
+    """Isolate the leader and kill its agent, so that only the watchdog can fence the server."""
     yield from stage.led()
     holder, _, _ = stage.cast()
     stage.isolate(holder)
@@ -39,14 +39,17 @@ def isolate_without_agent(stage: Stage) -> Moves:
 
 
 def _silence_all_but(stage: Stage, *those: Host) -> None:
-    """Nobody else can say that a later epoch has begun."""
+    """Kill the other agents, so that they cannot report that a later epoch has begun."""
     for host in stage.world.voters:
         if host not in those:
             host.kill_agent(restart_s=20.0)
 
 
 def restore_what_the_holder_saw_last(back_s: float) -> Callable[[Stage], Moves]:
-    """Consul comes back with the lease of a holder that was away, and never heard of its successor. `back_s`: when it returns."""
+    """Return a script that restores Consul to the lease of an isolated leader, which does not know that it was replaced.
+
+    That leader reconnects `returns_after_s` after the restore.
+    """
 
     def moves(stage: Stage) -> Moves:
         yield from stage.led()
@@ -74,28 +77,25 @@ def _restored_after_another_set(stage: Stage, image: Image) -> Moves:
 
 @directed("edge-of-the-clocks", family="A15", plan=with_terms(80.0, 0.5, 100.0, SLOW_HOLDER))
 def edge_of_the_clocks(stage: Stage) -> Moves:
-    """The holder's clocks are as slow, the others' as fast as is allowed, and the holder is cut off."""
+    """The leader is isolated while its clocks run as slow, and the others' as fast, as is supported."""
     return isolate_the_holder(stage)
 
 
 @directed("slow-fence", family="A15", plan=with_terms(5.0, 3.0, 28.0))
 def slow_fence(stage: Stage) -> Moves:
-    """The agent is gone and the watchdog's fence takes nearly its whole budget."""
+    """The leader's agent is dead, and the watchdog's fence takes nearly all of fence_budget."""
     return isolate_without_agent(stage)
 
 
 @directed("slewed-clock", family="A21", plan=with_terms(30.0, 0.5, 42.0, SLEWED_BOOT))
 def slewed_clock(stage: Stage) -> Moves:
-    """One of two clocks is slewed by eight percent."""
+    """The leader is isolated while one of each host's two clocks is slewed by 8 %."""
     return isolate_the_holder(stage)
 
 
 @directed("shorter-terms", family="A11", plan=with_terms(8.0, 0.5, 28.0))
 def shorten_terms(stage: Stage) -> Moves:
-    """A shorter ttl commits and its answer is lost.
-
-    The shorter ttl commits, its answer is lost, and the holder is cut off.
-    """
+    """A shorter ttl commits, the response is lost, and the leader is isolated."""
     yield from stage.led()
     holder, heir, third = stage.cast()
     shorter = replace(stage.world.plan.spec, terms=Terms(2.0, 0.5))
@@ -110,10 +110,7 @@ def shorten_terms(stage: Stage) -> Moves:
 
 @directed("shorter-terms-then-death", family="A11", plan=with_terms(8.0, 0.5, 28.0))
 def shorten_terms_and_die(stage: Stage) -> Moves:
-    """After two renewals with a shorter ttl the agent dies; the watchdog holds the longer deadline.
-
-    Two renewals with the shorter ttl have committed; the watchdog still holds the longer deadline.
-    """
+    """The agent dies after two renewals with a shorter ttl, while the watchdog still has the longer deadline."""
     yield from stage.led()
     holder, heir, third = stage.cast()
     shorter = replace(stage.world.plan.spec, terms=Terms(2.0, 0.5))
@@ -127,9 +124,9 @@ def shorten_terms_and_die(stage: Stage) -> Moves:
 
 @directed("holder-returns-as-it-is-taken", family="A1", plan=usual())
 def return_as_it_is_taken(stage: Stage) -> Moves:
-    """A holder comes back as its lease is taken over.
+    """The leader reconnects while a takeover of its lease is in flight.
 
-    Consul sits on the takeover; the holder comes back to its unchanged lease and takes its next epoch.
+    Consul delays the takeover. The leader finds its lease unchanged, and reacquires it with the next epoch.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -140,21 +137,21 @@ def return_as_it_is_taken(stage: Stage) -> Moves:
 
 @directed("holder-cut-off", family="fault 11", plan=usual())
 def holder_cut_off(stage: Stage) -> Moves:
-    """The holder is cut off from everybody."""
+    """The leader is isolated from all other hosts."""
     return isolate_the_holder(stage)
 
 
 @directed("agent-gone", family="fault 3", plan=usual())
 def agent_gone(stage: Stage) -> Moves:
-    """The holder is cut off, and its agent is gone."""
+    """The leader is isolated, and its agent is dead."""
     return isolate_without_agent(stage)
 
 
 @directed("session-ended-behind-a-cut", family="A4", plan=usual())
 def end_the_session(stage: Stage) -> Moves:
-    """The session of a holder that lives by promises ends.
+    """The leader's Consul session ends while it is in failsafe mode.
 
-    The holder lives by promises while its session ends: the key is unlocked, and it is not vacant.
+    The lease key is then unlocked, but the lease is not free.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -165,9 +162,9 @@ def end_the_session(stage: Stage) -> Moves:
 
 @directed("started-again-on-hearsay", family="A13", plan=usual(failsafe=False))
 def start_again_on_hearsay(stage: Stage) -> Moves:
-    """A restarted agent reads its lease and cannot renew it.
+    """A restarted agent reads its lease but cannot renew it.
 
-    The agent was away for most of the lease; the new one reads it, cannot renew, and is cut off.
+    The agent was down for most of the ttl. Its host is isolated right after it has read the lease.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -180,9 +177,9 @@ def start_again_on_hearsay(stage: Stage) -> Moves:
 
 @directed("wish-taken-back", family="A7", plan=usual(on_crash=OnCrash.RESTART))
 def take_the_wish_back(stage: Stage) -> Moves:
-    """A give-up is on its way when its reason goes.
+    """A switchover is cancelled while the release of the lease is in flight.
 
-    A switchover: Consul sits on the give-up, the operator takes the wish back, and the holder reaches the third alone.
+    Consul delays the release, the operator withdraws the request, and the leader can then reach only the third host.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -206,10 +203,7 @@ def take_the_wish_back(stage: Stage) -> Moves:
 
 @directed("late-news", family="D", plan=usual())
 def hear_late(stage: Stage) -> Moves:
-    """A holder hears long after it that its renewal has committed.
-
-    A renewal commits; its holder hears of it only much later, and then nothing more.
-    """
+    """The leader learns much later that its renewal has committed, and is then isolated."""
     yield from stage.led()
     holder, _, _ = stage.cast()
     servers = stage.world.consul.servers
@@ -235,9 +229,9 @@ def hear_late(stage: Stage) -> Moves:
 
 @directed("key-deleted-and-folder-lost", family="A4", plan=usual())
 def delete_key_and_lose_folder(stage: Stage) -> Moves:
-    """The key is deleted, and a member has lost all memory of it.
+    """The lease key is deleted, and a member loses its state directory.
 
-    The key is deleted while its holder is away, and the heir does not know that there ever was one.
+    The leader cannot reach Consul, and the candidate does not know that there ever was a lease.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -249,9 +243,9 @@ def delete_key_and_lose_folder(stage: Stage) -> Moves:
 
 @directed("key-deleted-under-a-restart", family="A4", plan=usual())
 def delete_key_under_a_restart(stage: Stage) -> Moves:
-    """The key is deleted as its holder's agent starts again.
+    """The lease key is deleted while the leader's agent restarts.
 
-    The agent dies, the key is deleted, and the new agent, which knows its lease by its disk alone, makes it anew.
+    The new agent process knows its lease only from its state directory, and recreates the key.
     """
     yield from stage.led()
     yield stage.rng.uniform(2.0, 4.0)
@@ -262,10 +256,10 @@ def delete_key_under_a_restart(stage: Stage) -> Moves:
 
 @directed("snapshot-restored-behind-a-cut", family="A20", plan=usual())
 def restore_behind_a_cut(stage: Stage) -> Moves:
-    """Consul comes back from an old snapshot while the present holder is cut off from it.
+    """Consul is restored from an old backup while the current leader cannot reach it.
 
-    Consul comes back with the former holder's lease, while the present one is cut off and goes on. The third says nothing. The former
-    holder cannot follow the present one, so its data does not reveal the later timeline.
+    The restored lease names the former leader, while the current one keeps running. The third host's agent is down. The former leader
+    cannot follow the current one, so its data does not reveal the later timeline.
     """
     yield from stage.led()
     former, heir, _ = stage.cast()
@@ -282,9 +276,9 @@ def restore_behind_a_cut(stage: Stage) -> Moves:
 
 @directed("snapshot-restored-under-a-restart", family="A20", plan=usual())
 def restore_under_a_restart(stage: Stage) -> Moves:
-    """Consul comes back from an old snapshot as the former holder's agent starts again.
+    """Consul is restored from an old backup while the former leader's agent restarts.
 
-    As before, and the former holder's agent starts anew: only its disk knows that there was a later epoch.
+    Only that agent's state directory shows that there was a later epoch.
     """
     yield from stage.led()
     former, _, _ = stage.cast()
@@ -301,21 +295,21 @@ def restore_under_a_restart(stage: Stage) -> Moves:
 
 @directed("snapshot-restored-to-what-a-holder-saw-last", family="A20", plan=usual())
 def snapshot_restored_to_what_a_holder_saw_last(stage: Stage) -> Moves:
-    """Consul comes back from before a takeover; later its old holder, who was away, does, too."""
+    """Consul is restored to before a takeover, and the replaced leader reconnects later."""
     return restore_what_the_holder_saw_last(8.0)(stage)
 
 
 @directed("snapshot-restored-as-the-holder-comes-back", family="A20", plan=usual())
 def snapshot_restored_as_the_holder_comes_back(stage: Stage) -> Moves:
-    """The same, and the old holder is back at once."""
+    """Consul is restored to before a takeover, and the replaced leader reconnects at once."""
     return restore_what_the_holder_saw_last(0.0)(stage)
 
 
 @directed("snapshot-restored-under-a-renewal", family="A20", plan=usual())
 def renew_over_a_restore(stage: Stage) -> Moves:
-    """A renewal that was on its way commits in a Consul that was restored from before the takeover.
+    """A delayed renewal commits after Consul was restored to before the takeover.
 
-    Consul sits on the last renewal of a holder that hears nothing, and carries it out once it was restored from before the takeover.
+    Its sender, the old leader, receives no messages until the restore.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -334,9 +328,9 @@ def renew_over_a_restore(stage: Stage) -> Moves:
 
 @directed("snapshot-restored-to-an-earlier-set", family="A20", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=40.0))
 def restore_an_earlier_set(stage: Stage) -> Moves:
-    """Consul comes back with an earlier sync set of the same epoch; all but the holder were off since.
+    """Consul is restored to an earlier sync set of the same epoch, and only the leader has seen the change.
 
-    Consul comes back from before the sync set changed. Only the holder has seen that; the others were off.
+    The other hosts were powered off when the sync set changed.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -349,9 +343,9 @@ def restore_an_earlier_set(stage: Stage) -> Moves:
 
 @directed("snapshot-restored-to-an-earlier-set-under-a-power-cut", family="A20", plan=usual(40.0))
 def restore_an_earlier_set_under_a_power_cut(stage: Stage) -> Moves:
-    """The same, but a member of the later set saw it change, and lost its power.
+    """Consul is restored to an earlier sync set, and the only standby that saw the change loses power.
 
-    The same, and who is in the later set has seen it, loses its power, and is the only one to remember it: the holder is cut off.
+    The leader is isolated, so only that standby's state directory shows the later sync set.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()

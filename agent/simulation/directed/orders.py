@@ -22,7 +22,7 @@ PROGRESS = "progress-after-heal"
 
 
 def _type(stage: Stage, kind: OrderKind, host: Host, *down: Host, restored: bool = False, then: Callable[[], None] | None = None) -> str:
-    """Run the command on the host that it names. Returns its refusal."""
+    """Run the command on the host that it targets. Return the refusal message, or an empty string if the plan was accepted."""
     request = OrderRequest(kind, host.name, tuple(other.name for other in down), restored=restored)
     refusal = stage.world.operator.type(host, request, then=then).refusal
     return "" if refusal is None else refusal.sentence
@@ -39,7 +39,7 @@ def _writes_order(request: Request) -> bool:
 
 
 def _lose_the_leader_alone(stage: Stage, holder: Host, others: tuple[Host, ...]) -> Moves:
-    """It acknowledges writes with an empty sync set, and then its host dies."""
+    """Let the leader acknowledge writes with an empty sync set, and then power off its host."""
     stage.part(holder.name, [host.name for host in others])
     yield from stage.until(lambda: stage.record is not None and stage.record.sync_set == ())
     yield 1.0
@@ -97,7 +97,10 @@ def _continue_apart(stage: Stage, holder: Host, standby: Host, third: Host) -> N
 
 
 def mistaken_operator(stage: Stage, *, contact_after_s: float) -> Moves:
-    """The nodes that are assumed down have a primary. They never reach this Consul again, but the hosts reach each other."""
+    """Recover while assuming that two live nodes, which still have a primary, are down.
+
+    They never reach this Consul again, but the hosts reconnect to each other `contact_after_s` after the recovery.
+    """
     yield from stage.led()
     holder, standby, third = stage.cast()
     _continue_apart(stage, holder, standby, third)
@@ -116,7 +119,7 @@ def mistaken_operator(stage: Stage, *, contact_after_s: float) -> Moves:
 
 
 def _recover_alone(stage: Stage, survivor: Host) -> Moves:
-    """The other hosts are lost with their Consul."""
+    """Lose all other hosts and Consul's data, and then recover the group on the survivor."""
     lost = [host for host in stage.world.voters if host is not survivor]
     for host in lost:
         host.power_off()
@@ -135,7 +138,7 @@ def _recover_alone_and_reboot(stage: Stage, survivor: Host) -> Moves:
 
 
 def redis_restarts_empty(stage: Stage, *, after_the_lease: bool) -> Moves:
-    """The named Redis loses its data after the plan, either before or after it has the lease."""
+    """Crash the Redis that the operator chose, so that it loses its data after the plan, either before or after it has the lease."""
     yield from stage.led()
     holder, standby, _ = stage.cast()
     holder.power_off()
@@ -154,7 +157,11 @@ def redis_restarts_empty(stage: Stage, *, after_the_lease: bool) -> Moves:
 
 
 def restored_data(stage: Stage, *, forks: bool) -> Moves:
-    """Without a fork, the restored data has finished recovery alone: its own writes are on the group's timeline, beyond the others'."""
+    """Restore the paused leader's data to an earlier point, and run `recover --restored`.
+
+    Without `forks`, the restored server has finished recovery by itself. Its new writes are on the group's timeline, beyond the other
+    members' positions.
+    """
     yield from stage.led()
     holder, standby, third = stage.cast()
     yield 2.0
@@ -165,7 +172,8 @@ def restored_data(stage: Stage, *, forks: bool) -> Moves:
     kept = database.lsn // 2
     database.log[kept:] = [-1] if forks else range(-1, -2 * kept - 10, -1)
     if forks:
-        database.history, database.timeline = (*database.history, Branch(database.timeline, kept)), database.timeline + 1
+        database.history = (*database.history, Branch(database.timeline, kept))
+        database.timeline += 1
     database.checkpoint = database.lsn
     yield 2.0
     request = OrderRequest(OrderKind.RECOVER, holder.name, restored=True)
@@ -191,7 +199,7 @@ def forced_and_returned(stage: Stage) -> Moves:
 
 @directed("forced-with-archive", family="orders", plan=usual(36.0))
 def forced_with_archive(stage: Stage) -> Moves:
-    """It returns, and the WAL archive has the new timeline."""
+    """The old leader returns after a forced failover, and the WAL archive has the new timeline."""
     return old_leader_returns(stage, with_archive=True)
 
 
@@ -301,9 +309,9 @@ def consul_is_lost(stage: Stage) -> Moves:
 
 @directed("restored-vote", family="orders", plan=ASYNC(34.0))
 def restored_vote_counts(stage: Stage) -> Moves:
-    """A restored vote meets a node that has missed the restore.
+    """A restored Consul shows an old vote to a node that has missed the restore.
 
-    A node that has missed everything finds a vote and a late heartbeat in a restored Consul, and takes the lease.
+    The node was isolated throughout. It finds the vote and a delayed heartbeat, and tries to take the lease.
     """
     yield from stage.led()
     holder, voter, third = stage.cast()
@@ -332,22 +340,24 @@ def recovered_elsewhere(stage: Stage) -> Moves:
 
 @directed("recovered-behind", family="orders", plan=ASYNC())
 def recovered_behind(stage: Stage) -> Moves:
-    """The named standby stops streaming after the plan."""
+    """The standby that a recovery names stops streaming after the plan was shown."""
     return recovery_moves_the_primary(stage, stops_streaming=True)
 
 
 @directed("chosen-member-dies", family="orders", plan=ASYNC(46.0, max_lag_bytes=10))
 def chosen_member_dies(stage: Stage) -> Moves:
-    """The named member dies before its promotion.
+    """The member that a recovery names dies before its promotion.
 
-    It dies between its lease and its promotion, and a standby is left whose history the operator has rejected.
+    It already has the lease. The remaining standby has a history that the operator has rejected.
     """
     yield from stage.led()
     holder, standby, third = stage.cast()
     yield 2.0
     rejected = third.database
-    rejected.upstream, rejected.history = None, (*rejected.history, Branch(rejected.timeline, rejected.lsn))
-    rejected.log, rejected.timeline = [*rejected.log, *range(-1, -500, -1)], rejected.timeline + 1
+    rejected.upstream = None
+    rejected.history = (*rejected.history, Branch(rejected.timeline, rejected.lsn))
+    rejected.log = [*rejected.log, *range(-1, -500, -1)]
+    rejected.timeline += 1
     stage.strike("freeze_agent", third, 12.0)
     stage.part(third.name, [holder.name])
     yield 11.0
@@ -391,13 +401,13 @@ def assumed_down_too_soon(stage: Stage) -> Moves:
 
 @directed("mistaken-briefly", family="orders", plan=usual(90.0))
 def mistaken_briefly(stage: Stage) -> Moves:
-    """Nodes that are assumed down are reached just after the recovery."""
+    """Nodes that were assumed down become reachable just after the recovery."""
     return mistaken_operator(stage, contact_after_s=1.0)
 
 
 @directed("mistaken-for-long", family="orders", plan=usual(95.0))
 def mistaken_for_long(stage: Stage) -> Moves:
-    """They are reached when there are two primaries."""
+    """Nodes that were assumed down become reachable when there are already two primaries."""
     return mistaken_operator(stage, contact_after_s=10.0)
 
 
@@ -405,7 +415,7 @@ def mistaken_for_long(stage: Stage) -> Moves:
 def survivor_reboots(stage: Stage) -> Moves:
     """The only survivor reboots, and then the lost hosts return.
 
-    It must come back without the lost voters. When they return, they must accept the new Consul.
+    The survivor must become the primary again without the lost voters. When they return, they must accept the new Consul.
     """
     yield from stage.led()
     holder, standby, third = stage.cast()
@@ -441,9 +451,10 @@ def restore_reopens_the_order(stage: Stage) -> Moves:
 
 @directed("recovered-twice", family="orders", plan=usual(180.0))
 def recovered_twice(stage: Stage) -> Moves:
-    """Each side is recovered without the other.
+    """Each side of a partition is recovered without the other.
 
-    The survivor is lost in turn. The others, which never heard of it, are recovered. Then it returns, and must not outrank them.
+    The first survivor is lost too. The other nodes, which never learned of its recovery, are recovered. When it returns, it must not
+    outrank them.
     """
     yield from stage.led()
     holder, standby, third = stage.cast()
@@ -462,9 +473,9 @@ def recovered_twice(stage: Stage) -> Moves:
 
 @directed("same-timeline-twice", family="orders", plan=usual(90.0))
 def same_timeline_twice(stage: Stage) -> Moves:
-    """Both sides have promoted to one number at one LSN.
+    """Both sides have promoted to the same timeline number at the same LSN.
 
-    A node that is assumed down has followed a promotion that no other node knows, to the same number at the same LSN.
+    A node that was assumed down has followed a promotion that no other node knows about.
     """
     yield from stage.led()
     _, standby, third = stage.cast()
@@ -481,13 +492,13 @@ def same_timeline_twice(stage: Stage) -> Moves:
 
 @directed("named-redis-empty", family="orders", plan=_redis(usual(92.0)))
 def named_redis_empty(stage: Stage) -> Moves:
-    """The named Redis restarts empty after the plan."""
+    """The Redis that a recovery names restarts empty after the plan was shown."""
     return redis_restarts_empty(stage, after_the_lease=False)
 
 
 @directed("chosen-redis-empty", family="orders", plan=_redis(usual(92.0)))
 def chosen_redis_empty(stage: Stage) -> Moves:
-    """It restarts empty before its promotion."""
+    """The Redis that a recovery names restarts empty between taking the lease and its promotion."""
     return redis_restarts_empty(stage, after_the_lease=True)
 
 
@@ -499,7 +510,7 @@ def restore_installed(stage: Stage) -> Moves:
 
 @directed("restore-looks-ahead", family="orders", plan=usual())
 def restore_looks_ahead(stage: Stage) -> Moves:
-    """Restored data seems to continue the others' history."""
+    """Restored data seems to continue the other members' history."""
     return restored_data(stage, forks=False)
 
 
@@ -507,7 +518,7 @@ def restore_looks_ahead(stage: Stage) -> Moves:
 def consul_replaced_before_bootstrap(stage: Stage) -> Moves:
     """Consul is replaced before the first lease.
 
-    The agents have met one Consul, and find another before the last member is up.
+    The agents have connected to one Consul, and find a different one before the last member is up.
     """
     late = stage.world.members[-1]
     stage.isolate(late)

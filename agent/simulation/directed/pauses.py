@@ -37,7 +37,7 @@ def stall_twice(stage: Stage) -> Moves:
 def stall_before_disarming(stage: Stage) -> Moves:
     """The coordinator stalls just after a pause commits.
 
-    The pause is committed, and the coordinator stalls before the voters have confirmed it: the watchdog is still armed.
+    The voters have not confirmed the pause yet, so the watchdog is still armed.
     """
     yield from stage.led()
     holder, standby, third = stage.cast()

@@ -12,7 +12,7 @@ from agent.simulation.plan import NAMES
 
 
 def _promised_by_the_third(stage: Stage) -> Moves:
-    """The holder lives by the third host's promises for a while, and then loses it."""
+    """Keep the leader in failsafe mode with the third host's acknowledgements for a while, and then partition the two."""
     yield from stage.led()
     holder, heir, third = stage.cast()
     stage.part_from_consul(holder)
@@ -22,7 +22,7 @@ def _promised_by_the_third(stage: Stage) -> Moves:
 
 
 def _cut_off_with_a_friend(stage: Stage) -> Moves:
-    """The leader reaches neither Consul nor its standby; a witness that hears all goes on promising."""
+    """Partition the leader from Consul and its standby. The witness still reaches every host, and keeps acknowledging the leader."""
     yield from stage.led()
     holder, heir, _ = stage.cast()
     stage.part_from_consul(holder)
@@ -31,9 +31,9 @@ def _cut_off_with_a_friend(stage: Stage) -> Moves:
 
 @directed("standby-out-of-reach", family="late", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=70.0))
 def wait_for_a_standby_out_of_reach(stage: Stage) -> Moves:
-    """A leader lives by the promises of a witness, and its commits wait.
+    """A witness keeps the leader in failsafe mode, while its commits wait for an unreachable standby.
 
-    In sync no commit ends, and the standby has everything: it has to lead.
+    In `sync` mode no commit can finish. The standby has every acknowledged write, and must take over.
     """
     yield from _cut_off_with_a_friend(stage)
     holder, _, _ = stage.cast()
@@ -46,9 +46,9 @@ def wait_for_a_standby_out_of_reach(stage: Stage) -> Moves:
     plan=lambda seed: plan_of(seed, replace(WITH_WITNESS, durability=Durability.ASYNC, max_lag_bytes=20), lasts_s=80.0),
 )
 def write_on_by_promises(stage: Stage) -> Moves:
-    """A leader that lived by promises is lost, with more than max_lag.
+    """A leader in failsafe mode writes more than max_lag, and is then lost.
 
-    In async it writes on, and is lost: the standby lacks all that no renewal could tell of.
+    In `async` mode it keeps accepting writes. The standby lacks them, and no renewal has recorded their position.
     """
     yield from _cut_off_with_a_friend(stage)
     holder, _, _ = stage.cast()
@@ -59,18 +59,15 @@ def write_on_by_promises(stage: Stage) -> Moves:
 
 @directed("promised-then-cut", family="A6", plan=usual())
 def promised_then_cut(stage: Stage) -> Moves:
-    """A holder lives by promises, and then loses who gave them.
-
-    The holder lives by the third host's promises for a while, and then loses it.
-    """
+    """A leader in failsafe mode loses contact with the voter that acknowledges it."""
     yield from _promised_by_the_third(stage)
 
 
 @directed("vote-of-the-dead", family="C3", plan=usual(60.0, patience_s=3.0))
 def vote_and_die(stage: Stage) -> Moves:
-    """A voter died long ago with its vote standing.
+    """A voter died long ago, and its vote against the leader is still stored.
 
-    The third host called it down long ago, and is dead since; the heir alone is no quorum.
+    The candidate's own vote is not a quorum.
     """
     yield from stage.led()
     holder, _, third = stage.cast()
@@ -84,9 +81,9 @@ def vote_and_die(stage: Stage) -> Moves:
 
 @directed("vote-of-who-died-in-a-gap", family="C3", plan=usual(50.0))
 def vote_and_die_in_a_gap(stage: Stage) -> Moves:
-    """A voter's last heartbeat arrives while the candidate cannot read.
+    """A voter's last heartbeat arrives while the candidate cannot read from Consul.
 
-    The heir reads nothing for a while; in it the third host calls the holder down and dies.
+    During that time the third host votes against the leader, and dies.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -101,9 +98,9 @@ def vote_and_die_in_a_gap(stage: Stage) -> Moves:
 
 @directed("frozen-service-behind-a-cut", family="votes", plan=usual())
 def freeze_behind_a_cut(stage: Stage) -> Moves:
-    """Voters called the service down; then its agent asks one of them for a promise.
+    """The leader requests a failsafe acknowledgement from a voter that has voted against it.
 
-    Both call the service of a holder down that is cut off; then its agent, which lives, reaches the third alone.
+    Both voters have voted against the isolated leader, whose server is frozen. Its agent then reconnects to the third host only.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -116,10 +113,7 @@ def freeze_behind_a_cut(stage: Stage) -> Moves:
 
 @directed("voter-dies-after-its-promise", family="A16", plan=usual())
 def promise_and_die(stage: Stage) -> Moves:
-    """A voter promises, and its agent is killed and starts again.
-
-    The third host promises, and its agent is killed.
-    """
+    """A voter's agent restarts after it has sent a failsafe acknowledgement."""
     yield from _promised_by_the_third(stage)
     _, _, third = stage.cast()
     third.kill_agent()
@@ -127,7 +121,7 @@ def promise_and_die(stage: Stage) -> Moves:
 
 @directed("voter-loses-its-folder", family="A16", plan=usual())
 def promise_and_lose_the_folder(stage: Stage) -> Moves:
-    """A voter promises, and its agent is killed and its state folder lost."""
+    """A voter's agent restarts without its state directory after it has sent a failsafe acknowledgement."""
     yield from _promised_by_the_third(stage)
     _, _, third = stage.cast()
     third.forget()
@@ -135,10 +129,7 @@ def promise_and_lose_the_folder(stage: Stage) -> Moves:
 
 @directed("voter-dies-after-its-vote", family="A9", plan=usual())
 def vote_in_flight(stage: Stage) -> Moves:
-    """A vote is on its way as its voter dies, and is asked to promise after its restart.
-
-    Consul sits on the third host's vote; its agent is killed, forgets, and is asked to promise.
-    """
+    """A voter restarts while its vote is in flight, and is then asked for a failsafe acknowledgement."""
     yield from stage.led()
     holder, heir, third = stage.cast()
     stage.keep_frozen(holder, 20.0)
@@ -154,10 +145,7 @@ def vote_in_flight(stage: Stage) -> Moves:
 
 @directed("voters-change-in-the-dark", family="A5", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=28.0))
 def drop_a_voter(stage: Stage) -> Moves:
-    """Fewer voters commit, the answer is lost, and the holder reaches only the one that was dropped.
-
-    Three voters become two: it commits, the answer is lost, and the holder reaches only the one that is dropped.
-    """
+    """The removal of a voter commits, the response is lost, and the leader can reach only the removed voter."""
     yield from stage.led()
     holder, heir, _ = stage.cast()
 
@@ -172,10 +160,7 @@ def drop_a_voter(stage: Stage) -> Moves:
 
 @directed("voters-change-and-the-agent-dies", family="A5", plan=lambda seed: plan_of(seed, WITH_WITNESS, lasts_s=28.0))
 def add_a_voter_and_die(stage: Stage) -> Moves:
-    """More voters are sent and lost, the agent dies, and reaches only the new one.
-
-    Two voters become three: it is lost, the holder's agent is killed, and it reaches only the new one.
-    """
+    """The addition of a voter is lost, the leader's agent restarts, and it can reach only the new voter."""
     for name in NAMES:
         stage.world.hosts[name].spec = TWO_VOTERS
     yield from stage.led()
@@ -193,9 +178,9 @@ def add_a_voter_and_die(stage: Stage) -> Moves:
 
 @directed("voter-restarts-as-it-is-counted", family="votes", plan=usual())
 def restart_a_counted_voter(stage: Stage) -> Moves:
-    """A takeover is on its way as one of the votes that it counts is withdrawn.
+    """A vote is withdrawn while a takeover that counts it is in flight.
 
-    Consul sits on the takeover; the voter that it counts starts anew, and takes back what it does not see itself.
+    Consul delays the takeover. The voter restarts, and withdraws the vote because it has not observed the failure itself.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -207,7 +192,7 @@ def restart_a_counted_voter(stage: Stage) -> Moves:
 def restart_the_taker(stage: Stage) -> Moves:
     """An agent restarts while its takeover is in flight.
 
-    The same with the one who sent it: its next life takes its own vote back.
+    After the restart it withdraws its own vote.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -217,9 +202,9 @@ def restart_the_taker(stage: Stage) -> Moves:
 
 @directed("vote-of-an-older-epoch", family="C3", plan=FORCED)
 def leave_an_old_vote(stage: Stage) -> Moves:
-    """A vote against the holder of before still stands.
+    """A vote against the previous leader is still stored.
 
-    The third host's vote of the epoch before still stands; only one other calls the new holder down.
+    The third host cast it in the previous epoch. Only one node votes against the new leader.
     """
     yield from stage.led()
     former, _, third = stage.cast()

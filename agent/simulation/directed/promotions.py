@@ -34,7 +34,7 @@ def _redis_with_one_candidate(seed: int) -> Plan:
 def retake_without_a_memory(stage: Stage) -> Moves:
     """An empty Redis reacquires its lease.
 
-    The leader's host boots with an empty Redis and no state directory. The other member has the data, and may not lead.
+    The leader's host boots with an empty Redis and no state directory. The other member has the data, but is not eligible.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -50,7 +50,7 @@ def retake_without_a_memory(stage: Stage) -> Moves:
 def return_with_older_data(stage: Stage) -> Moves:
     """The last Redis primary returns with less data.
 
-    The only Redis with all data has held the lease in vain several times, when the last primary returns from an old file.
+    It restarts from an old file, after the only Redis with all the data has held the lease and failed to promote several times.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -86,7 +86,7 @@ def return_with_older_data(stage: Stage) -> Moves:
 def stay_starting(stage: Stage) -> Moves:
     """A standby stays in recovery without accepting connections.
 
-    A standby accepts no connections until it is started with an upstream.
+    It accepts none until it is restarted with an upstream.
     """
     yield from stage.led()
     _, _, third = stage.cast()
@@ -96,9 +96,9 @@ def stay_starting(stage: Stage) -> Moves:
 
 @directed("busy-primary", family="lab", plan=usual(patience_s=10.0))
 def work_without_answering(stage: Stage) -> Moves:
-    """The primary is too busy to answer for 8 s.
+    """The primary is too busy to respond for 8 s.
 
-    The primary is busy for longer than ttl, but not as long as quorum.patience.
+    That is longer than the ttl, but shorter than quorum.patience.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -112,9 +112,9 @@ def work_without_answering(stage: Stage) -> Moves:
 
 @directed("outdated-standbys", family="late", plan=usual(50.0))
 def outdated_standbys(stage: Stage) -> Moves:
-    """Both standbys were started so that a promotion would end them.
+    """Both standbys run with settings that would make a promotion fail.
 
-    Both standbys were started with settings that are too low by now. They are started anew while all is well, and can take over.
+    They must be restarted while the group is healthy, so that they can take over later.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -131,9 +131,9 @@ def outdated_standbys(stage: Stage) -> Moves:
 
 @directed("heir-without-room", family="late", plan=usual(50.0))
 def take_over_without_room(stage: Stage) -> Moves:
-    """Who took over cannot promote, and the old leader is back.
+    """The new leader's disk is too full to promote, and the old leader returns.
 
-    The leader is away for a moment. The only standby that has every write takes over, and its disk is too full to promote.
+    The new leader is the only standby that has every write.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -151,9 +151,9 @@ def take_over_without_room(stage: Stage) -> Moves:
 
 @directed("dead-before-the-first-write", family="late", plan=usual(60.0, sync_timeout_s=20.0))
 def die_before_the_first_write(stage: Stage) -> Moves:
-    """A holder takes its own lease back and dies before it leads.
+    """A fenced leader reacquires its lease, and its host dies before the promotion.
 
-    A holder that was fenced takes its own lease back, and its host dies before it leads: the standby it had promised has every write.
+    Its synchronous standby has every write, and must take over.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -170,9 +170,9 @@ def die_before_the_first_write(stage: Stage) -> Moves:
 
 @directed("two-cannot-promote", family="late", plan=usual(70.0, durability=Durability.ASYNC))
 def fail_on_two(stage: Stage) -> Moves:
-    """Only one of three can lead.
+    """Only one of three members can be promoted.
 
-    Two members cannot promote, the third could: they must not pass the lease to each other alone.
+    The other two must not keep passing the lease between themselves.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -190,9 +190,10 @@ def fail_on_two(stage: Stage) -> Moves:
 
 @directed("alone-and-lapsed-twice", family="late", plan=usual(100.0))
 def lapse_twice_alone(stage: Stage) -> Moves:
-    """A leader that is alone takes its lease back twice.
+    """A leader without live standbys reacquires its lease twice.
 
-    The others are off. The leader's lease lapses, it takes it back, and that lapses before it leads: it still was alone.
+    The other hosts are off. Its lease expires, it reacquires it, and the lease expires again before the promotion. It must still be
+    promoted in the end.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
@@ -220,7 +221,7 @@ def lapse_twice_alone(stage: Stage) -> Moves:
 def fail_everywhere(stage: Stage) -> Moves:
     """Every promotion fails for a minute.
 
-    Nobody can promote, for the same reason. Once it is mended somebody leads soon, and the lease did not go round and round.
+    The lease must not change hands too often meanwhile, and a member must be promoted soon after promotions work again.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()
@@ -245,9 +246,9 @@ def fail_everywhere(stage: Stage) -> Moves:
 
 @directed("led-unrecorded", family="late", plan=usual(40.0, terms=Terms(8.0, 0.5), failsafe=False))
 def lead_without_a_record(stage: Stage) -> Moves:
-    """Who took over leads without a renewal, and gives up.
+    """A new leader acknowledges writes and steps down before any renewal records its promotion.
 
-    Who took over leads and acknowledges, but no renewal says so. Its disk fills up, and the old leader is back, without those writes.
+    Its disk fills up, and the old leader has returned without those writes.
     """
     yield from stage.led()
     holder, heir, _ = stage.cast()

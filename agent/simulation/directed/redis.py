@@ -63,7 +63,7 @@ def redis_file_ahead(stage: Stage) -> Moves:
 
 @directed("redis-dump-ahead", family="late", plan=partial(_plan, appends=False, saves_every_s=2.0))
 def redis_dump_ahead(stage: Stage) -> Moves:
-    """The same with a recent dump file."""
+    """A Redis with a recent dump file is killed while its replicas lag."""
     return crash_ahead_of_all(stage)
 
 
@@ -71,7 +71,7 @@ def redis_dump_ahead(stage: Stage) -> Moves:
 def reboot_ahead_of_all(stage: Stage) -> Moves:
     """The host of a Redis with appendonly reboots while its replicas lag.
 
-    The same, but its host is down for longer than the lease.
+    The host is down for longer than the lease lasts.
     """
     yield from _cut_replication(stage, 8.0)
     holder, heir, third = stage.cast()
@@ -87,7 +87,7 @@ def reboot_ahead_of_all(stage: Stage) -> Moves:
 def crash_while_the_replicas_load(stage: Stage) -> Moves:
     """A Redis restarts from an old dump while its replicas cannot report their positions.
 
-    The primary restarts from an old dump. Its replicas have later writes, but cannot say so yet.
+    The replicas have later writes.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()

@@ -18,9 +18,9 @@ def _has_renewed(host: Host) -> bool:
 
 @directed("shorter-ttl-then-restarted", family="late", plan=usual(28.0, terms=Terms(8.0, 0.5), failsafe=False))
 def shorten_the_ttl_and_restart(stage: Stage) -> Moves:
-    """An agent takes the watchdog's long deadline over after the ttl became short.
+    """A restarted agent adopts the watchdog's long deadline after the ttl was shortened.
 
-    The watchdog holds the long deadline still, and the next life has it for its own. Then the leader is cut off, without an agent.
+    Then the leader is isolated, and its agent dies.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -38,16 +38,16 @@ def shorten_the_ttl_and_restart(stage: Stage) -> Moves:
 
 @directed("vote-written-late", family="late", plan=usual(45.0, patience_s=5.0))
 def write_a_vote_late(stage: Stage) -> Moves:
-    """A vote that was given up takes a promise off the disk.
+    """A vote whose save timed out still reaches the disk, and replaces a saved failsafe acknowledgement.
 
-    A voter promises. Its next vote is given up by a disk that hangs, and lands. It promises once more, and begins anew.
+    The voter then sends another acknowledgement, and restarts.
     """
     yield from stage.led()
     holder, heir, third = stage.cast()
     stage.part_from_consul(holder)
     yield 3.0
     stage.join(holder.name, stage.world.consul.servers)
-    yield 9.0  # the promise is over, and still noted
+    yield 9.0  # the acknowledgement has expired, but is still on disk
     third.disk.late = 1
     stage.part(holder.name, [third.name])
     yield from stage.until(lambda: third.disk.late == 0, 12.0)
@@ -65,7 +65,7 @@ def write_a_vote_late(stage: Stage) -> Moves:
 def restart_the_service_in_a_pause(stage: Stage) -> Moves:
     """An operator restarts the paused leader's service.
 
-    An operator restarts the paused leader's service: it takes writes again. Once the group goes on, the next restart is read-only.
+    It must accept writes again. After the resume, it must start read-only.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()
@@ -87,9 +87,9 @@ def restart_the_service_in_a_pause(stage: Stage) -> Moves:
 
 @directed("restarted-in-a-pause", family="late", plan=usual(60.0))
 def restart_in_a_pause(stage: Stage) -> Moves:
-    """The agent of a paused leader restarts without Consul.
+    """The agent of a paused leader restarts while Consul is down.
 
-    Consul is away meanwhile. The watchdog keeps the pause, and its old deadline means nothing: the primary has to stay.
+    The watchdog remembers the pause, so its old deadline does not apply. The primary must keep running.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()

@@ -16,7 +16,7 @@ def _snapshot(host: Host) -> DiskSnapshot:
 
 
 def restore_the_leader(stage: Stage, *, with_state: bool) -> Moves:
-    """After a power cut the leader comes back with old data, long before its synchronous standby."""
+    """Restore the leader's old data after a power cut, and start it long before its synchronous standby."""
     yield from stage.led()
     holder, standby, third = stage.cast()
     stage.part(holder.name, [third.name])
@@ -70,9 +70,9 @@ def restore_the_standby(stage: Stage) -> Moves:
 
 @directed("last-moment-restored", family="restore", plan=usual(on_crash=OnCrash.RESTART))
 def restore_the_last_moment(stage: Stage) -> Moves:
-    """The leader loses what it wrote since its last renewal.
+    """The leader loses the writes since its last renewal.
 
-    The leader loses only what it wrote since its last renewal, so only its standbys show that it is behind.
+    Only its standbys show that it is behind.
     """
     yield from stage.led()
     holder, _, _ = stage.cast()

@@ -18,7 +18,7 @@ CALM = NetworkConditions(loss=0.0, copies=0.0, slow=0.0)
 
 @dataclass(frozen=True, slots=True)
 class Directed:
-    """A directed schedule. `plan` builds a seed's world, `moves` acts on it, and `family` is its family (tests/simulation/README.md)."""
+    """A directed schedule. `plan` builds a seed's world, `script` acts on it, and `family` is listed in tests/simulation/README.md."""
 
     name: str
     sentence: str
@@ -28,7 +28,7 @@ class Directed:
 
 
 def directed(name: str, *, family: str, plan: Callable[[int], Plan]) -> Callable[[Callable[[Stage], Moves]], Directed]:
-    """Declare a schedule. The decorated function yields the moves, and the first line of its docstring describes them."""
+    """Declare a schedule. The decorated function is its script, and the first line of the docstring describes it."""
     return lambda moves: Directed(name, summary_of(moves), family, moves, plan)
 
 
@@ -40,7 +40,7 @@ def summary_of(function: object) -> str:
 def plan_of(
     seed: int, spec: GroupSpec, *, lasts_s: float, rates: dict[str, tuple[float, float]] | None = None, slow_fences: bool = False
 ) -> Plan:
-    """Consul on separate hosts, only the watchdog for a fence, a calm network: what goes wrong is the schedule's."""
+    """Return a plan without random faults: Consul on separate hosts, a reliable network, and only the watchdog as a fence."""
     rng = Random(seed)  # noqa: S311 - a simulation is seeded, not secret
     drawn = {name: (1 + rng.uniform(-0.01, 0.01), 1 + rng.uniform(-0.01, 0.01)) for name in (*NAMES, *CONSUL_NAMES)}
     return Plan(
@@ -58,7 +58,7 @@ def plan_of(
 
 
 def usual(lasts_s: float = 28.0, **changes: object) -> Callable[[int], Plan]:
-    """The defaults of the configuration, but for `changes`."""
+    """Return a function that builds a seed's plan from the default configuration with `changes` applied."""
     spec = replace(base_spec(), **changes)  # type: ignore[arg-type]
     return lambda seed: plan_of(seed, spec, lasts_s=lasts_s)
 
@@ -79,7 +79,7 @@ FORCED = usual(36.0, durability=Durability.ASYNC, patience_s=3.0)
 
 
 def configure(world: World, name: str, spec: GroupSpec) -> None:
-    """Have one host take another configuration."""
+    """Change one host's configuration, and reload its agent."""
     host = world.hosts[name]
     host.spec = spec
     if host.life is not None:

@@ -65,9 +65,9 @@ def reboot_the_synchronous_standby(stage: Stage) -> Moves:
 
 @directed("all-hosts-reboot", family="shutdown", plan=usual(45.0))
 def reboot_all(stage: Stage) -> Moves:
-    """All hosts shut down together.
+    """All hosts shut down at about the same time.
 
-    Every host shuts down at about the same time. None may take the lease on its way down, or delay its shutdown for long.
+    None may take the lease while it shuts down, or delay its shutdown for long.
     """
     yield from stage.led()
     hosts = list(stage.cast())

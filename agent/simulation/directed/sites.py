@@ -61,7 +61,7 @@ def _sync_site(stage: Stage) -> str | None:
 
 
 def isolated_and_lost(stage: Stage) -> Moves:
-    """The leader's site is cut off for less than failover_delay, and later it is lost."""
+    """Cut the leader's site off for less than failover_delay, and later power it off."""
     yield from stage.led()
     yield from stage.until(lambda: stage.world.plan.spec.durability is Durability.ASYNC or _sync_site(stage) == WEST)
     _cut_off(stage, EAST)
@@ -74,7 +74,7 @@ def isolated_and_lost(stage: Stage) -> Moves:
 
 
 def crash_stays_in_the_site(stage: Stage) -> Moves:
-    """The other member there is slow to react, or is not eligible."""
+    """Crash the primary, and expect the next one in the same site, although the other member there is slow or not eligible."""
     yield from stage.led()
     leader = _leader(stage)
     stage.strike("freeze_agent", next(host for host in stage.world.members if host.site == EAST and host is not leader), 1.5)
@@ -98,7 +98,7 @@ def _started(stage: Stage) -> Moves:
 
 
 def _recover_west(stage: Stage) -> Moves:
-    """By the command that `status` prints there, as soon as it is accepted."""
+    """Recover the west site with the command that `status` prints there, as soon as it offers one."""
     west = stage.world.hosts["h4"]
     operator = stage.world.operator
     yield from stage.until(lambda: operator.advised(west) is not None, SILENCE_S + 10)
@@ -128,7 +128,7 @@ def _moved_there_and_back(stage: Stage) -> Moves:
 
 
 def old_site_finds_no_lease(stage: Stage, *, is_restored: bool) -> Moves:
-    """West's Consul is emptied, or restored from before the move. East reaches it, and nobody in west does for a while."""
+    """Wipe west's Consul, or restore it to before the recovery. East can then reach it, while west cannot write to it for a while."""
     yield from _started(stage)
     consul = stage.world.consuls[WEST]
     image = consul.store.image()
@@ -145,7 +145,7 @@ def old_site_finds_no_lease(stage: Stage, *, is_restored: bool) -> Moves:
 
 
 def old_site_stalls(stage: Stage, *, in_its_promotion: bool) -> Moves:
-    """East's agents run throughout. Its storage comes back after west was recovered."""
+    """Stall east's storage while its agents keep running, and end the stall after west was recovered."""
     yield from _started(stage)
     leader = _leader(stage)
     east = hosts_in(stage.world, EAST)
@@ -162,7 +162,7 @@ def old_site_stalls(stage: Stage, *, in_its_promotion: bool) -> Moves:
 
 
 def _recover_west_by_mistake(stage: Stage) -> Moves:
-    """Only the link is down."""
+    """Recover the west site although only the link is down, and east still has a primary."""
     yield from _started(stage)
     invariants = stage.world.invariants
     _cut_off(stage, EAST)
@@ -208,7 +208,7 @@ def site_isolated(stage: Stage) -> Moves:
 
 @directed("site-isolated-sync", family="sites", plan=_three(85.0, SYNC, OTHER_SITE))
 def site_isolated_sync(stage: Stage) -> Moves:
-    """The same with a synchronous standby elsewhere."""
+    """The leader's site is cut off and later lost, with the synchronous standby in the other site."""
     return isolated_and_lost(stage)
 
 
@@ -220,13 +220,13 @@ def site_crash(stage: Stage) -> Moves:
 
 @directed("site-crash-sync", family="sites", plan=_three(28.0, SYNC, OTHER_SITE))
 def site_crash_sync(stage: Stage) -> Moves:
-    """It crashes, and the only candidate is elsewhere."""
+    """The primary crashes, and the only candidate is in the other site."""
     return crash_stays_in_the_site(stage)
 
 
 @directed("site-switchover", family="sites", plan=_three(32.0, ASYNC))
 def switchover_stays_in_the_site(stage: Stage) -> Moves:
-    """A switchover names nobody, and the other site seems ahead.
+    """A switchover names no target, and the other site seems to be ahead.
 
     The standby in the leader's site seems to be behind, because its heartbeat is late.
     """
@@ -242,7 +242,7 @@ def switchover_stays_in_the_site(stage: Stage) -> Moves:
 
 @directed("site-redis-reloads", family="sites", plan=_with_appendonly)
 def redis_reloads_in_its_site(stage: Stage) -> Moves:
-    """Redis is fenced, and every candidate is elsewhere.
+    """Redis is fenced, and every candidate is in the other site.
 
     The leader's site is cut off briefly, and its append-only file has writes that the other site lacks.
     """
@@ -284,7 +284,7 @@ def sync_standby_returns(stage: Stage) -> Moves:
 def there_and_back(stage: Stage) -> Moves:
     """The group moves to the other site and back.
 
-    Two planned moves, and a failover that must stay in the active site.
+    A failover follows the two planned moves, and must stay in the active site.
     """
     yield from _moved_there_and_back(stage)
     _leader(stage).power_off()
@@ -326,7 +326,7 @@ def recovery_after_a_failback(stage: Stage) -> Moves:
 def active_site_restarts_empty(stage: Stage) -> Moves:
     """Only the standby site still has the data.
 
-    Every Redis there loses its data at once, so `status` must name the member in the other site.
+    Every Redis in the active site loses its data at once, so `status` must name the member in the standby site.
     """
     yield from _started(stage)
     yield 2.0
@@ -337,10 +337,7 @@ def active_site_restarts_empty(stage: Stage) -> Moves:
 
 @directed("link-fails-first", family="sites", plan=_two(105.0))
 def link_fails_first(stage: Stage) -> Moves:
-    """The active site is cut off, serves its clients, and is lost.
-
-    East serves its clients for a while after the link has failed, and is then lost.
-    """
+    """The active site is cut off, keeps serving its clients for a while, and is then lost."""
     yield from _started(stage)
     _cut_off(stage, EAST)
     yield stage.rng.uniform(10.0, 20.0)
@@ -366,10 +363,7 @@ def replica_lags_when_east_is_lost(stage: Stage) -> Moves:
 
 @directed("old-site-boots", family="sites", plan=_two(105.0))
 def old_site_boots(stage: Stage) -> Moves:
-    """The lost site boots while the link is down.
-
-    East comes back while the link is still down.
-    """
+    """The lost site boots while the link is still down."""
     yield from _lose_east_and_recover(stage)
     _power(stage, EAST, on=True)
     yield 20.0
@@ -378,25 +372,25 @@ def old_site_boots(stage: Stage) -> Moves:
 
 @directed("standby-consul-wiped", family="sites", plan=_two(115.0))
 def standby_consul_wiped(stage: Stage) -> Moves:
-    """It then finds an empty Consul in the other site."""
+    """The lost site boots, and finds an empty Consul in the other site."""
     return old_site_finds_no_lease(stage, is_restored=False)
 
 
 @directed("standby-consul-restored", family="sites", plan=_two(115.0))
 def standby_consul_restored(stage: Stage) -> Moves:
-    """It finds one from before the move."""
+    """The lost site boots, and finds the other site's Consul restored to before the recovery."""
     return old_site_finds_no_lease(stage, is_restored=True)
 
 
 @directed("old-site-stalls", family="sites", plan=_two(100.0, ONE_MEMBER))
 def old_site_stalls_schedule(stage: Stage) -> Moves:
-    """The lost site's storage comes back."""
+    """The lost site's storage comes back after the other site was recovered."""
     return old_site_stalls(stage, in_its_promotion=False)
 
 
 @directed("old-site-promotes", family="sites", plan=_two(100.0, ONE_MEMBER))
 def old_site_promotes(stage: Stage) -> Moves:
-    """A promotion there ends after the recovery."""
+    """A promotion in the lost site finishes after the other site was recovered."""
     return old_site_stalls(stage, in_its_promotion=True)
 
 
@@ -442,7 +436,7 @@ def replica_outlives_a_recovery(stage: Stage) -> Moves:
 
 @directed("mistaken-about-the-site", family="sites", plan=_two(100.0))
 def mistaken_about_the_site(stage: Stage) -> Moves:
-    """A site is assumed down that is only cut off."""
+    """A site is assumed down although it is only cut off."""
     yield from _recover_west_by_mistake(stage)
     old = stage.world.invariants.wrongly_assumed_down
     assert old is not None
@@ -459,7 +453,7 @@ def mistaken_about_the_site(stage: Stage) -> Moves:
 def stale_site_returns(stage: Stage) -> Moves:
     """A site that was recovered by mistake returns much later.
 
-    West was recovered by mistake and has been down since. Its lease is the newer one, and its data is not.
+    West was recovered by mistake and has been down since. It has the newer lease, but the older data.
     """
     yield from _recover_west_by_mistake(stage)
     leader = stage.world.invariants.wrongly_assumed_down
@@ -468,7 +462,7 @@ def stale_site_returns(stage: Stage) -> Moves:
     _power(stage, WEST, on=False)
     stage.world.invariants.tolerates_split_brain = False
     stage.world.needs_person = True
-    yield 3.0  # no notice of the recovery is under way any more
+    yield 3.0  # no announcement of the recovery is in flight any more
     _reconnect(stage)
     yield 5.0
     _power(stage, WEST, on=True)

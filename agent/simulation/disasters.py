@@ -1,6 +1,6 @@
 """Faults after which the rules cannot continue by themselves, and the operator who is called for them.
 
-A run has at most one. It is drawn apart from the other faults, which go on around it.
+A run has at most one disaster. It is drawn separately from the other faults, which continue before and after it.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ def overwrite_key(world: World, _: Host, __: FaultEvent) -> None:
 
 
 def _lose(host: Host) -> None:
-    """It stays off until the faults end."""
+    """Power the host off until the faults end."""
     host.is_lost = True
     host.power_off()
 
 
 def lose_leader_ahead(world: World, host: Host, fault: FaultEvent) -> None:
-    """The leader goes on without its standbys for a while, and then its host is lost."""
+    """Stop replication from the leader for a while, and then lose its host."""
     others = [other.name for other in world.members if other is not host]
     faults.cut(world, [(host.name, other) for other in others], replace(fault, length_s=6.0))
     world.after(5.0, lambda: _lose(host))
@@ -57,7 +57,7 @@ def lose_paused_leader(world: World, host: Host, _: FaultEvent) -> None:
 
 
 def lose_quorum(world: World, host: Host, fault: FaultEvent) -> None:
-    """Only one member is left."""
+    """Lose every voter except one member."""
     survivor = world.members[int(fault.pick * len(world.members))]
     for other in world.voters:
         if other is not survivor:
@@ -77,16 +77,17 @@ TABLE: dict[str, faults.Strike] = {strike.__name__: strike for strike in (*DISAS
 
 
 def with_disaster(plan: Plan) -> Plan:
-    """The plan with a disaster and one or two operators, for a share of the seeds."""
+    """Add a disaster and one or two operators to the plan, for a share of the seeds."""
     rng = Random(f"disaster {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
     if rng.random() >= SHARE:
         return plan
     strike = rng.choice(DISASTERS)
     at_s = CALM_S + rng.uniform(2.0, 25.0)
     events = [FaultEvent(at_s, strike.__name__, "leader", 0.0, rng.random())]
-    events += [fault for fault in plan.faults if strike not in OF_CONSUL or fault.kind not in ("lose_state", "restore_disk")]  # see RARE
+    # See plan.RARE_KINDS.
+    events += [fault for fault in plan.faults if strike not in OF_CONSUL or fault.kind not in ("lose_state", "restore_disk")]
     faults_s = plan.faults_s
-    if strike in TAKES_A_MINUTE:  # the faults of the second half are put off, so that some of them meet the recovery
+    if strike in TAKES_A_MINUTE:  # postpone the later faults, so that some of them coincide with the recovery
         events = [replace(fault, at_s=fault.at_s + SILENCE_S) if fault.at_s > at_s else fault for fault in events]
         faults_s += SILENCE_S
     events += [FaultEvent(at_s, call_operator.__name__, "other", CALM_S + faults_s - at_s, 0.0)] * rng.choice((1, 2))

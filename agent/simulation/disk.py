@@ -27,10 +27,10 @@ class StateDisk:
     is_full: bool = False
     is_slow: bool = False
     late: int = 0
-    """So many of the next durable writes are given up, and land."""
+    """The number of upcoming durable writes that time out, but still reach the disk."""
 
     def power_cut(self) -> None:
-        """Whatever was not made durable is gone."""
+        """Discard everything that was not written durably."""
         self.height = HighWaterMark()
 
     def lose(self) -> None:
@@ -39,7 +39,7 @@ class StateDisk:
 
 
 class StateFolderOfLife:
-    """The `agent.group.disk.persistent_state.Folder` of one agent process."""
+    """The `agent.group.disk.persistent_state.StateStorage` of one agent process."""
 
     def __init__(self, life: AgentProcess, writer: Writer) -> None:
         self._life = life

@@ -1,6 +1,6 @@
 """The engine-specific parts of a simulation: the server, its adapter, replication, and the random choices of a plan.
 
-Everything else is one world for all: hosts, clocks, network, Consul, faults, watchdogs, and the agent's own code.
+All engines share everything else: hosts, clocks, network, Consul, faults, watchdogs and the agent's own code.
 """
 
 from __future__ import annotations
@@ -48,14 +48,14 @@ EVERYWHERE = Parts(plain.Everywhere, plain.EverywhereAdapter, plain.NoReplicatio
 
 
 def parts_of(plan: Plan) -> Parts:
-    """The parts of this plan's engine."""
+    """Return the simulated components for the plan's engine."""
     if plan.spec.engine == EngineName.SERVICE:
         return EVERYWHERE if plan.runs_everywhere else ON_THE_LEADER
     return REDIS if plan.spec.engine == EngineName.REDIS else POSTGRES
 
 
 def turned(plan: Plan, engine: EngineName) -> Plan:
-    """The world of the same seed around another engine: the same faults at the same times, and what only that engine draws."""
+    """Convert a plan to another engine. It keeps the same faults at the same times, and draws that engine's own settings."""
     if engine is EngineName.POSTGRES:
         return plan
     rng = Random(f"{engine.value} {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
@@ -65,4 +65,5 @@ def turned(plan: Plan, engine: EngineName) -> Plan:
         return replace(plan, spec=spec, saves_every_s=rng.choice((None, 2.0, 10.0)), appends=rng.random() < 0.4)
     if rng.random() < 0.5:
         return replace(plan, spec=spec)
-    return replace(plan, spec=spec, runs_everywhere=True, has_vip=True, has_kernel_layer=False)  # it has no port that could be shut
+    # It has no port that the kernel fence could close.
+    return replace(plan, spec=spec, runs_everywhere=True, has_vip=True, has_kernel_layer=False)

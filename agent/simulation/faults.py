@@ -1,6 +1,7 @@
 """The faults that a run can inject, and how each is healed. The table at the end lists them.
 
-A fault after which the group needs an operator says so (`needs_person`). The run must then heal by the commands that `status` prints.
+The name of each function is the fault's kind in saved plans. A fault after which the group needs an operator sets `needs_operator`. The run
+must then heal through the commands that `status` prints.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ def crash_service(_: World, host: Host, __: FaultEvent) -> None:
 
 
 def crash_loop(world: World, host: Host, fault: FaultEvent) -> None:
-    """Again and again for a while."""
+    """Kill the service repeatedly for the duration of the fault."""
     end_s = world.now_s + fault.length_s
 
     def again() -> None:
@@ -44,7 +45,7 @@ def crash_loop(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def freeze_service(world: World, host: Host, fault: FaultEvent) -> None:
-    """SIGSTOP to all its processes."""
+    """Send SIGSTOP to all processes of the service."""
     database = host.database
     life = host.database.life
     if not database.is_running:
@@ -60,22 +61,26 @@ def freeze_service(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def foreign_start(world: World, host: Host, _: FaultEvent) -> None:
-    """Somebody else starts the service: systemd, Docker, a hand."""
+    """Start the service outside the agent, as systemd, Docker or an operator might."""
     if host.is_member and host.is_up and (host.database.sealed or world.plan.has_kernel_layer):
         host.start_service()
         world.invariants.look()
 
 
 def out_of_reach(world: World, host: Host, fault: FaultEvent) -> None:
-    """Its service and its agent are well, but nobody reaches the service: the quorum wants another leader."""
+    """Make a healthy service unreachable while its agent keeps running, so that a quorum votes against the leader."""
     host.is_out_of_reach = True
     world.after(fault.length_s + 5, lambda: setattr(host, "is_out_of_reach", False))
 
 
 def stubborn(world: World, host: Host, fault: FaultEvent) -> None:
-    """Out of reach, and its service will not stop when asked to: the lease has to be taken over its head."""
+    """Make the service unreachable, and make it ignore requests to stop, so that only a forced takeover can replace it."""
+
+    def end() -> None:
+        host.is_stubborn = False
+
     host.is_stubborn = True
-    world.after(fault.length_s + 15, lambda: setattr(host, "is_stubborn", False))
+    world.after(fault.length_s + 15, end)
     out_of_reach(world, host, replace(fault, length_s=fault.length_s + 10))
 
 
@@ -85,12 +90,12 @@ def data_disk_full(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def outdate(_: World, host: Host, __: FaultEvent) -> None:
-    """A Postgres standby was started so that it cannot do its part: the leader's settings were raised since."""
+    """Mark a Postgres standby as needing a restart, as if the primary's settings had been raised since it started."""
     host.database.is_outdated = host.database.state is ServiceState.STANDBY and host.spec.engine == "postgres"
 
 
 def damage_data(world: World, host: Host, fault: FaultEvent) -> None:
-    """Its host loses power, and what its service would load is damaged. Only where that is a copy of what others have."""
+    """Power-cycle the host and damage its append-only file. Only Redis has such a file; the other members still have the data."""
     host.power_off()
     if isinstance(host.database, Server) and world.plan.appends:
         host.database.is_unloadable = True
@@ -109,7 +114,7 @@ def kill_agent_for_long(_: World, host: Host, fault: FaultEvent) -> None:
 
 
 def kill_agent_at_step(world: World, host: Host, fault: FaultEvent) -> None:
-    """At one of the next steps of any of its commands."""
+    """Kill the agent at one of the next steps of any of its commands."""
     world.armed_step = (host.name, 1 + int(fault.pick * 6))
 
 
@@ -134,7 +139,7 @@ def kill_watchdog(_: World, host: Host, __: FaultEvent) -> None:
 
 
 def freeze_watchdog(world: World, host: Host, fault: FaultEvent) -> None:
-    """Only where the kernel's leases stand beside it."""
+    """Freeze the watchdog, but only if the kernel fence backs it up."""
     if not world.plan.has_kernel_layer or host.watchdog.is_frozen:
         return
     host.watchdog.is_frozen = True
@@ -150,7 +155,7 @@ def freeze_agent_and_watchdog(world: World, host: Host, fault: FaultEvent) -> No
 
 
 def power_cycle(world: World, host: Host, fault: FaultEvent) -> None:
-    """A fast reboot, perhaps faster than takeover_wait."""
+    """Reboot the host quickly, possibly within takeover_wait."""
     host.power_off()
     world.after(0.5 + 3 * fault.pick, host.power_on)
 
@@ -186,17 +191,17 @@ def isolate(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def deafen(world: World, host: Host, fault: FaultEvent) -> None:
-    """It sends, and hears nobody."""
+    """Drop all messages to the host, but not those from it."""
     cut(world, [(other, host.name) for other in world.hosts if other != host.name], fault)
 
 
 def mute(world: World, host: Host, fault: FaultEvent) -> None:
-    """It hears, and nobody hears it."""
+    """Drop all messages from the host, but not those to it."""
     cut(world, [(host.name, other) for other in world.hosts if other != host.name], fault)
 
 
 def cut_pair(world: World, host: Host, fault: FaultEvent) -> None:
-    """Two hosts lose each other, in one direction or both."""
+    """Partition the host from one other node, in one direction or both."""
     others = [name for name in world.plan.spec.nodes if name != host.name]
     other = others[int(fault.pick * len(others))]
     pairs = [(host.name, other), (other, host.name)]
@@ -204,17 +209,17 @@ def cut_pair(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def cut_from_consul(world: World, host: Host, fault: FaultEvent) -> None:
-    """The other hosts are reached, Consul is not."""
+    """Partition the host from Consul, but not from the other hosts."""
     servers = [name for name in world.consul.servers if name != host.name]
     cut(world, [(host.name, name) for name in servers] + [(name, host.name) for name in servers], fault)
 
 
 def storm(world: World, _: Host, fault: FaultEvent) -> None:
-    """Losses, copies and delays for all."""
+    """Lose, duplicate and delay messages on all links."""
     weather = world.network.weather = NetworkConditions(loss=0.1 + 0.2 * fault.pick, copies=0.1, slow=0.5)
 
     def end() -> None:
-        if world.network.weather is weather:  # else another storm has begun, or all has healed
+        if world.network.weather is weather:  # otherwise another storm has begun, or all faults have ended
             world.network.weather = world.plan.weather
 
     world.after(fault.length_s, end)
@@ -239,7 +244,7 @@ def kill_consul_leader(world: World, _: Host, fault: FaultEvent) -> None:
 
 
 def stop_consul(world: World, _: Host, fault: FaultEvent) -> None:
-    """Two of three servers, or all: no majority."""
+    """Stop two or all three Consul servers, so that there is no majority."""
     consul = world.consul
     servers = consul.servers if fault.pick < 0.5 else consul.servers[:2]
     fresh = [server for server in servers if server not in consul.down]
@@ -260,7 +265,7 @@ def slow_consul(world: World, _: Host, fault: FaultEvent) -> None:
 
 
 def stale_consul(world: World, _: Host, fault: FaultEvent) -> None:
-    """Reads may be answered from the past."""
+    """Let reads return an earlier state."""
     consul = world.consul
     consul.is_stale = True
 
@@ -272,7 +277,7 @@ def stale_consul(world: World, _: Host, fault: FaultEvent) -> None:
 
 
 def end_session(world: World, host: Host, _: FaultEvent) -> None:
-    """An operator destroys it."""
+    """Destroy the agent's Consul session, as an operator might."""
     life = host.life
     if life is not None and life.knowledge.session is not None and world.consul.leader is not None:
         session = life.knowledge.session
@@ -280,13 +285,13 @@ def end_session(world: World, host: Host, _: FaultEvent) -> None:
 
 
 def delete_key(world: World, _: Host, __: FaultEvent) -> None:
-    """Somebody deletes the lease."""
+    """Delete the lease key, as an operator might."""
     if world.consul.leader is not None and lease_key(GROUP) in world.consul.store.entries:
         world.consul.by_hand(lambda: world.consul.store.delete(lease_key(GROUP)))
 
 
 def restore_snapshot(world: World, _: Host, __: FaultEvent) -> None:
-    """Consul comes back from an old snapshot."""
+    """Restore Consul from an old backup."""
     if world.consul.leader is not None and world.consul.restore():
         world.needs_person = True
 
@@ -295,15 +300,15 @@ def restore_snapshot(world: World, _: Host, __: FaultEvent) -> None:
 
 
 def lose_state(world: World, host: Host, fault: FaultEvent) -> None:
-    """The state folder is gone, with its agent or before its next start."""
+    """Delete the state directory, and restart the agent."""
     host.forget(restart_s=0.1 + fault.pick)
     _ = world
 
 
 def restore_disk(world: World, host: Host, fault: FaultEvent) -> None:
-    """A member's volume is restored from a snapshot, in half of the cases with the state directory on it.
+    """Restore a member's volume from a snapshot, which includes the state directory in half of the cases.
 
-    The snapshot is older than the last renewal: a newer one is recognised only while a standby that has more is up.
+    The snapshot is older than the last renewal, because a newer one is detected only while a standby with more data is up.
     """
     record = world.invariants.record_in(world.consul.store.snapshot())
     if record is None or record.acknowledged is None:
@@ -328,7 +333,7 @@ def state_disk_slow(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def ask(world: World, kind: IntentKind, node: str | None) -> None:
-    """An operator submits a request for the current epoch."""
+    """Submit an operator's request for the current epoch."""
     entry = world.consul.store.entries.get(lease_key(GROUP))
     if entry is None or world.consul.leader is None:
         return
@@ -352,7 +357,7 @@ def pause(world: World, _: Host, fault: FaultEvent) -> None:
 
 
 def edit_terms(world: World, _: Host, fault: FaultEvent) -> None:
-    """Another ttl, taken by one host after the other; some are restarted for it."""
+    """Change the ttl on one host after another, by reloading its agent."""
     old = world.plan.spec.terms
     ttl_s = (old.ttl_s * 0.6, old.ttl_s, old.ttl_s * 1.8)[int(fault.pick * 3)]
     for number, host in enumerate(world.voters):
@@ -366,16 +371,16 @@ def edit_terms(world: World, _: Host, fault: FaultEvent) -> None:
 
 
 def step_wall_clock(world: World, host: Host, fault: FaultEvent) -> None:
-    """An hour forwards or back: no rule may notice."""
+    """Move the wall clock an hour forwards or back. No rule may depend on it."""
     host.clocks.wall_offset_s += 3600 if fault.pick < 0.5 else -3600
     world.invariants.losses.has_wrong_clock = True
 
 
-# ------------------------------------------------------------------ the end of all trouble
+# ------------------------------------------------------------------ healing
 
 
 def heal(world: World) -> None:
-    """Everything works again, and an operator ends whatever pause there is."""
+    """End all faults, and have an operator resume the group if it is paused."""
     world.say("all", "HEALED", "")
     world.armed_step = None
     world.action_failures = 0.0

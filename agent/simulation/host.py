@@ -34,9 +34,9 @@ class Host:
         self.site = world.plan.site_of.get(name, "")
         self.is_up = True
         self.is_lost = False
-        """It cannot be powered on."""
+        """Whether the host is unable to power on."""
         self.is_frozen = False
-        """The whole host stands still: nothing of it runs, its kernel's timers included; its clocks go on."""
+        """Whether the whole host is frozen. Nothing runs, not even its kernel's timers, but its clocks advance."""
         self.boot = 0
         self.lives = 0
         self.disk = StateDisk()
@@ -48,13 +48,13 @@ class Host:
         self.life: AgentProcess | None = None
         self.agent_stays_dead = name not in (*NAMES, *world.plan.spec.nodes)
         self.is_stubborn = False
-        """Its service does not stop when its agent asks it to."""
+        """Whether the service ignores its agent's requests to stop."""
         self.is_promotion_stuck = False
-        """A promotion neither ends nor times out."""
+        """Whether a promotion hangs without finishing or timing out."""
         self.is_out_of_reach = False
-        """Its service is well, and no client and no observer reaches it: a firewall, a full table, a wrong route."""
+        """Whether clients and observers cannot reach the healthy service, for example because of a firewall or a wrong route."""
         self.address_over_s: float | None = None
-        """Since when the address stands here without a lease."""
+        """Since when the VIP has been assigned here without a lease."""
 
     @property
     def is_member(self) -> bool:
@@ -70,7 +70,7 @@ class Host:
 
     @property
     def serves_clients(self) -> bool:
-        """Whether a client that reaches this host could have a write done and be told so."""
+        """Whether a client that reaches this host could write and get an acknowledgement."""
         return self.database.serves and self.is_running and self.lets_clients_in
 
     @property
@@ -82,14 +82,14 @@ class Host:
         return not self.world.plan.has_kernel_layer or self.port.lets_clients_in
 
     def kill_service(self, cause: str) -> None:
-        """No process of it is left; the agent hears of it at once."""
+        """Kill all processes of the service. The agent notices immediately."""
         if self.database.is_running:
             self.world.say(self.name, "service.down", cause)
             self.database.kill()
             self._tell_agent()
 
     def fence_service(self, by: str) -> None:
-        """The agent or the watchdog kills the service."""
+        """Kill the service on behalf of the agent or the watchdog."""
         self.world.invariants.fenced(self, f"fenced by {by}")
         self.kill_service(f"fenced by {by}")
 
@@ -99,7 +99,7 @@ class Host:
             self.world.after(DEATH_NOTICE_S, lambda: life.deliver(life.service_died))
 
     def begin_promotion(self, timeline: int, asker: AgentProcess) -> None:
-        """It was asked for: it ends by itself, whatever becomes of who asked."""
+        """Start a promotion, which finishes by itself even if the agent that requested it dies."""
         world = self.world
         database = self.database
         world.count += 1
@@ -119,7 +119,7 @@ class Host:
         world.after(world.rng.uniform(low, high), end)
 
     def start_service(self) -> None:
-        """By somebody else's hand."""
+        """Start the service from outside the agent."""
         self.database.start()
         if self.database.is_writable:
             self.watchdog.service_is_writable()
@@ -139,7 +139,7 @@ class Host:
             self.life.start()
 
     def kill_agent(self, restart_s: float | None = RESTART_S) -> None:
-        """SIGKILL; its supervisor starts it again."""
+        """Kill the agent (SIGKILL). Its supervisor restarts it after `restart_s`, unless that is None."""
         life = self.life
         self.life = None
         if life is not None:
@@ -151,12 +151,12 @@ class Host:
     # ------------------------------------------------------------------ the machine
 
     def forget(self, restart_s: float = RESTART_S) -> None:
-        """The agent dies, and its next life finds no state folder."""
+        """Kill the agent, and delete its state directory before it restarts."""
         self.kill_agent(restart_s)
         self.disk.lose()
 
     def shut_down(self, reboot_after_s: float | None = None) -> None:
-        """An orderly shutdown: the host loses power when its agent has left the group, or has died."""
+        """Shut down in order. The host powers off when its agent has left the group, or has died."""
         life = self.life
         boot = self.boot
         if life is not None and life.knowledge.shutdown_since is None:
@@ -208,7 +208,7 @@ class Host:
             self.disk.state = snapshot.state
 
     def power_on(self) -> None:
-        """Another boot: clocks and kernel begin anew; the disk is as it was."""
+        """Boot the host. Its clocks and kernel state are reset, and its disk is unchanged."""
         if self.is_up or self.is_lost:
             return
         self.boot += 1
@@ -226,7 +226,7 @@ class Host:
         self.world.changed()
 
     def thaw(self) -> None:
-        """Everything goes on where it stood. Who comes first is drawn: that is what makes it dangerous."""
+        """Resume a frozen host. The order in which its overdue work completes is random, which is what makes a freeze dangerous."""
         self.is_frozen = False
         self.watchdog.turn()
         if self.life is not None:

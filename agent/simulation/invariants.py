@@ -39,17 +39,17 @@ SENTENCES: Mapping[str, str] = {
     "pause-disarms": "from when a pause is reported as done until a resume is requested, nothing fences the leader's service",
     "progress-after-heal": "after all faults end, a primary is elected in bounded time and every member follows it",
 }
-"""Each with what it says."""
+"""The description of each invariant, by name."""
 NAMES = tuple(SENTENCES)
 _ORDER = order_key(GROUP, "leader")
 VIP_SLACK_S = 1.3
-"""Rounding up to whole seconds, and the kernel's own slack."""
+"""How long a VIP may outlive its lease: the lifetime is rounded up to whole seconds, and the kernel removes it a little late."""
 
 
 UNSEEN_WRITES = 80
-"""In `async`: what a leader wrote in the longest time for which it leads unheard, a ttl and what comes with it; ten writes a second."""
+"""In `async` mode, the most writes that a leader can accept without reporting them: about one ttl, at ten writes a second."""
 VOTER_KEPT_S = 25.0
-"""A voter whose heartbeat stood still for so long is no part of a quorum: three renew periods and a takeover's longest way."""
+"""A voter whose heartbeat is older must not count towards a quorum. It allows for three renewal periods and the slowest takeover."""
 
 
 class Broken(AssertionError):
@@ -68,53 +68,60 @@ class Invariants:
     def __init__(self, world: World) -> None:
         self._world = world
         self._safe: set[int] = set()
-        """Every write that a client was told is safe."""
+        """Every write that was acknowledged to a client."""
         self._height: tuple[int, float] = (0, 0)
         self._timelines: dict[int, tuple[str, int]] = {}
-        """Who took each, in which epoch."""
+        """The host and the epoch that created each timeline."""
         self._holders: dict[int, str] = {}
         self._beats: dict[str, float] = {}
-        """When each voter's heartbeat moved last."""
+        """When each voter's heartbeat last advanced."""
         self._paused_holder = ""
-        """Whose lease was paused by the last record that was written: a restored snapshot tells of another one."""
+        """The holder of the last lease that was written, if it is paused. A restored backup may show a different lease."""
         self._pending_pause = ""
         """The key of the newest pause request, unless a resume was requested after it."""
         self._disarmed: tuple[Host, int] | None = None
-        """The leader, and its boot, while a pause is in force."""
+        """The leader and its boot number, while a pause is in force."""
         self.found: Broken | None = None
-        """What broke first."""
+        """The first violation of the run."""
         self.losses = Losses(world)
         self.has_overrides = False
         self.tolerates_split_brain = False
         self.tolerates_any_loss = False
         """Two sites were recovered at once, so neither history counts."""
         self.wrongly_assumed_down: Host | None = None
-        """What this primary acknowledges may be lost."""
+        """A primary that an operator wrongly assumed down. The writes that it acknowledges may be lost."""
         self.promotions = 0
         self.takeovers = 0
 
     def broken(self, name: str, sentence: str) -> None:
-        """Raised, and kept: inside an agent's command an executor would take it for a failure of its own."""
+        """Record a violation and raise it.
+
+        It is recorded because, inside an agent's command, the executor would treat the exception as a failure of that command.
+        """
         self.found = self.found or Broken(name, sentence, self._world.now_s)
         raise self.found
 
     def check(self) -> None:
-        """Whatever an event ended by: what broke in it comes first."""
+        """Raise the recorded violation, if any. It takes precedence over any other exception from the same event."""
         if self.found is not None:
             raise self.found
 
     # ------------------------------------------------------------------ writers
 
     def look(self) -> None:
-        """Two that serve clients. Called when anybody may have begun to."""
+        """Check that at most one host serves clients, and that a paused primary's port is open.
+
+        Call this whenever a host may have begun to serve clients.
+        """
         serving = [host.name for host in self._world.members if host.serves_clients]
         if len(serving) > 1 and not self.tolerates_split_brain:
             self.broken("single-writer", f"{' and '.join(serving)} accept writes at the same time")
-        if (paused := self._paused_leader()) is not None and paused.database.serves and not paused.lets_clients_in:
+        paused = self._paused_leader()
+        if paused is not None and paused.database.serves and not paused.lets_clients_in:
             self.broken("pause-disarms", f"the port of {paused.name} was closed during a pause")
 
     def promoted(self, host: Host, asker: AgentProcess) -> None:
-        """A service has just become writable."""
+        """Check the invariants for a server that has just become writable."""
         self.promotions += 1
         self.look()
         if self._world.parts.has_data and not self.tolerates_any_loss:
@@ -126,7 +133,10 @@ class Invariants:
         self._is_elected(host, asker)
 
     def _is_on_its_own_timeline(self, host: Host, epoch: int) -> None:
-        """Where a restart forgets a promotion its holder may repeat it; nobody else may, and no other epoch."""
+        """Check that the promotion uses a new timeline.
+
+        If a restart can undo a promotion, as with Redis, the same host may repeat it within the same epoch.
+        """
         database = host.database
         taken = self._timelines.get(database.timeline)
         if taken is not None and not (database.forgets and taken == (host.name, epoch)):
@@ -135,7 +145,7 @@ class Invariants:
 
     def _nobody_else_believes(self, host: Host) -> None:
         if not host.lets_clients_in:
-            return  # its agent and its watchdog are frozen, and the promotion ended by itself: the kernel's lease is the fence
+            return  # the promotion finished while the agent and the watchdog were frozen, and the kernel fence has closed the port
         for other in self._world.members:
             life = other.life
             if other is host or life is None or not other.is_running or life.is_frozen:
@@ -144,7 +154,7 @@ class Invariants:
             if tenure is None or tenure.vacating or tenure.record.state is not LeaseState.HELD:
                 continue
             if any(debt.node == host.name for debt in tenure.record.debts):
-                continue  # elected over its head, it knows that this very host may still take writes, and waits
+                continue  # this new leader knows that `host` may still accept writes after the forced takeover, and is waiting
             deadline = life.tools.owned_deadline
             if deadline is not None and not has_passed(deadline, other.now()):
                 self.broken(
@@ -157,8 +167,9 @@ class Invariants:
         if spec.durability is not Durability.SYNC:
             self._safe -= missing
             if host.database.forgets:
-                return  # what a crash took, nobody can wait for
-        if len(missing) > (0 if spec.durability is Durability.SYNC else spec.max_lag_bytes + UNSEEN_WRITES):
+                return  # writes that were only in memory are lost in a crash, so no candidate can be required to have them
+        allowed_loss = 0 if spec.durability is Durability.SYNC else spec.max_lag_bytes + UNSEEN_WRITES
+        if len(missing) > allowed_loss:
             self.broken("no-acknowledged-loss", f"{host.name} was promoted without {len(missing)} acknowledged writes")
 
     def _is_elected(self, host: Host, asker: AgentProcess) -> None:
@@ -168,21 +179,27 @@ class Invariants:
             self.broken("quorate-action", f"{host.name} was promoted in epoch {epoch}, which is {record.holder}'s")
 
     def acknowledged(self, database: Database, writes: list[int]) -> None:
-        """Clients were told."""
+        """Record that these writes were acknowledged to clients, and check that strict mode had a standby for them."""
         if database.state is ServiceState.PRIMARY and not self.tolerates_any_loss:
-            (self.losses.given_up if database.host is self.wrongly_assumed_down else self._safe).update(writes)
+            if database.host is self.wrongly_assumed_down:
+                self.losses.given_up.update(writes)
+            else:
+                self._safe.update(writes)
             is_adopted = not self.promotions and database.effective_lsn is None  # it runs as the operator started it
             if database.host.spec.is_strict and not database.sync_names and not is_adopted:
                 self.broken("no-acknowledged-loss", f"{database.host.name} acknowledged a commit without a standby in strict mode")
 
     def replaced(self, host: Host, source: Host, *, is_by_nothing: bool) -> None:
-        """A member threw its data away for a whole copy. `is_by_nothing`: of what began on an empty server, later than its own."""
+        """Check a member that discards its data for a full copy of `source`.
+
+        `source_restarted_empty` means that the source's data began on an empty server, later than the member's own.
+        """
         self.losses.overwritten(host, source.database)
         if is_by_nothing and host.name not in self.losses.may_discard:
             self.broken("no-acknowledged-loss", f"{host.name} threw its data away for that of {source.name}, which came back empty")
 
     def has_complete_candidate(self) -> bool:
-        """Whether a member that the record makes eligible still has the recorded position, and every acknowledged write."""
+        """Return whether a member that the lease makes eligible still has the recorded position, and every acknowledged write."""
         record = self.record_in(self._world.consul.store.snapshot())
         if record is None or record.sync_set is None or record.acknowledged is None:
             return True
@@ -191,13 +208,13 @@ class Invariants:
         return any(database.lsn >= record.acknowledged.lsn and self._safe <= set(database.log) for database in usable)
 
     def final_check(self, host: Host) -> None:
-        """In the end nothing is missing."""
+        """Check that the final primary lacks no acknowledged write."""
         self._has_everything(host)
 
     # ------------------------------------------------------------------ pauses
 
     def requested(self, kind: IntentKind, key: str) -> None:
-        """An operator submitted a request under this key."""
+        """Record that an operator submitted a request under this key."""
         if kind is IntentKind.PAUSE:
             self._pending_pause = key
         elif kind is IntentKind.RESUME:
@@ -208,22 +225,30 @@ class Invariants:
         self._disarmed = None
 
     def fenced(self, host: Host, cause: str) -> None:
-        """The agent or the watchdog is about to kill the service."""
+        """Check that the agent or the watchdog, which is about to kill the service, does not do so during a pause."""
         if host is self._paused_leader() and host.database.is_running:
             self.broken("pause-disarms", f"{host.name} was {cause} during a pause")
 
     def _paused_leader(self) -> Host | None:
-        """A reboot ends the guarantee: the watchdog remembers a pause for one boot only."""
-        return self._disarmed[0] if self._disarmed is not None and self._disarmed[0].boot == self._disarmed[1] else None
+        """Return the leader of a pause that is in force. A reboot ends the guarantee: the watchdog remembers a pause for one boot only."""
+        if self._disarmed is None:
+            return None
+        leader, boot = self._disarmed
+        return leader if leader.boot == boot else None
 
     def _track_pause(self, commit: Commit) -> None:
-        """A pause is in force once the operator is told so. Restoring Consul or deleting the lease by hand voids it."""
+        """Track whether a pause is in force.
+
+        It begins when the request is reported as done. Restoring Consul or deleting the lease manually ends it.
+        """
         record = self.record_in(commit.after)
         entry = commit.after.entries.get(self._pending_pause)
         if record is None or commit.by == "restore":
             self._pending_pause = ""
             self._disarmed = None
-        elif entry is not None and (request := decode(StoredIntent, entry.value)) is not None and request.outcome is IntentOutcome.DONE:
+            return
+        request = None if entry is None else decode(StoredIntent, entry.value)
+        if request is not None and request.outcome is IntentOutcome.DONE:
             leader = self._world.hosts[record.holder]
             is_same_boot = record.incarnation.startswith(f"{leader.name}.{leader.boot}-")
             self._pending_pause = ""
@@ -233,12 +258,12 @@ class Invariants:
 
     @staticmethod
     def record_in(snapshot: Snapshot) -> LeaseRecord | None:
-        """The lease that stands there; None: there is none that can be read."""
+        """Return the lease in the snapshot, or None if it is missing or unreadable."""
         entry = snapshot.entries.get(lease_key(GROUP))
         return None if entry is None else decode_lease(entry.value)
 
     def committed(self, commit: Commit) -> None:
-        """Something was written to the coordinator."""
+        """Check the invariants after a commit in the coordinator."""
         before = commit.before
         after = commit.after
         by = commit.by
@@ -262,7 +287,7 @@ class Invariants:
         height = (record.epoch, record.sequence)
         if previous is None:
             self._height = min(self._height, (self._remembered_epoch(), math.inf))
-        is_made_anew = previous is None and height == self._height  # after its key was deleted: its nonce is another one
+        is_made_anew = previous is None and height == self._height  # the key was deleted and recreated, with a different nonce
         if height <= self._height and not is_made_anew:
             wrote = f"epoch {record.epoch}, sequence {record.sequence}"
             self.broken("epoch-monotonic", f"{record.holder} wrote {wrote} after {self._height}")
@@ -285,18 +310,25 @@ class Invariants:
                 self._has_votes(commit, previous, record)
 
     def _remembered_epoch(self) -> int:
-        """The highest on any node's disk. Once the key is gone, nobody can stay above an epoch that all have forgotten."""
+        """Return the highest epoch on any node's disk.
+
+        Once the key is gone, the group cannot stay above an epoch that no node has saved.
+        """
         disks = [host.disk for host in self._world.voters]
         return max(max(disk.height.epoch, 0 if disk.state is None else disk.state.highest.epoch) for disk in disks)
 
     def _has_votes(self, commit: Commit, previous: LeaseRecord, record: LeaseRecord) -> None:
-        """The transaction checks that the votes stand. Whether voters live is judged when it is sent: it can be committed much later."""
+        """Check that a quorum of live voters supported the takeover.
+
+        The votes count as of the commit, because the transaction checks them. Liveness counts as of when the transaction was sent, because
+        it can commit much later.
+        """
         down = 0
         for voter in previous.voters:
             entry = commit.before.entries.get(f"{GROUP}/votes/{voter}")
             vote = None if entry is None else decode(VoteValue, entry.value)
             is_heard = commit.sent_s - self._beats.get(voter, -VOTER_KEPT_S) < VOTER_KEPT_S
-            lives = is_heard or voter == record.holder  # whoever takes it has just written, if not its heartbeat
+            lives = is_heard or voter == record.holder  # the new leader is alive, because it has just sent this transaction
             down += lives and vote is not None and vote.down and vote.epoch == previous.epoch
         if down < previous.votes_needed:
             self.broken(
@@ -304,7 +336,7 @@ class Invariants:
                 f"{record.holder} took epoch {record.epoch} over with {down} votes of the living; {previous.votes_needed} were needed",
             )
 
-    # ------------------------------------------------------------------ the address
+    # ------------------------------------------------------------------ the VIP
 
     def address_raised(self, host: Host) -> None:
         for other in self._world.hosts.values():
@@ -312,14 +344,17 @@ class Invariants:
                 self.broken("single-vip", f"{host.name} raised the address while {other.name}, which it reaches, answers for it")
 
     def look_at_addresses(self) -> None:
-        """None outlives its lease by more than it is rounded up by. A paused one has no end, whatever a new watchdog knows."""
+        """Check that no VIP outlives its lease by more than the rounding.
+
+        A paused lease does not expire, even if a restarted watchdog does not know about the pause.
+        """
         for host in self._world.members:
             state = host.watchdog.state
             is_endless = state is None or state.suspended or self._paused_holder == host.name
             if not host.address.stands or not host.is_running or is_endless:
                 host.address_over_s = None
                 continue
-            acknowledged = host.watchdog.acknowledged  # also of a service that was proven down since: its lease is not over before
+            acknowledged = host.watchdog.acknowledged  # the lease lasts until then, even if the service has been fenced since
             over = acknowledged is None or has_passed(acknowledged, host.now())
             if not over:
                 host.address_over_s = None

@@ -27,7 +27,7 @@ class InlineRunner:
         return work(Ticket())
 
     def stop(self) -> None:
-        """Nothing runs."""
+        """Do nothing, because there is no thread to stop."""
 
 
 class SimulatedPort:
@@ -38,7 +38,7 @@ class SimulatedPort:
         self.is_in_place = False
         self._is_open = False
         self._ends_s: float | None = None
-        """On the host's monotonic clock; None: no end."""
+        """When the port closes, on the host's monotonic clock, or None if it stays open."""
 
     def reboot(self) -> None:
         self.is_in_place = False
@@ -47,7 +47,7 @@ class SimulatedPort:
 
     @property
     def lets_clients_in(self) -> bool:
-        """Whether a client from elsewhere comes through."""
+        """Whether a remote client can connect."""
         return not self.is_in_place or self._stands
 
     @property
@@ -70,7 +70,9 @@ class SimulatedPort:
     def open_for(self, left_ms: int) -> None:
         if left_ms < SHORTEST_MS:
             raise ActionTooLate(f"too little of the lease is left ({left_ms} ms)")
-        self.is_in_place, self._is_open, self._ends_s = True, True, self._host.monotonic_s() + left_ms / 1000
+        self.is_in_place = True
+        self._is_open = True
+        self._ends_s = self._host.monotonic_s() + left_ms / 1000
 
     def open_standing(self) -> None:
         self.is_in_place = True
@@ -88,7 +90,7 @@ class SimulatedPort:
         self.reboot()
 
     def hang_up(self) -> None:
-        """There is no line."""
+        """Do nothing, because there is no netlink connection to close."""
 
 
 class Address:
@@ -104,7 +106,7 @@ class Address:
         return self._is_up and self._host.is_up and (self._ends_s is None or self._host.monotonic_s() < self._ends_s)
 
     def put(self, lifetime_s: float | None) -> None:
-        """Whole seconds, rounded up, as `valid_lft` takes them."""
+        """Assign the VIP. The lifetime is rounded up to whole seconds, as `valid_lft` requires."""
         self._is_up = True
         self._ends_s = None if lifetime_s is None else self._host.monotonic_s() + max(1, math.ceil(lifetime_s))
 
@@ -127,7 +129,7 @@ class VipFollower:
         return self._here.stands
 
     async def rival(self) -> str | None:
-        """Who answers on the link, as far as it is reached, and as far as its answer comes back."""
+        """Return the name of another host that answers for the VIP, or None. Only hosts that are reachable in both directions count."""
         await asyncio.sleep(0.08)
         for other in self._world.hosts.values():
             linked = self._world.network.are_linked(self._life.host.name, other.name)
@@ -152,4 +154,4 @@ class VipFollower:
         self._here.take()
 
     async def announce(self) -> None:
-        """Everybody hears it."""
+        """Do nothing, because ARP caches are not simulated."""

@@ -1,6 +1,7 @@
 """One simulated agent process: the real control loop and executors, wired as in app.py to simulated I/O.
 
-A life that has ended never runs again: its tasks are kept until the world is thrown away, because to close them would run their last lines.
+A process that has exited never runs again. Its tasks are kept until the world is discarded, because closing them would run their cleanup
+code.
 """
 
 from __future__ import annotations
@@ -43,11 +44,11 @@ class NoWatch:
         return lambda: None
 
     def close(self) -> None:
-        """There is none."""
+        """Do nothing, because no process is watched."""
 
 
 class AgentProcess:
-    """An agent process from its start to its exit. `runs` is true while it is alive and scheduled."""
+    """An agent process from its start to its exit. `is_running` is true while it is alive and not frozen."""
 
     def __init__(self, host: Host, number: int) -> None:
         self.host = host
@@ -57,7 +58,7 @@ class AgentProcess:
         self.is_frozen = False
         self._inbox: list[Callable[[], None]] = []
         self._turn_at_s = float("inf")
-        self.loop = VirtualLoop(host.monotonic_s)  # type: ignore[abstract]  # it has of a loop what is used
+        self.loop = VirtualLoop(host.monotonic_s)  # type: ignore[abstract]  # it implements only what the agent uses
         self.incarnation = f"{host.name}.{host.boot}-{number}"
         self._build()
 
@@ -96,7 +97,7 @@ class AgentProcess:
         if with_service and world.plan.has_vip:
             self.tools.vips = Vips((VipFollower(self),), clock, self.group.vips_changed)
 
-    # ------------------------------------------------------------------ its life
+    # ------------------------------------------------------------------ lifecycle
 
     @property
     def runs(self) -> bool:
@@ -107,17 +108,17 @@ class AgentProcess:
         self.turn()
 
     def watchdog_started(self) -> None:
-        """As app.py does: one that was lost is looked for again, and what the old one held is void."""
+        """Reconnect to a restarted watchdog, as app.py does. The old watchdog's deadline is no longer armed."""
         if self.tools.watchdog is not None and not self.watchdog.alive and self.watchdog.connect():
             self.loop.create_task(self.group.watchdog_came_back(), name="watchdog came back")
 
     def end(self) -> None:
-        """It is killed."""
+        """Mark the process as killed."""
         self.has_ended = True
         self.world.graveyard.append(self)
 
     def deliver(self, callback: Callable[..., None], *args: object) -> None:
-        """Something arrives. A frozen life gets to it when it thaws."""
+        """Run a callback in this process. A frozen process runs it when it resumes."""
         if self.has_ended:
             return
         if not self.runs:
@@ -129,11 +130,11 @@ class AgentProcess:
             self.turn()
 
     def after(self, seconds: float, callback: Callable[[], None]) -> None:
-        """Later in this life."""
+        """Run a callback in this process after `seconds` on the host's clock."""
         self.world.after(self.host.clocks.world_delay_s(seconds), lambda: self.deliver(callback))
 
     def catch_up(self) -> None:
-        """It runs again: what came meanwhile is there, and what was due is late."""
+        """Run the callbacks that arrived, and the timers that became due, while the process was frozen."""
         if not self.runs:
             return
         inbox = self._inbox
@@ -143,7 +144,7 @@ class AgentProcess:
         self.turn()
 
     def turn(self) -> None:
-        """Run whatever is due, and be called again when more is."""
+        """Run everything that is due, and schedule the next run."""
         if not self.runs:
             return
         self.loop.turn()
@@ -152,7 +153,7 @@ class AgentProcess:
         self._turn_later()
 
     def check(self) -> None:
-        """No loop of it has ended by a bug."""
+        """Raise the exception with which one of the control loop's tasks failed, if any."""
         failed = self.group.failed
         if failed is not None:
             raise failed
@@ -172,23 +173,24 @@ class AgentProcess:
             self._turn_at_s = float("inf")
             self.turn()
 
-    # ------------------------------------------------------------------ what it hears and asks
+    # ------------------------------------------------------------------ events and probes
 
     def service_died(self) -> None:
         self.group.service_died()
 
     async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
-        """`LeaderProbe`: whether that member's service takes writes, as seen from here."""
+        """Implement `LeaderProbe`: return whether that member's service accepts writes, as seen from this host."""
         target = self.world.hosts[node]
         linked = self.world.network.are_linked(self.host.name, node)
-        answer = target.database.answer() if linked and target.is_running and not target.is_out_of_reach else None
+        is_reachable = linked and target.is_running and not target.is_out_of_reach
+        answer = target.database.answer() if is_reachable else None
         if answer is None:
             await asyncio.sleep(timeout_s)
             return False, "no answer"
         return answer
 
     async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:
-        """`PeerTransport`: the other agent's own answer, or `PeerError`."""
+        """Implement `PeerTransport`: return the other agent's reply, or raise `PeerError` after the timeout."""
         future: asyncio.Future[PromiseReply | None] = self.loop.create_future()
         self.loop.call_later(timeout_s, _settle, future, None)
         here = self.host.name
@@ -209,17 +211,17 @@ class AgentProcess:
         return answer
 
     def answer_later(self, question: Question, reply: Callable[[PromiseReply], None]) -> None:
-        """A question came in."""
+        """Handle a peer's request for a failsafe acknowledgement in a new task."""
 
         async def answer() -> None:
             reply(await self.desk.answer(question))
 
         self.loop.create_task(answer(), name="answer")
 
-    # ------------------------------------------------------------------ what it reports
+    # ------------------------------------------------------------------ callbacks
 
     def passing(self, command: str, step: str) -> None:
-        """`Steps`: here an agent can be killed between any two steps."""
+        """Report that a command is about to run a step, so that a fault can kill the agent between any two steps."""
         self.world.passing(self.host, command, step)
 
     def _decided(self, view: View, decision: Decision, now: Instant) -> None:  # noqa: ARG002

@@ -1,7 +1,8 @@
 """The event loop of one agent process, on virtual time. It has no threads, files or clock of its own; the world drives it.
 
-Only what the agent's own code uses of asyncio is here: futures, tasks, timers. Callbacks run in the order in which they were scheduled,
-so that one seed is one run. A loop that goes on for ever without time passing is a bug of the agent, and is said.
+It implements only the parts of asyncio that the agent uses: futures, tasks and timers. Callbacks run in the order in which they were
+scheduled, so a seed always produces the same run. If the loop keeps running without time passing, that is a bug in the agent, and
+`Livelock` is raised.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ Ts = TypeVarTuple("Ts")
 
 EPSILON_S = 1e-6
 MOST_STEPS = 20_000
-"""Callbacks at one moment; more are a loop that never ends."""
+"""The most callbacks that may run at one instant. More indicate an endless loop."""
 
 
 class Livelock(AssertionError):
@@ -38,12 +39,12 @@ class Due(asyncio.TimerHandle):
         return f"<{self.callback!r} with {self.args!r}>"
 
     def cancel(self) -> None:
-        """A cancelled timer is thrown away when its time comes."""
+        """Mark the callback as cancelled. It is discarded when it becomes due."""
         self.is_cancelled = True
 
 
 class VirtualLoop(asyncio.AbstractEventLoop):
-    """The event loop. `clock` returns the host's monotonic time. `troubles` collects unexpected exceptions of tasks and callbacks."""
+    """The event loop. `clock` returns the host's monotonic time. `errors` collects unexpected exceptions of tasks and callbacks."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -53,18 +54,18 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self.troubles: list[str] = []
         self.is_turning = False
         self.turned_at_s = 0.0
-        """Its own seconds when it was turned last."""
+        """The host's monotonic time when the loop last ran."""
 
-    # ------------------------------------------------------------------ what the world does with it
+    # ------------------------------------------------------------------ called by the world
 
     def turn(self) -> None:
-        """Run whatever is due at this moment."""
+        """Run every callback that is due at this instant."""
         ready = self._ready
         timers = self._timers
         self.turned_at_s = self._clock()
         limit = self.turned_at_s + EPSILON_S
         steps = 0
-        asyncio._set_running_loop(self)  # noqa: SLF001 - as asyncio's own loops do: the world is the one who runs
+        asyncio._set_running_loop(self)  # noqa: SLF001 - asyncio's own loops do the same
         self.is_turning = True
         try:
             while True:
@@ -84,16 +85,16 @@ class VirtualLoop(asyncio.AbstractEventLoop):
                     raise Livelock(f"an agent does not come to rest: {due!r}")
         finally:
             self.is_turning = False
-            asyncio._set_running_loop(None)  # noqa: SLF001 - the same
+            asyncio._set_running_loop(None)  # noqa: SLF001 - asyncio's own loops do the same
 
     def next_at(self) -> float | None:
-        """When it has to be turned again, in its own seconds; None: not by time alone."""
+        """Return when the next timer is due, in the host's monotonic time, or None if there is no timer."""
         timers = self._timers
         while timers and timers[0][2].is_cancelled:
             heapq.heappop(timers)
         return timers[0][0] if timers else None
 
-    # ------------------------------------------------------------------ what asyncio asks of it
+    # ------------------------------------------------------------------ called by asyncio
 
     def time(self) -> float:
         return self.turned_at_s if self.is_turning else self._clock()
@@ -124,7 +125,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         self.troubles.append(f"{context.get('message')}: {context.get('exception')!r}")
 
     get_debug = staticmethod(bool)
-    """False. Each future and each task asks for it: so it costs no frame."""
+    """Always returns False. Every future and task calls it, and using `bool` avoids a Python call frame."""
 
     def is_running(self) -> bool:
         return True

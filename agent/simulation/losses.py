@@ -31,14 +31,14 @@ class Losses:
         self._seen: set[Override] = set()
 
     def confirmed(self, order: Order) -> None:
-        """An operator has confirmed a plan."""
+        """Record that an operator has confirmed a plan."""
         if order.request.kind is OrderKind.REINIT:
             self.may_discard.add(order.request.node)
         elif order.request.kind is OrderKind.RECOVER:
             self._world.invariants.ends_pause()
 
     def overridden(self, commit: Commit, override: Override, acknowledged: set[int]) -> set[int]:
-        """A record with this override was committed. Returns the writes that it gives up."""
+        """Check a newly committed override against its order, and return the acknowledged writes that it gives up."""
         if override in self._seen:
             return set()
         self._seen.add(override)
@@ -52,9 +52,10 @@ class Losses:
         if order.position is not None and override.position < order.position:
             world.invariants.broken(NAME, f"{override.node} took epoch {override.epoch} with less data than the plan showed")
         missing = acknowledged.difference(chosen.log)
-        for host in world.members if order.loss is None and not chosen.forgets else ():
-            if host.database.initialised and not missing.isdisjoint(host.database.log):
-                world.invariants.broken(NAME, f"the plan showed no loss, but {override.node} lacks writes that {host.name} has")
+        if order.loss is None and not chosen.forgets:
+            for host in world.members:
+                if host.database.initialised and not missing.isdisjoint(host.database.log):
+                    world.invariants.broken(NAME, f"the plan showed no loss, but {override.node} lacks writes that {host.name} has")
         if order.loss is not None:
             self._check_bounds(order.loss, missing)
         self.given_up |= missing
@@ -62,7 +63,7 @@ class Losses:
         return missing
 
     def _check_bounds(self, loss: DataLoss, missing: set[int]) -> None:
-        """The lost writes lie in the period that the plan stated. Plans assume that the hosts' clocks are set correctly."""
+        """Check that the lost writes lie in the period that the plan stated. Plans assume that the hosts' clocks are set correctly."""
         world = self._world
         if not missing or loss.since_wall_s is None or self.has_wrong_clock:
             return
@@ -73,9 +74,10 @@ class Losses:
             world.invariants.broken(BOUND, f"the plan showed a loss of up to {loss.lost_s:.1f} s, and {max(times_s):.1f} s were lost")
 
     def overwritten(self, host: Host, source: Database) -> None:
-        """The data of `host` is about to be replaced by that of `source`. What a restarted Redis has is known only as a lower bound.
+        """Check that replacing the data of `host` with that of `source` discards no write that must be kept until `reinit`.
 
-        A rewind is checked when it begins to write. If it is interrupted, the directory holds no readable writes any more.
+        A restarted Redis is exempt, because only a lower bound of its position is known. A rewind is checked when it begins to write. If it
+        is interrupted, the directory holds no readable writes any more.
         """
         if not host.database.initialised:
             return

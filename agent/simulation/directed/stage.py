@@ -1,6 +1,7 @@
 """Helpers for directed schedules: hosts by role, and precise faults that random runs rarely produce.
 
-A schedule is a generator that runs beside the world: it yields how long it waits, or what it waits for, and does its moves in between.
+A schedule's script is a generator that runs alongside the world. It yields a delay or a condition to wait for, and injects its faults
+between the waits.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from agent.simulation.store import Image
 from agent.simulation.world import STRIKES, World
 
 LOOK_S = 0.005
-"""How often a schedule looks whether what it waits for has come."""
+"""How often a script checks the condition that it is waiting for."""
 WITHIN_S = 15.0
 
 Wait = float | Callable[[], bool]
@@ -32,12 +33,12 @@ Moves = Iterator[Wait]
 
 @dataclass(slots=True)
 class Stage:
-    """The world as a directed schedule sees it. `rng` makes each seed a different variant of the schedule."""
+    """The interface through which a directed schedule acts on the world. `rng` makes each seed a different variant of the schedule."""
 
     world: World
     rng: Random
 
-    # ------------------------------------------------------------------ who is who
+    # ------------------------------------------------------------------ roles
 
     @property
     def record(self) -> LeaseRecord | None:
@@ -45,24 +46,28 @@ class Stage:
         return None if entry is None else decode_lease(entry.value)
 
     def cast(self) -> tuple[Host, Host, Host]:
-        """The holder, the standby that may be elected after it, and the third host."""
+        """Return the leader, the standby that is its failover candidate, and the third host."""
         record = self.record
         assert record is not None
         holder = self.world.hosts[record.holder]
         others = [host for host in self.world.voters if host is not holder]
         promised = [host for host in others if record.sync_set and host.name in record.sync_set]
         heir = promised[0] if promised else next(host for host in others if host.is_member)
-        return holder, heir, next(host for host in others if host is not heir)
+        third = next(host for host in others if host is not heir)
+        return holder, heir, third
 
     # ------------------------------------------------------------------ waiting
 
     def until(self, what: Callable[[], bool], within_s: float = WITHIN_S) -> Moves:
-        """Until it is so, or the time is over: a schedule whose way is barred goes on, and proves that it was barred."""
+        """Wait until the condition is true, or for `within_s` at most.
+
+        A timeout is not an error: the agent may rightly prevent the state that the schedule is trying to reach.
+        """
         end_s = self.world.now_s + within_s
         yield lambda: what() or self.world.now_s >= end_s
 
     def led(self) -> Moves:
-        """A primary that all follow, in `sync` with a standby that is promised; and just renewed."""
+        """Wait until all members follow one primary, with a sync set in `sync` mode, and then for the next renewal."""
         yield from self.until(self._is_settled)
         yield from self.renewed()
 
@@ -73,7 +78,7 @@ class Stage:
         return self.world.plan.spec.durability is not Durability.SYNC or bool(record.sync_set)
 
     def renewed(self) -> Moves:
-        """The next renewal has committed, and its answer has come."""
+        """Wait until the next renewal has committed and its response has arrived."""
         before = self.record
         yield from self.until(lambda: self.record != before, 3.0)
         yield 0.03
@@ -81,7 +86,7 @@ class Stage:
     # ------------------------------------------------------------------ links
 
     def part(self, one: str, others: Iterable[str]) -> None:
-        """Nothing passes between them, in either direction."""
+        """Cut the links between the host and each of `others`, in both directions."""
         for other in others:
             self.world.network.cut(one, other)
             self.world.network.cut(other, one)
@@ -101,7 +106,7 @@ class Stage:
     # ------------------------------------------------------------------ Consul
 
     def gate(self, concerns: Callable[[Request], bool], fate: Fate, then: Callable[[], None] = lambda: None, times: int = 1) -> None:
-        """What becomes of the next write (or so many) that it concerns; `then` is done as it reaches Consul's leader."""
+        """Apply `interception` to the next `times` writes that match. `on_match` is called when each of them reaches Consul's leader."""
         left = [times]
 
         def meet(request: Request) -> Fate | None:
@@ -114,7 +119,7 @@ class Stage:
         self.world.consul.gates.append(meet)
 
     def copy_of(self, concerns: Callable[[Request], bool]) -> Callable[[], None]:
-        """Of the first write that it concerns from now on; what is returned has the copy arrive."""
+        """Record the next write that matches, and return a function that delivers a duplicate of it."""
         kept: list[Request] = []
 
         def keep(request: Request) -> None:
@@ -129,7 +134,7 @@ class Stage:
         return arrive
 
     def restore(self, image: Image) -> None:
-        """Consul comes back as it was then: the group then needs an operator."""
+        """Restore Consul from the backup. The group then needs an operator."""
         self.world.images = [image]
         self.world.needs_person = True
         self.world.consul.restore()
@@ -143,10 +148,10 @@ class Stage:
         record = self.record
         return vote is not None and record is not None and vote.down and vote.epoch == record.epoch
 
-    # ------------------------------------------------------------------ moves
+    # ------------------------------------------------------------------ faults and expectations
 
     def at_step(self, command: str, step: str, then: Callable[[Host], None]) -> None:
-        """Do something as any agent is about to do this step of such a command."""
+        """Call `callback` whenever an agent is about to run this step of this command."""
         world = self.world
         before = self.world.passing
 
@@ -158,16 +163,16 @@ class Stage:
         world.passing = passing  # type: ignore[method-assign, assignment]
 
     def strike(self, kind: str, host: Host, length_s: float = 0.0) -> None:
-        """One fault of the table, now."""
+        """Inject one fault of this kind now."""
         self.world.say(host.name, f"FAULT {kind}", "as the schedule has it")
         STRIKES[kind](self.world, host, FaultEvent(self.world.now_s, kind, host.name, length_s, self.rng.random()))
 
     def ask(self, kind: IntentKind, node: str | None = None) -> None:
-        """An operator wants something of this epoch."""
+        """Submit an operator's request for the current epoch."""
         faults.ask(self.world, kind, node)
 
     def keep_frozen(self, host: Host, for_s: float) -> None:
-        """SIGSTOP its service, and whatever is started in its place, for so long."""
+        """Freeze the host's service (SIGSTOP) for `duration_s`, including any process that is started in its place."""
         end_s = self.world.now_s + for_s
 
         def again() -> None:
@@ -182,7 +187,7 @@ class Stage:
             self.world.invariants.broken(invariant, otherwise)
 
     def somebody_leads(self, otherwise: str, within_s: float = 20.0) -> Moves:
-        """Wait for it. `otherwise`: what it means when nobody does."""
+        """Wait until a member serves clients, and fail with `message` if none does in time."""
 
         def leads() -> bool:
             return any(host.database.serves for host in self.world.members)
@@ -192,18 +197,18 @@ class Stage:
             self.world.invariants.broken("progress-after-heal", otherwise)
 
     def another_leads(self, than: Host, otherwise: str, within_s: float = 20.0) -> Moves:
-        """Wait until somebody else does. `otherwise`: what it means when nobody does."""
+        """Wait until a member other than `former_leader` is the primary, and fail with `message` if none is in time."""
         yield from self.until(lambda: self.is_led_by_another(than), within_s)
         if not self.is_led_by_another(than):
             self.world.invariants.broken("progress-after-heal", otherwise)
 
     def is_led_by_another(self, than: Host) -> bool:
-        """Somebody else takes writes."""
+        """Return whether a member other than `former_leader` is a primary."""
         return any(host is not than and host.database.state is ServiceState.PRIMARY for host in self.world.members)
 
 
 def writes_lease(request: Request, host: Host, fits: Callable[[LeaseRecord], bool] = lambda _: True) -> bool:
-    """Whether this host writes the lease by it, with such a record."""
+    """Return whether the request is a write of the lease by `host`, with a record that `matches` accepts."""
     value = _value_of(request, lease_key(GROUP))
     return request.host is host and value is not None and fits(decode_record(value))
 
@@ -228,9 +233,10 @@ def _value_of(request: Request, key: str) -> bytes | None:
 
 
 def play(plan: Plan, moves: Callable[[Stage], Moves], seed: int, *, keeps_trace: bool = False) -> World:
-    """A world in which the schedule is under way. What comes before its first wait is done before anything runs.
+    """Return a world in which the script has started. Its code up to the first wait runs before any agent starts.
 
-    No agent is new on its host: of a state folder that was never there, too, nobody knows what it once promised.
+    Every host gets an empty state directory. An agent cannot distinguish a missing directory from a lost one, and would have to assume that
+    it had sent failsafe acknowledgements.
     """
     world = World(plan, keeps_trace=keeps_trace)
     for host in world.hosts.values():

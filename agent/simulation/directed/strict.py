@@ -32,7 +32,7 @@ def _is_never_awaited(stage: Stage, primary: Host, standby: Host, for_s: float) 
 
 
 def _keep_out_of_the_sync_set(stage: Stage, holder: Host, barred: Host, third: Host) -> Moves:
-    """It leaves the set although no other standby is there, stays out after a restart, and is not the first choice of a new primary."""
+    """Expect that the standby leaves the sync set even without a replacement, and is not added after its restart or a failover."""
     yield from stage.until(lambda: barred.name not in holder.database.sync_names, 3.0)
     yield from _is_never_awaited(stage, holder, barred, 2.0)
     barred.kill_service("it crashed")

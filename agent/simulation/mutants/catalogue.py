@@ -1,8 +1,8 @@
 """Mutants remove or weaken one safety rule at a time, which shows that the simulator can detect its absence.
 
-A mutant names the invariant that must break without its rule, and the schedules in which it does: random seeds, or a directed schedule
-where the rule matters in few worlds only. The whole agent passes the same schedules (tests/simulation). One that survives is a fault or an
-invariant that the simulator lacks.
+A mutant names the invariant that must be violated without its rule, and the runs that expose it: random seeds, or a directed schedule if
+the rule rarely matters. The unmodified agent passes the same runs (tests/simulation). A surviving mutant means that the simulator lacks a
+fault or an invariant.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from agent.simulation.mutants.mutant import Mutant
 from agent.simulation.world import Ending
 
 MOST_RUNS = 2000
-"""In so many runs each mutant has to be caught."""
+"""Each mutant must be caught within this many runs."""
 
 _MODULES = (
     lease,
@@ -60,7 +60,7 @@ BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 class Hunted:
     """The result for one mutant. `seed` is the run that violated its invariant, or None if it survived all `runs`.
 
-    `others`: runs in which another invariant broke: the mutant was noticed, but not as it was foretold.
+    `other_violations` lists the other invariants that runs violated. They show an effect of the mutant, but not the expected one.
     """
 
     mutant: str
@@ -76,20 +76,20 @@ class Hunted:
 
 
 def try_once(mutant: Mutant, seed: int) -> Ending:
-    """One run without the rule. Inside `run.quiet`."""
+    """Run one seed with the mutant applied. Call it inside `run.quiet`."""
     with mutant.apply():
         return play(mutant, seed)
 
 
 def play(mutant: Mutant, seed: int) -> Ending:
-    """One run in which it would show, with all rules that there are at the moment. Inside `run.quiet`."""
+    """Run one seed of the mutant's schedule or engine, without applying the mutant. Call it inside `run.quiet`."""
     if mutant.schedule is not None:
         return directed.perform(directed.BY_NAME[mutant.schedule], seed)
     return run.run(run.draw(seed, engine=mutant.engine))
 
 
 def hunt(mutant: Mutant, seeds: Iterable[int]) -> Hunted:
-    """Run until its invariant breaks. Inside `run.quiet`; nothing of it is left in this process."""
+    """Run seeds until the mutant violates its invariant. The patch is removed after each run. Call it inside `run.quiet`."""
     runs = 0
     others = list[str]()
     for seed in seeds:

@@ -35,7 +35,7 @@ def redis_retake_is_an_election() -> Patch:
 
 @mutant("redis-file-says-master", family="seal", violates="single-writer", engine=EngineName.REDIS)
 def file_says_master() -> Patch:
-    """The file of a Redis says that it is a master, so that any start makes it one."""
+    """The configuration file makes Redis a primary whenever it starts."""
     return member(Server, "role_in_file", property(lambda _: ServiceState.PRIMARY))
 
 
@@ -53,7 +53,7 @@ def notes_are_not_read() -> Patch:
 
 @mutant("redis-by-the-newest-note", family="loss", violates="no-acknowledged-loss", schedule="all-files-whole")
 def who_came_back_has_more() -> Patch:
-    """After a power cut the holder hands its lease to whose note is newer."""
+    """After a power cut, the leader hands its lease to the member whose recorded position is newer."""
     return everywhere(redis._may_lead_instead, lambda other, **_: other.state is ServiceState.STANDBY)
 
 
@@ -95,11 +95,11 @@ def redis_lag_by_old_heartbeats() -> Patch:
 
 @mutant("redis-fence-forgets-position", family="loss", violates="progress-after-heal", schedule="master-ahead-of-all")
 def redis_fence_forgets_position() -> Patch:
-    """A leader that came back with too little data forgets that when it fences its Redis."""
+    """A leader that restarted with too little data forgets that when it fences its Redis."""
     return member(Context, "members_before_fence", property(lambda ctx: ctx.view.members))
 
 
 @mutant("singleton-started-too-early", family="A15", violates="single-writer", engine=EngineName.SERVICE)
 def half_the_wait() -> Patch:
-    """The only instance is started elsewhere before the old holder's lease is over."""
+    """The only instance of a service is started elsewhere before the old leader's lease has expired."""
     return takeover_wait(lambda terms: terms.ttl_s / 2)

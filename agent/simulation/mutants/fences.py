@@ -40,7 +40,7 @@ def watchdog_never_fires() -> Patch:
 
 @mutant("port-left-open", family="A18", violates="single-writer", schedule="frozen-with-its-watchdog")
 def port_left_open() -> Patch:
-    """The port is opened without an end instead of for what is left of the lease."""
+    """The kernel fence opens the port permanently instead of for the rest of the lease."""
 
     async def arm(kernel: KernelLease, epoch: int, until: Instant) -> None:
         await kernel._do(kernel._open_standing, epoch)
@@ -50,34 +50,34 @@ def port_left_open() -> Patch:
 
 @mutant("address-without-a-lease", family="fault 52", violates="single-vip")
 def address_for_good() -> Patch:
-    """The address is raised for good."""
+    """The VIP is assigned without a lifetime."""
     return everywhere(route_runner.lifetime_s, lambda _tools: None)
 
 
 @mutant("raised-unasked", family="fault 51", violates="single-vip", schedule="address-by-hand")
 def raised_unasked() -> Patch:
-    """The address is raised without asking who else answers for it."""
+    """The VIP is assigned without checking whether another host answers for it."""
     return member(Vips, "_was_just_asked", lambda _routes, _follower: True)
 
 
 @mutant("no-permission", family="D", violates="single-writer", schedule="frozen-as-it-promotes")
 def no_permission() -> Patch:
-    """Nothing is asked again right before and after a promotion, and no watchdog has killed what was armed for it."""
+    """The lease is not checked just before and after a promotion, and the watchdog never fences."""
     return together(member(ExecutorContext, "_permission", _always), never_fires())
 
 
 @mutant("no-latch", family="E", violates="single-writer", schedule="frozen-as-it-promotes")
 def no_latch() -> Patch:
-    """A watchdog's deadline that has passed latches nothing, and nothing is asked again before a promotion.
+    """The watchdog ignores an expired deadline, and the lease is not checked before a promotion.
 
-    A deadline that passed is not acted upon. Of itself each step's permission covers that, and is taken away, too.
+    The check before each step would hide the missing latch, so it is removed too.
     """
     return together(everywhere(deadline.is_due, lambda _state, _now: False), member(ExecutorContext, "_permission", _always))
 
 
 @mutant("adopted-by-its-read", family="A13", violates="single-writer", schedule="started-again-on-hearsay")
 def adopted_by_its_read() -> Patch:
-    """A restarted agent dates its lease by when it read it."""
+    """A restarted agent counts its lease from the time at which it read it."""
     real = GroupLoop.__dict__["_adopt_tenure"]
 
     def adopt(loop: GroupLoop) -> None:
@@ -86,14 +86,14 @@ def adopted_by_its_read() -> Patch:
         tenure = loop._knowledge.tenure
         if before is None and tenure is not None and tenure.dated is None:
             loop._knowledge.tenure = replace(tenure, dated=loop._clock.now())
-            asyncio.ensure_future(lease_writer.hand_over(loop.tools))  # noqa: RUF006 - the loop of a life keeps what it runs
+            asyncio.ensure_future(lease_writer.hand_over(loop.tools))  # noqa: RUF006 - the simulated event loop keeps a reference
 
     return member(GroupLoop, "_adopt_tenure", adopt)
 
 
 @mutant("paused-by-a-wish", family="A17", violates="single-writer", schedule="pause-asked-for-then-cut")
 def disarmed_by_a_wish() -> Patch:
-    """Fences are disarmed as soon as a pause is asked for, before it is committed and seen."""
+    """The fences are disarmed as soon as a pause is requested, before it is committed and observed."""
 
     def may_disarm(tools: ExecutorContext) -> bool:
         reading = tools.knowledge.reading
@@ -112,7 +112,7 @@ def unsealed() -> Patch:
 def one_clock_ends() -> Patch:
     """The leader's deadline uses only one of the two clocks, which can be slewed.
 
-    The holder, its watchdog and its port count by one of two clocks.
+    This applies to the agent, its watchdog and the kernel fence.
     """
 
     def remaining(until: Instant, now: Instant) -> float:

@@ -12,13 +12,13 @@ from agent.simulation.mutants.patching import Patch, everywhere, member, togethe
 
 @mutant("elected-is-allowed", family="A2", violates="single-writer", schedule="forced-out-behind-a-cut")
 def elected_is_allowed() -> Patch:
-    """Who took a lease over its holder's head promotes at once."""
+    """The new leader promotes immediately after a forced takeover."""
     return everywhere(records._inherited_debts, lambda ctx: ctx.debts)
 
 
 @mutant("debt-not-inherited", family="A3", violates="single-writer", schedule="forced-out-then-replaced")
 def debts_end_with_their_epoch() -> Patch:
-    """Who takes over from one that still had to wait does not wait."""
+    """A new leader does not inherit its predecessor's pending fencing wait."""
     real = records._inherited_debts
     return together(
         everywhere(real, lambda ctx: tuple(debt for debt in real(ctx) if ctx.record is not None and debt.epoch == ctx.record.epoch)),
@@ -34,7 +34,7 @@ def veto_ignored() -> Patch:
 
 @mutant("receipt-without-proof", family="A2", violates="single-writer", schedule="forced-out-and-killed")
 def receipt_without_proof() -> Patch:
-    """An agent says that its service is over before it has looked."""
+    """An agent confirms that its server is fenced without checking."""
     return together(
         everywhere(receipt_writer._refuse_unless_over, lambda _tools, _epoch: None),
         member(Context, "is_proven_over", property(lambda _: True)),

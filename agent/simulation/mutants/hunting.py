@@ -1,6 +1,6 @@
 """Runs the mutants (catalogue.py) in parallel processes, and counts the runs until each violates its invariant.
 
-One that survives means that a fault or an invariant is missing in the simulator.
+A surviving mutant means that the simulator lacks a fault or an invariant.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from agent.simulation.report import Failed, MutantResult
 def hunt_all(
     told: Callable[[MutantResult], None], jobs: int, *, first: int = 0, most: int = MOST_RUNS, names: Sequence[str] | None = None
 ) -> bool:
-    """Tell of each hunt as it ends; whether it came to all of them (False: a Ctrl-C). `first`: the first seed. Inside `run.quiet`."""
+    """Test the mutants, and call `on_result` as each finishes. Return False if Ctrl-C interrupted it. Call it inside `run.quiet`."""
     wanted = [mutant.name for mutant in MUTANTS] if names is None else names
     try:
         with closing(spread(functools.partial(hunt_one, first=first, most=most), wanted, jobs)) as results:
@@ -29,7 +29,10 @@ def hunt_all(
 
 
 def failures_of_the_whole(results: Sequence[MutantResult], jobs: int) -> list[Failed]:
-    """Where the agent with all of its rules fails in a run in which a mutant was caught: it must in none. Inside `run.quiet`."""
+    """Repeat each run that caught a mutant with the unmodified agent, and return the failures, of which there must be none.
+
+    Call it inside `run.quiet`.
+    """
     caught = [result for result in results if result.seed is not None]
     with closing(spread(_whole, caught, jobs)) as endings:
         failed = [each for each in endings if each is not None]
@@ -46,7 +49,7 @@ def _whole(result: MutantResult) -> Failed | None:
 
 
 def hunt_one(name: str, *, first: int = 0, most: int = MOST_RUNS) -> MutantResult:
-    """One mutant by its name. Inside `run.quiet`."""
+    """Test one mutant, given its name. Call it inside `run.quiet`."""
     mutant = BY_NAME[name]
     hunted = hunt(mutant, range(first, first + most))
     return MutantResult(name, mutant.invariant, hunted.is_caught, hunted.runs, hunted.seed, mutant.sentence)

@@ -44,25 +44,25 @@ def copies_are_signs_of_life() -> Patch:
 
 @mutant("any-other-life-is-new", family="late", violates="single-writer", schedule="copy-of-an-earlier-life")
 def any_other_life_is_new() -> Patch:
-    """A heartbeat of another life is a new one, also when that life has ended."""
+    """A heartbeat from another run of the agent counts as new, even if that run has ended."""
     return member(Heard, "is_beyond", lambda heard, value: heard.beats[-1][0] == value.incarnation and value.beat <= heard.beats[-1][1])
 
 
 @mutant("copies-tell-what-they-saw", family="late", violates="single-writer", schedule="veto-lifted")
 def copies_tell_what_they_saw() -> Patch:
-    """A copy of an old heartbeat takes the place of what its sender sees by now."""
+    """A duplicate of an old heartbeat replaces its sender's current observations."""
     return copies_are_signs_of_life()
 
 
 @mutant("pause-before-it-leads", family="late", violates="progress-after-heal", schedule="pause-then-lost")
 def any_pause_comes_first() -> Patch:
-    """A pause that was asked of the last leader comes before the next one has promoted."""
+    """A new leader acts on its predecessor's pause request before it has promoted its server."""
     return everywhere(safeguards.wants_pause, lambda ctx: ctx.pause_intent is not None and ctx.pause_intent.kind is IntentKind.PAUSE)
 
 
 @mutant("no-renewal-on-a-full-disk", family="late", violates="progress-after-heal", schedule="pause-on-a-full-disk")
 def a_full_disk_stops_renewals() -> Patch:
-    """A change that cannot be noted on disk keeps the renewal back."""
+    """A change that cannot be saved to disk blocks the renewal."""
 
     def with_charter_of(record: LeaseRecord, known: LeaseRecord) -> LeaseRecord:
         raise StorageError(f"no space for {record.sequence}, after {known.sequence}")
@@ -72,7 +72,7 @@ def a_full_disk_stops_renewals() -> Patch:
 
 @mutant("promise-to-who-waits", family="late", violates="progress-after-heal", schedule="standby-out-of-reach")
 def promises_whatever_it_awaits() -> Patch:
-    """A voter lets a leader live on whose commits wait for a standby that is well."""
+    """A voter keeps a leader in failsafe mode although its commits wait for a healthy standby."""
     real = failsafe.why_not_promise
     return everywhere(real, lambda question, *facts: real(replace(question, awaits=()), *facts))
 
@@ -95,32 +95,32 @@ def a_new_ttl_counts_from_the_old_renewal() -> Patch:
 
 @mutant("async-ends-a-set", family="late", violates="no-acknowledged-loss", schedule="async-on-the-way")
 def sets_end_with_their_holder() -> Patch:
-    """Who takes over with a file that says async forgets whom its predecessor had promised every write."""
+    """A new leader that is configured as async discards its predecessor's sync set."""
     real = records._inherited_set
     return everywhere(real, lambda ctx: None if ctx.group.durability is Durability.ASYNC else real(ctx))
 
 
 @mutant("taker-records-its-own-terms", family="C5", violates="progress-after-heal", schedule="witness-on-the-way")
 def takers_record_their_own_terms() -> Patch:
-    """Who takes over makes everybody ineligible whose file is not its own."""
+    """A new leader records its own settings, which makes every member with a different configuration ineligible."""
     return everywhere(records._shared, lambda ctx, _record: ctx.group.shared)
 
 
 @mutant("redis-awaits-its-memory", family="late", violates="progress-after-heal", schedule="master-ahead-of-all")
 def awaits_what_memory_had() -> Patch:
-    """A replica is measured by what a master had in the memory that is gone."""
+    """A replica's lag is measured against writes that existed only in the crashed primary's memory."""
     return member(RedisEngine, "survives_a_crash", new=True)
 
 
 @mutant("lag-by-heartbeats-alone", family="late", violates="no-acknowledged-loss", schedule="rebooted-without-a-standby")
 def lag_by_heartbeats_alone() -> Patch:
-    """Only its host says how far the last leader wrote, also after a reboot."""
+    """The last leader's position is taken only from its heartbeat, even after a reboot."""
     return without_acknowledged_position(heartbeats_know_all())
 
 
 @mutant("disarms-under-a-resume", family="late", violates="single-writer", schedule="resume-comes-late")
 def disarms_under_a_resume() -> Patch:
-    """A pause disarms while a renewal that lifts it is on its way."""
+    """A pause disarms the fences while a renewal that ends it is in flight."""
     real = lease_writer.may_disarm
 
     def may_disarm(tools: ExecutorContext) -> bool:
@@ -137,19 +137,19 @@ def disarms_under_a_resume() -> Patch:
 
 @mutant("names-after-a-restart", family="late", violates="no-acknowledged-loss", schedule="forgotten-growth")
 def names_after_a_restart() -> Patch:
-    """A restarted agent has commits wait for others than its last life promised."""
+    """A restarted agent makes commits wait for other standbys than those that it may have recorded before the restart."""
     return everywhere(records._forgot_promises, lambda _: False)
 
 
 @mutant("words-not-used-up", family="late", violates="epoch-monotonic", schedule="formed-late")
 def words_not_used_up() -> Patch:
-    """A formation leaves the words where they are."""
+    """A bootstrap does not delete the confirmations that it uses."""
     return words_are_kept()
 
 
 @mutant("asks-the-listed-only", family="late", violates="single-writer", schedule="holder-off-the-list")
 def asks_the_listed_only() -> Patch:
-    """Who has forgotten the lease asks only the members that its file lists."""
+    """A node that has forgotten the lease checks only the members in its own configuration."""
 
     def never_formed(ctx: Context) -> bool:
         listed = (ctx.view.members.get(name) for name in ctx.group.members)
@@ -161,7 +161,7 @@ def asks_the_listed_only() -> Patch:
 
 @mutant("votes-against-any-lease", family="late", violates="single-writer", schedule="copy-of-a-vote")
 def votes_against_any_lease() -> Patch:
-    """A vote is written whatever the lease is by then."""
+    """A vote is written without checking that the lease is unchanged."""
     real = vote_writer.commit
 
     async def commit(tools: ExecutorContext, transaction: Transaction) -> None:
@@ -173,23 +173,23 @@ def votes_against_any_lease() -> Patch:
 
 @mutant("copies-are-signs-of-life", family="late", violates="single-writer", schedule="copy-of-a-heartbeat")
 def copies_are_signs_of_life_mutant() -> Patch:
-    """A copy of an old heartbeat counts as a new one."""
+    """A duplicate of an old heartbeat counts as a new one."""
     return copies_are_signs_of_life()
 
 
 @mutant("promises-after-a-loss", family="late", violates="single-writer", schedule="forgotten-voters")
 def promises_after_a_loss() -> Patch:
-    """A holder that has forgotten what it sent lives by promises."""
+    """A leader that has lost the record of what it sent uses failsafe mode."""
     return everywhere(promise_asker._refuse_when_forgotten, lambda _tools, _tenure: None)
 
 
 @mutant("silence-is-death", family="late", violates="single-writer", schedule="hidden-leader")
 def silence_is_death() -> Patch:
-    """A node that has been silent for long is assumed not to be the leader."""
+    """A node that has been unreachable for long is assumed not to be the leader."""
     return member(Context, "was_alone", property(lambda _: True))
 
 
 @mutant("only-the-set-is-durable", family="late", violates="single-writer", schedule="pause-restored-away")
 def only_the_set_is_durable() -> Patch:
-    """A pause or other terms that were seen are not on the disk."""
+    """An observed pause or change of timeouts is not saved to disk."""
     return everywhere(failsafe.promises_of, lambda record: (record.sync_set,))

@@ -54,7 +54,7 @@ def _look_at_this_record_alone(sight: lease.ObservedLease | None, record: LeaseR
 
 @mutant("dated-by-the-reply", family="D", violates="single-writer", schedule="late-news")
 def dated_by_the_reply() -> Patch:
-    """The lease is dated by when its commit was heard of, not by when it was sent."""
+    """The lease counts from when its commit was confirmed, not from when it was sent."""
     real = lease_writer._hold
 
     async def hold(tools: ExecutorContext, record: LeaseRecord, index: int, sent: Instant) -> None:
@@ -89,7 +89,7 @@ def no_fence_budget() -> Patch:
 
 @mutant("takeover-without-lease-index", family="A1", violates="epoch-monotonic", schedule="holder-returns-as-it-is-taken")
 def no_lease_index() -> Patch:
-    """A takeover does not check that the lease is as it was seen."""
+    """A takeover does not check that the lease is unchanged."""
 
     def release(group: str, entry: Entry) -> Transaction:
         return () if entry.session is None else (Operation(Verb.UNLOCK, lease.lease_key(group), session=entry.session),)
@@ -110,7 +110,7 @@ def no_vote_index() -> Patch:
 
 @mutant("renewal-by-set", family="A9", violates="epoch-monotonic")
 def renewal_by_set() -> Patch:
-    """A renewal checks neither its session nor what was written last."""
+    """A renewal checks neither its session nor the previous write."""
 
     def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
         return (Operation(Verb.SET, lease.lease_key(record.group), value=lease.encode_record(record)),)
@@ -120,7 +120,7 @@ def renewal_by_set() -> Patch:
 
 @mutant("renewal-without-index", family="A14", violates="epoch-monotonic")
 def renewal_without_index() -> Patch:
-    """A renewal does not check what was written last."""
+    """A renewal does not check the previous write."""
 
     def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
         key = lease.lease_key(record.group)
@@ -134,7 +134,7 @@ def renewal_without_index() -> Patch:
 
 @mutant("unlocked-is-vacant", family="A4", violates="quorate-action", schedule="session-ended-behind-a-cut")
 def unlocked_is_vacant() -> Patch:
-    """A key that no session locks is taken for vacant."""
+    """A lease key that no session locks is treated as free."""
     real = Context.__dict__["is_vacancy"].func
 
     def is_vacancy(ctx: Context) -> bool:
@@ -146,15 +146,16 @@ def unlocked_is_vacant() -> Patch:
 
 @mutant("retries-share-a-name", family="A14", violates="single-writer", schedule="late-news")
 def retries_share_a_name() -> Patch:
-    """What was found is dated by the newest attempt, as if all had one nonce."""
+    """A committed renewal is dated by the newest attempt, as if all attempts had the same nonce."""
     return dated_by_the_newest()
 
 
 @mutant("restarted-after-a-give-up", family="A7", violates="single-writer", schedule="wish-taken-back")
 def vacating_forgotten() -> Patch:
-    """A service is started again and promoted although `vacated` was sent and may commit.
+    """A server is restarted and promoted although a release of the lease was sent and may still commit.
 
-    And promoted: of itself a restart waits for a renewal, which would end the give-up, because its number has to be reserved.
+    Normally the restart waits for a renewal that reserves its timeline, and that renewal would supersede the release. The reservation is
+    therefore removed too.
     """
     real = safeguards.reserved_timeline
 
@@ -169,7 +170,7 @@ def vacating_forgotten() -> Patch:
 
 @mutant("shorter-ttl-cuts-nothing", family="A11", violates="single-writer", schedule="shorter-terms")
 def shorter_cuts_nothing() -> Patch:
-    """A shorter ttl leaves the holder's own deadline as it was, and others wait for the shorter one alone."""
+    """A shorter ttl does not shorten the leader's own deadline, while the other nodes wait only for the shorter one."""
 
     def deadline(tenure: Tenure) -> Instant | None:
         committed = tenure.adopted_deadline if tenure.dated is None else tenure.dated.after(tenure.record.terms.ttl_s)
@@ -189,7 +190,7 @@ def prior_wait_dropped() -> Patch:
 
 @mutant("votes-of-any-epoch", family="C3", violates="quorate-action", schedule="vote-of-an-older-epoch")
 def votes_of_any_epoch() -> Patch:
-    """A vote counts against a later epoch, too."""
+    """A vote also counts in later epochs."""
 
     def counted(record: LeaseRecord, view: View, now: Instant) -> tuple[CountedVote, ...]:
         return tuple(
@@ -203,7 +204,7 @@ def votes_of_any_epoch() -> Patch:
 
 @mutant("votes-of-the-silent", family="C3", violates="quorate-action", schedule="vote-of-the-dead")
 def votes_of_the_silent() -> Patch:
-    """A vote counts although its voter has not been heard for long."""
+    """A vote counts although its voter has been unreachable for long."""
 
     def counted(record: LeaseRecord, view: View, _now: Instant) -> tuple[CountedVote, ...]:
         against = {voter: vote for voter, vote in view.votes.items() if vote.down and vote.epoch == record.epoch}
@@ -214,13 +215,13 @@ def votes_of_the_silent() -> Patch:
 
 @mutant("votes-from-a-gap", family="C3", violates="quorate-action", schedule="vote-of-who-died-in-a-gap")
 def votes_from_a_gap() -> Patch:
-    """A vote counts although its voter was last heard before this node could read again."""
+    """A vote counts although its voter was last seen before this node could read from the coordinator again."""
     return everywhere(quorum.has_spoken, lambda _member, _since: True)
 
 
 @mutant("one-vote-too-few", family="votes", violates="quorate-action")
 def one_vote_too_few() -> Patch:
-    """One vote less than a majority takes the lease over."""
+    """A takeover needs one vote less than a majority."""
 
     def has_quorum(ctx: Context) -> bool:
         return ctx.record is not None and len(ctx.votes) >= ctx.record.votes_needed - 1
@@ -230,7 +231,7 @@ def one_vote_too_few() -> Patch:
 
 @mutant("takeover-after-half-a-ttl", family="D", violates="single-writer", schedule="holder-cut-off")
 def expired_at_once() -> Patch:
-    """The lease counts as run out after ttl/2."""
+    """The lease counts as expired after half the ttl."""
 
     def stood(ctx: Context) -> bool:
         return ctx.lease_silence_s >= ctx.group.terms.ttl_s / 2

@@ -35,7 +35,7 @@ def does_nothing(coroutine_function: object) -> Patch:
 
 
 def changes(function: Callable[..., Any], **fields: object) -> Patch:
-    """The value that `function` returns has other fields."""
+    """Return a patch that replaces these fields in the result of `function`."""
     return everywhere(function, lambda *arguments: replace(function(*arguments), **fields))
 
 
@@ -78,7 +78,7 @@ def diverged_follows_the_archive() -> Patch:
 
 @mutant("no-timeline-test", family="orders", violates="one-history", schedule="same-timeline-twice")
 def no_timeline_test() -> Patch:
-    """A member on the number of the forced timeline follows."""
+    """A member follows the new leader although it has a different timeline with the same number."""
     return never_held_for("timeline")
 
 
@@ -154,43 +154,43 @@ def lossless_not_verified() -> Patch:
 
 @mutant("position-not-verified", family="orders", violates=SILENT_LOSS, schedule="named-redis-empty")
 def position_not_verified() -> Patch:
-    """The named member need not have what the plan showed."""
+    """The member that an order names need not have the data that the plan showed."""
     return returns(order_rules.has_less_than_planned, "")
 
 
 @mutant("chosen-with-less", family="orders", violates=SILENT_LOSS, schedule="chosen-redis-empty")
 def chosen_with_less() -> Patch:
-    """A member is promoted with less than it had when it was chosen."""
+    """A member is promoted with less data than it had when it was chosen."""
     return member(Context, "own_override", lambda *_: None)
 
 
 @mutant("recovered-for-anybody", family="orders", violates="no-acknowledged-loss", schedule="chosen-member-dies")
 def recovered_for_anybody() -> Patch:
-    """Any member is eligible before the named one has led."""
+    """After a recovery, any member is eligible before the chosen one has been promoted."""
     return changes(order_rules.recovered_record, sync_set=None)
 
 
 @mutant("recovery-by-one-file", family="orders", violates=SILENT_LOSS, schedule="leader-not-in-the-file")
 def knows_only_its_file() -> Patch:
-    """A recovery asks only the nodes in the local configuration."""
+    """A recovery checks only the nodes in the local configuration."""
     return everywhere(order_checks.known_nodes, lambda ctx: ctx.group.voters)
 
 
 @mutant("assumed-down-at-once", family="orders", violates="single-writer", schedule="assumed-down-too-soon")
 def assumed_down_at_once() -> Patch:
-    """A node can be assumed down however recently it was heard."""
+    """A node can be assumed down however recently it was seen."""
     return returns(order_checks.silence_s, 1e9)
 
 
 @mutant("assumed-down-not-awaited", family="orders", violates="single-writer", schedule="mistaken-briefly")
 def assumed_down_not_awaited() -> Patch:
-    """The named member is promoted without a wait for the lost ones."""
+    """The chosen member is promoted without waiting for the nodes that were assumed down."""
     return changes(order_rules.recovered_record, debts=())
 
 
 @mutant("recovery-not-announced", family="orders", violates="single-writer", schedule="mistaken-for-long")
 def recovery_not_announced() -> Patch:
-    """Nodes that were assumed down are not told of the recovery."""
+    """Nodes that were assumed down are not notified of the recovery."""
     return does_nothing(failsafe_commands.announce_recovery)
 
 

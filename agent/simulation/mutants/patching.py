@@ -12,7 +12,7 @@ Patch = AbstractContextManager[None]
 
 @contextmanager
 def member(owner: type, name: str, new: object) -> Iterator[None]:
-    """Another method or property of a class."""
+    """Replace a method or property of a class."""
     old = owner.__dict__[name]
     setattr(owner, name, new)
     try:
@@ -23,7 +23,7 @@ def member(owner: type, name: str, new: object) -> Iterator[None]:
 
 @contextmanager
 def everywhere(old: object, new: object) -> Iterator[None]:
-    """Another function wherever one of our modules has it by a name of its own."""
+    """Replace a function or value in every agent module that has a name for it."""
     places = [
         (module, name)
         for title, module in tuple(sys.modules.items())
@@ -44,7 +44,7 @@ def everywhere(old: object, new: object) -> Iterator[None]:
 
 @contextmanager
 def together(*patches: Patch) -> Iterator[None]:
-    """Several at once: for a rule that another one covers."""
+    """Apply several patches at once. This is needed when a second rule would hide the absence of the first."""
     with ExitStack() as stack:
         for patch in patches:
             stack.enter_context(patch)

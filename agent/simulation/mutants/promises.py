@@ -25,7 +25,7 @@ def dated_by_the_newest() -> Patch:
 
 
 def standing_without(**known: object) -> Patch:
-    """The desk does not see some of what forbids a promise."""
+    """Return a patch that hides from the voter some of the state that forbids a failsafe acknowledgement."""
     real = failsafe_voter.standing_of
 
     def standing_of(knowledge: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:
@@ -45,7 +45,7 @@ def _recalling(change: object) -> Patch:
 
 @mutant("promise-too-short", family="A15", violates="single-writer", schedule="promised-then-cut")
 def shorter_promise() -> Patch:
-    """A promise binds for half of takeover_wait."""
+    """A failsafe acknowledgement binds its voter for only half of takeover_wait."""
     real = failsafe.wait_s
 
     def wait_s(promise: Promise, own: Terms, record: LeaseRecord | None) -> float:
@@ -56,19 +56,19 @@ def shorter_promise() -> Patch:
 
 @mutant("one-promise-too-few", family="A5", violates="single-writer", schedule="holder-cut-off")
 def one_too_few() -> Patch:
-    """The lease goes on with n - k promises."""
+    """Failsafe mode extends the lease with one acknowledgement too few."""
     return everywhere(failsafe.promises_needed, lambda voters, votes_needed: max(1, voters - votes_needed))
 
 
 @mutant("promises-dated-by-the-newest", family="A6", violates="single-writer", schedule="promised-then-cut")
 def promises_dated_by_the_newest() -> Patch:
-    """Promises date the lease by the newest question among those counted."""
+    """A failsafe extension counts from the newest of the acknowledged requests, not from the oldest."""
     return dated_by_the_newest()
 
 
 @mutant("vote-and-promise-at-once", family="votes", violates="fence-before-promote", schedule="frozen-service-behind-a-cut")
 def promises_beside_a_vote() -> Patch:
-    """A voter promises although its vote against the epoch stands."""
+    """A voter sends a failsafe acknowledgement although it has voted against that epoch's leader."""
     return standing_without(vote_is_out=False)
 
 
@@ -84,7 +84,7 @@ def ignored() -> Patch:
 
 @mutant("promise-forgotten-on-restart", family="A16", violates="single-writer", schedule="voter-dies-after-its-promise")
 def forgotten_on_restart() -> Patch:
-    """A restarted agent does not know what it promised."""
+    """A restarted agent forgets its failsafe acknowledgement."""
     return _recalling(lambda state: replace(state, promise=None))
 
 
@@ -96,13 +96,13 @@ def vote_forgotten_on_restart() -> Patch:
 
 @mutant("lost-folder-forgotten", family="A16", violates="single-writer", schedule="voter-loses-its-folder")
 def loss_forgotten() -> Patch:
-    """An agent whose state folder is gone behaves as if it had never said anything."""
+    """An agent that has lost its state directory behaves as if it had never voted or acknowledged."""
     return _recalling(lambda state: replace(state, lost=False))
 
 
 @mutant("voters-of-the-confirmed-record", family="A5", violates="single-writer", schedule="voters-change-in-the-dark")
 def confirmed_voters_alone() -> Patch:
-    """Promises suffice for the record last confirmed, whatever was sent since."""
+    """Failsafe mode counts only the voters of the last confirmed lease, and ignores writes that were sent since."""
 
     def voter_sets(tenure: Tenure) -> tuple[VoterSet, ...]:
         return ((frozenset(tenure.record.voters), tenure.record.votes_needed),)
@@ -112,9 +112,9 @@ def confirmed_voters_alone() -> Patch:
 
 @mutant("kept-records-not-united", family="A5", violates="single-writer", schedule="voters-change-and-the-agent-dies")
 def kept_records_not_united() -> Patch:
-    """A restarted holder knows only the newest of the records that it sent.
+    """A restarted leader knows only the newest lease record that it sent.
 
-    The newest record alone is on disk, whether it committed or not.
+    Only that record is saved to disk, whether or not it committed.
     """
 
     def kept_with(kept: tuple[LeaseRecord, ...], record: LeaseRecord) -> tuple[LeaseRecord, ...]:

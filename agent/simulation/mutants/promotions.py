@@ -25,37 +25,37 @@ def whoever_had_all_still_has() -> Patch:
 
 @mutant("starting-for-good", family="late", violates="progress-after-heal", schedule="stuck-starting")
 def starts_are_waited_for() -> Patch:
-    """A server that needs another start before it accepts connections is waited for."""
+    """The agent keeps waiting for a server that needs a restart before it accepts connections."""
     return row("restart-standby", lambda ctx: command_builders.stop("restart")(ctx) if ctx.state is ServiceState.STANDBY else ())
 
 
 @mutant("waits-with-less-data", family="loss", violates="progress-after-heal", schedule="back-with-older-data")
 def waits_with_less_data() -> Patch:
-    """A Redis that has less data than another member keeps the lease for as long as one whose promotion fails."""
+    """A Redis that has less data than another member keeps the lease for as long as after a failed promotion."""
     return returns(safeguards._came_back_with_less, value=False)
 
 
 @mutant("busy-is-dead", family="lab", violates="progress-after-heal", schedule="busy-primary")
 def busy_is_dead() -> Patch:
-    """A busy primary is killed as soon as a frozen one."""
+    """A busy primary is killed as early as a frozen one."""
     return everywhere(conditions.hung_limit_s, lambda ctx: ctx.group.terms.ttl_s)
 
 
 @mutant("standbys-stay-as-they-are", family="late", violates="progress-after-heal", schedule="outdated-standbys")
 def standbys_stay_as_they_are() -> Patch:
-    """A standby that cannot do its part as it was started is left as it is."""
+    """A standby that needs a restart before it can be promoted is not restarted."""
     return row("restart-standby", command_builders.nothing)
 
 
 @mutant("nobody-had-all", family="late", violates="progress-after-heal", schedule="heir-without-room")
 def nobody_had_all() -> Patch:
-    """Who took over and cannot promote is the only one that may lead, for ever."""
+    """A new leader that cannot promote remains the only eligible member for ever."""
     return everywhere(candidate.as_given_up, lambda record, _node, _service: record)
 
 
 @mutant("passed-around", family="late", violates="progress-after-heal", schedule="nobody-can-promote")
 def as_often_as_they_like() -> Patch:
-    """Members that all cannot promote pass the lease on as fast as they can."""
+    """When no member can promote, the lease changes hands without any delay."""
     return everywhere(safeguards.tries_for_s, lambda _: 0.0)
 
 
@@ -67,5 +67,5 @@ def tries_are_forgotten() -> Patch:
 
 @mutant("led-and-handed-back", family="late", violates="no-acknowledged-loss", schedule="led-unrecorded")
 def led_and_handed_back() -> Patch:
-    """Who led for a moment hands the lease back to those that had everything before."""
+    """A leader that has briefly accepted writes hands the lease back to members that lack them."""
     return without_acknowledged_position(whoever_had_all_still_has())

@@ -18,17 +18,17 @@ from agent.watchdog.deadline import Deadline, GroupState, Refusal, Target
 
 @mutant("formed-unguarded", family="late", violates="single-writer", schedule="formed-and-gone")
 def nobody_guards_what_runs() -> Patch:
-    """A group is formed around a primary that runs before its watchdog has a deadline."""
+    """A group is bootstrapped around a running primary before its watchdog has a deadline."""
 
     async def guard_as_it_runs(_tools: ExecutorContext, _first: Armed) -> None:
-        """Not before the record is written."""
+        """Do nothing, so that the watchdog is armed only after the lease is written."""
 
     return member(ExecutorContext, "guard_as_it_runs", guard_as_it_runs)
 
 
 @mutant("left-after-its-trial", family="late", violates="progress-after-heal", schedule="crashed-on-trial")
 def a_trial_never_ends() -> Patch:
-    """The watchdog forgets a service that was on trial, although its agent has registered it for good since."""
+    """The watchdog drops a provisionally registered service, although its agent has since registered it permanently."""
     real = HostWatchdog.register
 
     def register(watchdog: HostWatchdog, target: Target, first: Deadline | None) -> GroupState | Refusal:
@@ -42,7 +42,7 @@ def a_trial_never_ends() -> Patch:
 
 @mutant("stopped-to-be-formed", family="late", violates="progress-after-heal", schedule="taken-over-as-it-runs")
 def all_are_stopped_first() -> Patch:
-    """A primary that runs is stopped before its group is formed."""
+    """A running primary is stopped before its group is bootstrapped."""
     return everywhere(succession.runs_already, lambda _: False)
 
 
@@ -58,7 +58,7 @@ def nothing_ran_before_it_has_read() -> Patch:
 
 @mutant("paused-stays-sealed", family="late", violates="progress-after-heal", schedule="service-restarted-in-a-pause")
 def paused_stays_sealed() -> Patch:
-    """In a pause the leader's service comes back read-only."""
+    """During a pause, the leader's server restarts read-only."""
     return row("unseal", command_builders.nothing)
 
 
@@ -70,7 +70,7 @@ def resumed_stays_open() -> Patch:
 
 @mutant("adopted-deadline-settles", family="late", violates="single-writer", schedule="shorter-ttl-then-restarted")
 def an_adopted_deadline_settles() -> Patch:
-    """An agent that took the watchdog's deadline over forgets that others must wait for a longer one."""
+    """An agent that adopted the watchdog's deadline forgets that the other nodes must wait for it, although it is longer."""
     real = records._prior_wait_s
 
     def prior_wait_s(ctx: Context, record: LeaseRecord) -> float:
@@ -82,7 +82,7 @@ def an_adopted_deadline_settles() -> Patch:
 
 @mutant("failed-writes-never-land", family="late", violates="single-writer", schedule="vote-written-late")
 def failed_writes_never_land() -> Patch:
-    """What the disk gave up is taken for not written."""
+    """A save that timed out is assumed not to have reached the disk."""
     return member(PersistentGroupState, "_is_in_doubt", property(lambda _: False, lambda _self, _value: None))
 
 

@@ -14,13 +14,16 @@ from agent.toolkit.instant import Instant
 
 
 def without_acknowledged_position(patch: Patch) -> Patch:
-    """For a rule whose schedule the recorded position covers too. The rule alone protects later writes, and older agents record none."""
+    """Combine a patch with the removal of the acknowledged position, which would otherwise hide the missing rule in its schedule.
+
+    The rule is still needed: it alone protects later writes, and older agents record no position.
+    """
     return together(patch, everywhere(acknowledged.advanced, lambda *_: None))
 
 
 @mutant("restored-leader-promotes", family="restore", violates="no-acknowledged-loss", schedule="leader-restored")
 def position_is_ignored() -> Patch:
-    """A holder that is behind the acknowledged position is promoted."""
+    """A leader that is behind the acknowledged position is promoted."""
     return everywhere(acknowledged.missing_bytes, lambda _member, _record: 0)
 
 
@@ -38,7 +41,7 @@ def standbys_are_ignored() -> Patch:
 
 @mutant("restored-holder-never-led", family="restore", violates="no-acknowledged-loss", schedule="promotion-restored-away")
 def restored_data_is_proof() -> Patch:
-    """Restored data without a promotion is taken as proof that its holder never acknowledged a write."""
+    """Restored data without a promotion is accepted as proof that the leader never acknowledged a write."""
     return everywhere(candidate._went_back, lambda _service, _record: False)
 
 

@@ -40,7 +40,7 @@ def recorded_before_it_flushed() -> Patch:
 
 
 def row(name: str, commands: object) -> Patch:
-    """Other commands for one row of the table."""
+    """Return a patch that replaces the commands of one rule in the decision table."""
     row = next(rule for rule in rules.TABLE if rule.name == name)
     other = replace(row, commands=commands)  # type: ignore[arg-type]
     rows = {concern: tuple(other if rule is row else rule for rule in of) for concern, of in engine._ROWS.items()}
@@ -69,7 +69,7 @@ def candidate_outside_the_sync_set() -> Patch:
 
 @mutant("taker-starts-with-a-set", family="B3", violates="no-acknowledged-loss", schedule="led-for-a-moment")
 def starts_with_a_set() -> Patch:
-    """Who takes over records at once whom its first commits wait for."""
+    """A new leader records its first synchronous standby before that standby has caught up."""
     real = records.taken_record
 
     def taken_record(ctx: Context, cause: str) -> LeaseRecord:
@@ -88,13 +88,13 @@ def forgets_its_own_set() -> Patch:
 
 @mutant("newcomer-not-flushed", family="B3", violates="no-acknowledged-loss", schedule="back-but-behind")
 def newcomer_not_flushed() -> Patch:
-    """A standby is recorded as safe before it has everything that was acknowledged without it."""
+    """A standby is added to the sync set before it has every write that was acknowledged without it."""
     return without_acknowledged_position(recorded_before_it_flushed())
 
 
 @mutant("names-shrink-first", family="B3", violates="no-acknowledged-loss", schedule="hung-until-it-shrinks")
 def names_shrink_first() -> Patch:
-    """The service stops waiting for a standby before the record stops promising it."""
+    """The server stops waiting for a standby before the lease removes it from the sync set."""
 
     def plan_kept(group: GroupSpec, _holder: str, wanted: tuple[str, ...], service: ServiceView, missing: Instant | None) -> SyncPlan:
         if durability.silence_s(missing, service) >= group.sync_timeout_s:
@@ -120,9 +120,9 @@ def no_number_reserved() -> Patch:
 
 @mutant("formed-beside-who-remembers", family="A4", violates="single-writer", schedule="key-deleted-and-folder-lost")
 def asks_only_itself() -> Patch:
-    """Who has forgotten the lease forms the group once more, beside members that have not.
+    """A node that has forgotten the lease bootstraps the group again, although other members remember it.
 
-    And counts the word of one that takes writes: that alone would stop it.
+    It also counts the confirmation of a member that accepts writes, because that check alone would stop it.
     """
 
     def speaks(ctx: Context, word: FormationConsent) -> bool:
@@ -135,7 +135,7 @@ def asks_only_itself() -> Patch:
 
 @mutant("words-of-an-earlier-life", family="A4", violates="no-acknowledged-loss", schedule="forgotten-by-all")
 def words_of_any_life() -> Patch:
-    """What a member said before the first lease counts after it has forgotten that, too."""
+    """A bootstrap confirmation still counts after its member has restarted and lost its state."""
     return together(everywhere(succession._speaks, lambda _ctx, _word: True), words_are_kept())
 
 
@@ -147,9 +147,9 @@ def made_anew_from_the_disk() -> Patch:
 
 @mutant("the-past-is-believed", family="A20", violates="single-writer", schedule="snapshot-restored-behind-a-cut")
 def past_is_believed() -> Patch:
-    """A record older than what was seen is believed: an old snapshot brings an old holder back.
+    """A lease that is older than one already seen is trusted, so an old backup brings a former leader back.
 
-    A record below what was seen before is believed, as if nothing had happened, and the next epoch is counted from it.
+    The next epoch is then counted from the restored lease.
     """
     real = GroupRuntimeState.__dict__["take_snapshot"]
 
@@ -167,13 +167,13 @@ def past_is_believed() -> Patch:
 
 @mutant("height-forgotten-on-restart", family="A1", violates="no-acknowledged-loss", schedule="snapshot-restored-under-a-restart")
 def height_forgotten_on_restart() -> Patch:
-    """A restarted agent does not know how far the lease had come."""
+    """A restarted agent forgets the highest epoch and sequence that it has seen."""
     return without_acknowledged_position(height_forgotten())
 
 
 @mutant("others-are-not-believed", family="A20", violates="epoch-monotonic", schedule="snapshot-restored-to-what-a-holder-saw-last")
 def others_are_not_believed_mutant() -> Patch:
-    """A node that was away believes a restored store, although others say that a later epoch has begun."""
+    """A returning node trusts a restored coordinator, although other nodes report a later epoch."""
     return without_acknowledged_position(others_are_not_believed())
 
 
@@ -185,7 +185,7 @@ def others_are_not_heard() -> Patch:
 
 @mutant("promotes-after-a-gap", family="A20", violates="single-writer", schedule="snapshot-restored-under-a-renewal")
 def promotes_after_a_gap() -> Patch:
-    """A holder whose lease was over promotes because a late renewal committed, whatever others have seen meanwhile."""
+    """A leader whose lease had expired promotes because a late renewal committed, regardless of what other nodes have seen."""
     return together(
         member(Context, "may_be_overtaken", property(lambda _: False)),
         member(Context, "is_restored", property(lambda ctx: ctx.view.coordination.went_back)),
@@ -194,7 +194,7 @@ def promotes_after_a_gap() -> Patch:
 
 @mutant("others-say-only-the-epoch", family="A20", violates="no-acknowledged-loss", schedule="snapshot-restored-to-an-earlier-set")
 def others_say_only_the_epoch() -> Patch:
-    """A node that was away believes an earlier record of the same epoch, with another sync set."""
+    """A returning node trusts an earlier lease of the same epoch, which has a different sync set."""
     real = GroupRuntimeState.__dict__["_hear_epochs"]
 
     def hear(knowledge: GroupRuntimeState, reading: object, arrived: Instant) -> None:
@@ -211,7 +211,7 @@ def others_say_only_the_epoch() -> Patch:
     schedule="snapshot-restored-to-an-earlier-set-under-a-power-cut",
 )
 def another_set_is_not_durable() -> Patch:
-    """A member that lost its power forgets that the sync set changed."""
+    """A member forgets after a power cut that the sync set has changed."""
     real = PersistentGroupState.__dict__["note_seen"]
 
     async def note_seen(remembered: PersistentGroupState, epoch: int, sequence: int, _: object = None) -> None:

@@ -48,7 +48,7 @@ def no_failover_delay() -> Patch:
 
 @mutant("released-to-any-site", family="sites", violates=PROGRESS, schedule="site-crash")
 def released_to_any_site() -> Patch:
-    """Another site does not leave a released lease to the leader's."""
+    """Another site takes a released lease without giving the leader's site time to take it."""
     return no_delay(after_a_release=True)
 
 
@@ -72,7 +72,7 @@ def crash_leaves_the_site() -> Patch:
 
 @mutant("yields-to-old-votes", family="sites", violates=PROGRESS, schedule="site-isolated-sync")
 def yields_to_old_votes() -> Patch:
-    """A reacquired lease is released for the votes of the epoch before."""
+    """A reacquired lease is released because of votes from the previous epoch."""
     return returns(safeguards._reads_its_epoch, value=True)
 
 
@@ -107,7 +107,7 @@ def sync_standby_stays_away() -> Patch:
 
 @mutant("sync-standby-returns-at-once", family="sites", violates=PROGRESS, schedule="sync-standby-returns")
 def sync_standby_returns_at_once() -> Patch:
-    """It returns as soon as it streams."""
+    """The synchronous standby returns to its site as soon as it streams."""
     return settles_after(0.0)
 
 
@@ -125,13 +125,13 @@ def cut_off_redis_keeps_its_upstream() -> Patch:
 
 @mutant("site-evidence-lasts", family="sites", violates=TWO_LEASES, schedule="old-site-stalls")
 def site_evidence_lasts() -> Patch:
-    """Having seen a primary once is enough for ever."""
+    """Having seen a primary once lets a site promote at any later time."""
     return returns(sites.evidence_lasts_s, 1e9)
 
 
 @mutant("promotion-outlasts-evidence", family="sites", violates=TWO_LEASES, schedule="old-site-promotes")
 def promotion_outlasts_evidence() -> Patch:
-    """The lease is renewed for a promotion that outlasts the evidence."""
+    """The lease is renewed for a promotion that outlasts the evidence that its site is active."""
     return returns(conditions.must_let_lapse, value=False)
 
 
@@ -144,7 +144,7 @@ def sees_no_primary() -> Patch:
 
 @mutant("empty-consul-is-evidence", family="sites", violates=TWO_PRIMARIES, schedule="standby-consul-wiped")
 def needs_no_heartbeats() -> Patch:
-    """A Consul without the other site's heartbeats shows that it stands by."""
+    """A Consul without the other site's heartbeats counts as evidence that the other site is on standby."""
     real = sites.stands_by
 
     def stands_by(view: View) -> bool:
@@ -182,7 +182,7 @@ def ignores_the_other_primary() -> Patch:
 
 @mutant("primary-yields-to-stale-site", family="sites", violates=PROGRESS, schedule="stale-site-returns")
 def primary_yields_to_stale_site() -> Patch:
-    """A primary is stopped for a newer lease without one."""
+    """A primary is stopped for a newer lease in a site that has no primary."""
     return returns(sites._had_a_primary, value=False)
 
 
@@ -246,5 +246,5 @@ def move_consent_forgotten() -> Patch:
 
 @mutant("copy-keeps-own-timeline", family="sites", violates=PROGRESS, schedule="both-sites-recovered")
 def copy_keeps_own_timeline() -> Patch:
-    """A rebuilt member takes the leader's timeline for its own of that number."""
+    """A rebuilt member mistakes the leader's timeline for its own timeline with the same number."""
     return never_saves("forget_promotions")

@@ -1,7 +1,7 @@
 """The simulated network, with delay, loss, duplication, reordering, and partitions in one or both directions.
 
-A message over a cut is lost, or comes long after, as TCP sends again what nobody acknowledged. So what was sent before a cut may
-arrive after everything has changed.
+A message on a cut link is either lost or arrives much later, as after a TCP retransmission. A message that was sent before a partition may
+therefore arrive after everything has changed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SLOW_S = (0.02, 0.4)
 SENT_AGAIN_S = (0.2, 3.0)
 LATEST_S = 15.0
 LOST_FOR_GOOD = 0.3
-"""Of what is lost: the rest is sent again by whoever carries it."""
+"""The share of lost messages that are never retransmitted."""
 
 
 @dataclass(slots=True)
@@ -39,18 +39,18 @@ class Network:
     weather: NetworkConditions = field(default_factory=NetworkConditions)
     cuts: set[tuple[str, str]] = field(default_factory=set)
     lasting_cuts: set[tuple[str, str]] = field(default_factory=set)
-    """These end only with `heal`."""
+    """Cuts that only `heal` removes."""
 
     def passes(self, source: str, target: str) -> bool:
-        """Whether a message sent now would get through, but for bad luck."""
+        """Return whether the link from `source` to `target` is up. Messages may still be lost at random."""
         return source == target or ((source, target) not in self.cuts and (source, target) not in self.lasting_cuts)
 
     def are_linked(self, one: str, other: str) -> bool:
-        """Whether both directions are open."""
+        """Return whether the link is up in both directions."""
         return self.passes(one, other) and self.passes(other, one)
 
     def send(self, source: str, target: str, arrive: Callable[[], None]) -> None:
-        """Bring a message to `target`: soon, late, twice or never."""
+        """Deliver a message to `target`: promptly, late, twice or never."""
         world = self.world
         if source == target:
             arrive()

@@ -1,7 +1,7 @@
 """A simulated operator, who types the command that `status` prints. It uses the real plan and the real submission.
 
-It takes a while at the prompt, and sometimes cancels. It is truthful: it assumes a host down only if that host is powered off, or is in
-the other of two sites, which has had neither a primary nor a recovery for SILENCE_S.
+The operator hesitates at the prompt, and sometimes cancels. A host is assumed down only if it is powered off, or if it is in the other of
+two sites and that site has had neither a primary nor a recovery for ASSUME_DOWN_AFTER_S.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ CANCELS_WITHIN_S = 2.0
 
 
 class Operator:
-    """The people on call. Several may attend at once."""
+    """The operators on call. Several may be active at once."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -38,7 +38,10 @@ class Operator:
         """When each site last had a primary, a paused leader or an open recovery."""
 
     def watch_sites(self) -> None:
-        for host in self._world.members if len(self._world.consuls) > 1 else ():
+        """Record which sites have a primary, a paused leader or an open recovery."""
+        if len(self._world.consuls) <= 1:
+            return
+        for host in self._world.members:
             knowledge = None if host.life is None else host.life.knowledge
             is_named = knowledge is not None and any(each.order.request.node == host.name for each in knowledge.orders)
             is_paused = knowledge is not None and knowledge.tenure is not None and knowledge.tenure.record.paused
@@ -55,7 +58,7 @@ class Operator:
         return all(is_down(world.hosts[name]) for name in request.assume_down)
 
     def move(self, host: Host, *, cancel_after_s: float | None = None) -> None:
-        """Run `switchover --site` with the standby site on this host. It refuses a plan that may lose data."""
+        """Run `switchover --site` on this host, to move to the standby site. A plan that may lose data is not confirmed."""
         life = host.life
         if life is None or not life.runs or life.group.decision is None or life.knowledge.standby_site is None:
             return
@@ -65,7 +68,7 @@ class Operator:
             self.type(host, order.request, cancel_after_s=cancel_after_s)
 
     def attend(self, for_s: float, *, kinds: Collection[OrderKind] = tuple(OrderKind), cancel_share: float = 0.0) -> None:
-        """Look at the status on any host now and then, and follow its advice."""
+        """Check `status` on a random host every few seconds, and run the command that it advises."""
         world = self._world
         end_s = self._world.now_s + for_s
 
@@ -84,14 +87,19 @@ class Operator:
         look()
 
     def _repair_damaged_files(self) -> None:
-        """`status` says to fix the server's error: no command helps if every member's file is damaged, or any before the bootstrap."""
+        """Repair one damaged append-only file if no command can help, as `status` advises.
+
+        That is the case if every member's file is damaged, or if any is damaged before the bootstrap.
+        """
         world = self._world
         damaged = [host.database for host in world.members if isinstance(host.database, Server) and host.database.is_unloadable]
         if damaged and (len(damaged) == len(world.members) or not world.highest_epoch):
-            damaged[0].is_unloadable, world.needs_person = False, True
+            damaged[0].is_unloadable = False
+            world.needs_person = True
 
     @staticmethod
     def advised(host: Host) -> OrderRequest | None:
+        """Return the command that `status` advises on this host, or None if there is none or it would be refused."""
         life = host.life
         if life is None or not life.runs or life.group.decision is None:
             return None
@@ -108,7 +116,7 @@ class Operator:
         then: Callable[[], None] | None = None,
         is_truthful: bool = False,
     ) -> OrderPlan:
-        """Run the command on this host, and confirm its plan after `think_s`. `then` happens as the order is sent."""
+        """Run the command on this host, and confirm its plan after `confirm_after_s`. `on_submit` is called when the order is sent."""
         life = host.life
         world = self._world
         assert life is not None
@@ -146,7 +154,7 @@ def _plan(life: AgentProcess, request: OrderRequest) -> OrderPlan:
 
 def _spawn(life: AgentProcess, work: Callable[[], Awaitable[None]]) -> None:
     async def attempt() -> None:
-        with contextlib.suppress(CoordinationError):  # the command fails, and the operator looks again
+        with contextlib.suppress(CoordinationError):  # the command fails, and the operator checks `status` again
             await work()
 
     life.loop.create_task(attempt(), name="operator")

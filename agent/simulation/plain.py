@@ -1,7 +1,7 @@
 """A simulated service without data, and its adapters, for `runs: leader` and `runs: everywhere`.
 
-What runs on the leader alone is active while a process of it lives. Of what runs everywhere only the address says who leads; a mark on the
-host's disk keeps that for an agent that restarts, and a fence kills nothing.
+With `runs: leader`, the service is active while any of its processes is alive. With `runs: everywhere`, only the VIP shows which host is
+the leader. A marker on the host's disk preserves that across agent restarts, and a fence kills nothing.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ class NoReplication(Replication):
     """The replication of a service without data, which does nothing."""
 
     def step(self) -> None:
-        """Nothing."""
+        """Do nothing, because there is no data."""
 
 
-# ------------------------------------------------------------------ on the host
+# ------------------------------------------------------------------ the service
 
 
 class Plain(Database):
@@ -48,7 +48,7 @@ class OnTheLeader(Plain):
 
     state: ServiceState = ServiceState.DOWN
     sealed: bool = False
-    """Who starts it by hand has it run."""
+    """A manual start makes it active."""
 
     @property
     def seems_active(self) -> bool | None:
@@ -72,7 +72,7 @@ class OnTheLeader(Plain):
 
 @dataclass(slots=True)
 class Everywhere(Plain):
-    """A service with `runs: everywhere`. `marked_in` is the boot in which this node was promoted; a marker of another boot is void."""
+    """A service with `runs: everywhere`. `promoted_in_boot` is the boot in which this node was promoted, and is void in any other."""
 
     falls_by_fence: ClassVar[bool] = False
 
@@ -91,7 +91,7 @@ class Everywhere(Plain):
         return self.state is ServiceState.STANDBY
 
     def answer(self) -> tuple[bool, str] | None:
-        """Only its agent can tell."""
+        """Return what its agent reports, because the service itself does not know whether it is on the leader."""
         life = self.host.life
         if life is None or not life.runs:
             return None
@@ -107,18 +107,20 @@ class Everywhere(Plain):
 
     def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
         del timeline, is_seen
-        self.state, self.promoting, self.marked_in = ServiceState.PRIMARY, None, self.host.boot
+        self.state = ServiceState.PRIMARY
+        self.promoting = None
+        self.marked_in = self.host.boot
         return "the address may come here"
 
     def forget(self) -> None:
-        """It leads no more, and runs on."""
+        """Remove the leader's marker. The service keeps running."""
         self.marked_in = None
         self.promoting = None
         if self.is_running:
             self.state = ServiceState.STANDBY
 
 
-# ------------------------------------------------------------------ an agent's hands
+# ------------------------------------------------------------------ the adapters
 
 
 class LeaderAdapter(SimulatedService):
@@ -127,7 +129,7 @@ class LeaderAdapter(SimulatedService):
     guarded_as = Kind.FOLDER
     _is_ready = False
 
-    async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nobody is asked
+    async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nothing can time out
         if self._database.is_running:
             self._is_ready = False
             return self._seen_as(ServiceState.PRIMARY)
@@ -137,11 +139,11 @@ class LeaderAdapter(SimulatedService):
     def _seen_as(state: ServiceState) -> ServiceView:
         return ServiceView(state, position=NOWHERE, sealed=True)
 
-    async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:  # noqa: ARG002 - it only stands by
+    async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:  # noqa: ARG002 - nothing is started
         self._is_ready = True
 
     async def stop(self, guard: Guard) -> Position | None:
-        """By force when it does not end by itself."""
+        """Stop the service, by force if it does not exit by itself."""
         await guard.step("stop")
         self._is_ready = False
         await self._pause(0.01, 0.3)
@@ -156,7 +158,7 @@ class LeaderAdapter(SimulatedService):
         return NOWHERE
 
     async def follow(self, leader: str, guard: Guard) -> None:
-        """There is nothing to receive."""
+        """Do nothing, because there is no replication."""
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
         raise ActionError("a service without data has nothing to bring back")
@@ -172,7 +174,7 @@ class LeaderAdapter(SimulatedService):
             raise
 
     async def _lead(self) -> None:
-        """Start it, and wait until it runs."""
+        """Start the service, and wait until it is running."""
         database = self._database
         self._may_fail("the start")
         if not database.is_running:
@@ -187,10 +189,10 @@ class LeaderAdapter(SimulatedService):
         self._is_ready = False
 
     async def seal(self, guard: Guard) -> None:
-        """It always is."""
+        """Do nothing, because it always counts as sealed."""
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        """Nobody is waited for."""
+        """Do nothing, because there are no commits that could wait."""
 
 
 class EverywhereAdapter(LeaderAdapter):
@@ -204,7 +206,7 @@ class EverywhereAdapter(LeaderAdapter):
         assert isinstance(service, Everywhere)
         return service
 
-    async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nobody is asked
+    async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nothing can time out
         if not self._service.is_running:
             self._is_ready = False
             return self._seen_as(ServiceState.DOWN)

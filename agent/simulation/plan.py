@@ -1,7 +1,7 @@
 """The plan that a run derives from its seed: the group, the hosts, the network conditions, and the timed faults.
 
-Swarm testing: each run uses only some kinds of fault, and its own mixture of the rest, so that no kind always hides another. The list
-stands before the run, so that it can be shortened when something broke.
+This is swarm testing: each run uses only some kinds of fault and its own mix of settings, so that one kind cannot always mask another. The
+faults are listed before the run starts, so that the list can be shrunk after a failure.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from agent.simulation.network import NetworkConditions
 
 GROUP = "pg-main"
 CALM_S = 4.0
-"""The group comes up before the first fault."""
+"""The time that the group gets to start before the first fault."""
 FAULTS_S = 60.0
 NAMES = ("h1", "h2", "h3")
 CONSUL_NAMES = ("c1", "c2", "c3")
@@ -45,24 +45,24 @@ class Plan:
     weather: NetworkConditions
     faults: tuple[FaultEvent, ...] = ()
     consul_apart: bool = False
-    """Consul's servers run on hosts of their own, so that who reaches them is another question than who reaches whom."""
+    """Whether the Consul servers run on their own hosts, so that reaching Consul is independent of reaching the other nodes."""
     has_kernel_layer: bool = True
     has_vip: bool = True
     slow_fences: bool = False
     slow_promotions: bool = False
     action_failures: float = 0.0
     stream_share: float = 0.7
-    """How often a standby that streams has received everything at a step."""
+    """The probability that a streaming standby catches up completely in one step."""
     faults_s: float = FAULTS_S
     kinds: tuple[str, ...] = field(default=())
     saves_every_s: float | None = None
-    """Engine redis: how often it saves to disk; None: never, and a restart loses everything."""
+    """For Redis, the interval between saves to disk. With None it never saves, and a restart loses everything."""
     runs_before: str | None = None
-    """Whose Postgres serves clients, with the others behind it, before there is any agent."""
+    """The member whose Postgres is already the primary, with the others as its standbys, before any agent starts."""
     appends: bool = False
-    """Engine redis: it has an append-only file, whatever else it saves."""
+    """For Redis, whether it has an append-only file, in addition to any periodic saves."""
     runs_everywhere: bool = False
-    """Engine service: whether it runs on all members, and only the address says who leads."""
+    """For a service, whether it runs on all members, so that only the VIP shows the leader."""
     site_of: dict[str, str] = field(default_factory=dict)
     """The site of each host, if there are sites."""
     clusters: tuple[tuple[str, ...], ...] = ()
@@ -79,16 +79,17 @@ class Plan:
 
 RARE = ("restore_snapshot", "delete_key")
 RARE_SHARE = 0.15
-"""What often needs an operator is drawn in few runs, so that most of them have to heal by themselves.
+"""Faults that often need an operator are drawn in few runs, so that most runs have to heal by themselves.
 
-A restored Consul is known by what the nodes remember. Where their state folders are lost or restored as well, nothing is left that could
-know it: that pair is promised by nobody, and is not drawn."""
+The nodes detect a restored Consul by their saved state. If their state directories are lost or restored too, nothing can detect it. That
+combination is not supported, and is never drawn.
+"""
 TERMS = (*((Terms(5.0, 0.5), 1.0),) * 6, (Terms(8.0, 0.8), 2.0), (Terms(8.0, 0.8), 2.0), (Terms(3.0, 0.3), 0.6), (Terms(2.0, 0.3), 0.4))
-"""The configuration's default, most often: shorter terms cost as many turns more as they are shorter."""
+"""The timeouts and renewal periods to draw from. The default is the most frequent, because shorter ones make a run slower."""
 
 
 def base_spec() -> GroupSpec:
-    """Three members, sync, the defaults of the configuration."""
+    """Return a group of three members in `sync` mode, with the default configuration."""
     return GroupSpec(
         name=GROUP,
         engine="postgres",
@@ -134,7 +135,7 @@ def draw_weather(rng: Random) -> NetworkConditions:
 
 
 def draw_faults(rng: Random, kinds: tuple[str, ...], lengths_s: tuple[float, float], faults_s: float) -> tuple[FaultEvent, ...]:
-    """About one each so many seconds, more often than not to whoever leads."""
+    """Draw faults at random intervals of a few seconds. The leader is the most frequent target."""
     events: list[FaultEvent] = []
     pause_s = rng.choice((1.5, 3.0, 6.0))
     at_s = CALM_S + rng.uniform(0.0, 2.0)
@@ -146,7 +147,7 @@ def draw_faults(rng: Random, kinds: tuple[str, ...], lengths_s: tuple[float, flo
 
 
 def draw(seed: int, kinds: tuple[str, ...], drift: float = RATE_ERROR) -> Plan:
-    """The plan of one seed. `drift`: how wrong the rates of clocks may be; more than RATE_ERROR is beyond what is promised."""
+    """Return the plan of one seed. `drift` is the largest error of a clock's rate; more than RATE_ERROR is not supported."""
     rng = Random(seed)  # noqa: S311 - a simulation is seeded, not secret
     common = [kind for kind in kinds if kind not in RARE or rng.random() < RARE_SHARE]
     if "restore_snapshot" in common:

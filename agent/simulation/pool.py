@@ -1,7 +1,7 @@
 """Maps a function over items in forked processes, which inherit this process's patches.
 
-Who is free takes the next item, so the order of answers says nothing; each answer depends on its item alone. Nothing is queued: memory does
-not grow with the number of items. A Ctrl-C is the parent's to understand; a worker whose parent is gone ends.
+Each idle worker takes the next item, so results arrive in no particular order; each depends only on its item. Nothing is queued, so memory
+does not grow with the number of items. Only the parent handles Ctrl-C. A worker exits when its parent is gone.
 """
 
 from __future__ import annotations
@@ -31,12 +31,15 @@ class WorkerDied(QuorateError):
 
 
 def cores() -> int:
-    """How many processors this process may use."""
+    """Return the number of processors that this process may use."""
     return len(os.sched_getaffinity(0))
 
 
 def spread(work: Callable[[Item], ResultT], items: Sequence[Item], jobs: int) -> Generator[ResultT, None, None]:
-    """`work` of each item, in the order in which they are done. Close it (or use it up) and no process is left. Raises `WorkerDied`."""
+    """Yield `work(item)` for each item, in order of completion. Raise `WorkerDied` if a worker is killed.
+
+    Closing or exhausting the generator ends all workers.
+    """
     count = min(jobs, len(items))
     if count <= 1:
         yield from map(work, items)
@@ -74,14 +77,15 @@ def _receive(pipe: Connection) -> tuple[bool, object]:
 
 @contextmanager
 def _workers(serve: Callable[[Connection], None], count: int) -> Iterator[list[Connection]]:
-    """Processes and the pipes that they answer through. In the end none of them is left."""
+    """Start the workers, and yield the pipes on which they send their results. All of them are terminated on exit."""
     processes: list[ForkProcess] = []
     pipes: list[Connection] = []
     try:
         for _ in range(count):
             mine, theirs = FORK.Pipe(duplex=False)
             pipes.append(mine)
-            # A daemon: a Ctrl-C can come between this function and the caller's block, and then only the program's end ends it.
+            # Workers are daemons because Ctrl-C can arrive between this function and the caller's block. Only the program's exit ends them
+            # then.
             processes.append(FORK.Process(target=_begin, args=(serve, theirs), daemon=True))
             with _deaf():
                 processes[-1].start()
@@ -98,7 +102,10 @@ def _workers(serve: Callable[[Connection], None], count: int) -> Iterator[list[C
 
 @contextmanager
 def _deaf() -> Iterator[None]:
-    """A Ctrl-C comes after this, so that no process is born hearing it: it reaches all of a terminal, and only the parent shall hear it."""
+    """Block SIGINT within the block, so that a new worker cannot receive it before it ignores it.
+
+    Ctrl-C is sent to every process of the terminal, but only the parent should handle it.
+    """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
         yield
@@ -112,4 +119,4 @@ def _begin(serve: Callable[[Connection], None], pipe: Connection) -> None:
     try:
         serve(pipe)
     except BrokenPipeError:
-        os._exit(1)  # nobody reads: the parent is gone
+        os._exit(1)  # the parent is gone

@@ -1,7 +1,7 @@
 """A simulated Postgres: a list of writes, branching timelines, streaming standbys, synchronous commits and a slow promotion.
 
-What it does goes on without its agent: a promotion that was asked for ends when it ends; who starts it finds it read-only if it is sealed
-and writable if it is not. LSNs count writes. What is in `log` is on the disk.
+It runs independently of its agent: a promotion that was requested finishes by itself. Whatever starts it, it comes up read-only if it is
+sealed, and a former primary comes up writable if it is not. LSNs count writes. Everything in `log` is on disk.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 SYSTEM = "7000000000000000001"
 DROPPED_AFTER_S = 6.0
-"""A sender whose standby says nothing is dropped after this time."""
+"""A walsender is dropped after its standby has not replied for this long."""
 
 
 @dataclass(slots=True)
@@ -48,15 +48,15 @@ class DiskSnapshot:
 class Database:
     """The Postgres server on `host`. All fields except `promoting` survive its processes.
 
-    An instance of another engine is one of these that differs where it must (engines.py).
+    The other engines subclass it, and override what differs (engines.py).
     """
 
     falls_by_fence: ClassVar[bool] = True
-    """Whether a fence kills it; else only the address goes."""
+    """Whether a fence kills it. Otherwise a fence only removes the VIP."""
     forgets: ClassVar[bool] = False
-    """Whether a restart may lose what it had, the promotion that it led by included."""
+    """Whether a restart may lose data, including the promotion that made it the primary."""
     looked_at_every_s: ClassVar[float] = 0.075
-    """How soon the watchdog sees that it became active."""
+    """How soon the watchdog notices that it has become active."""
 
     host: Host
     state: ServiceState = ServiceState.STANDBY
@@ -71,25 +71,25 @@ class Database:
     initialised: bool = True
     is_frozen: bool = False
     is_busy: bool = False
-    """It is frozen because it is working."""
+    """Whether it is unresponsive because of load."""
     has_pending_restore: bool = False
     archive: Database | None = None
     """The server whose later timeline an ordinary start would find in the WAL archive, and follow."""
     is_delayed: bool = False
-    """It has a recovery_min_apply_delay."""
+    """Whether it has a recovery_min_apply_delay."""
     is_full: bool = False
-    """Its disk takes no more writes."""
+    """Whether its disk is full."""
     is_outdated: bool = False
-    """It was started so that it cannot do its part: a promotion would end it."""
+    """Whether it runs with outdated settings, so that a promotion would crash it."""
     promoting: int | None = None
-    """The number of a promotion that was asked for and has not ended."""
+    """The ID of the promotion that is in progress, if any."""
     senders: dict[str, Sender] = field(default_factory=dict)
     acknowledged: int = 0
-    """How much of `log` its clients were told is safe."""
+    """How many writes of `log` have been acknowledged to clients."""
     life: int = 0
-    """One more with each start of its processes."""
+    """A counter that increases whenever its processes start or are killed."""
     checkpoint: int = 1
-    """As far as can be told of it while it does not run."""
+    """The position of the last checkpoint, which is all that can be read while it is stopped."""
 
     @property
     def lsn(self) -> int:
@@ -105,49 +105,49 @@ class Database:
 
     @property
     def is_writable(self) -> bool:
-        """Takes writes, from whoever reaches it."""
+        """Whether it accepts writes from any client that reaches it."""
         return self.state is ServiceState.PRIMARY
 
     @property
     def serves(self) -> bool:
-        """Whether a client that comes through is served as by the leader."""
+        """Whether it responds as the primary to a client that reaches it."""
         return self.state is ServiceState.PRIMARY and not self.is_frozen
 
     @property
     def seems_active(self) -> bool | None:
-        """What the watchdog sees of it; None: it cannot tell."""
+        """Whether the watchdog sees it as active, or None if the watchdog cannot tell."""
         return self.state is ServiceState.PRIMARY
 
     @property
     def is_blank(self) -> bool:
-        """Whether nothing is left here that the group knows."""
+        """Whether it has no data that the group recognises."""
         return False
 
     def stands_by(self, leader: str) -> bool:
-        """Whether it is all that a member can be beside this leader."""
+        """Return whether it is a healthy standby of this leader."""
         return self.state is ServiceState.STANDBY and self.receiving and self.upstream == leader
 
     def told(self) -> str:
-        """Where it receives from, and its data, for people."""
+        """Describe its upstream and its data, for the trace."""
         source = f" from {self.upstream}{'' if self.receiving else ' (not receiving)'}" if self.upstream else ""
         return f"{source}, timeline {self.timeline}, {self.lsn} writes"
 
     def answer(self) -> tuple[bool, str] | None:
-        """What an observer is told that asks whether it leads; None: nothing."""
+        """Return whether it accepts writes, and a message, as a probe sees it. Return None if it does not respond."""
         if self.is_frozen:
             return None
         if not self.is_running:
             return False, "it refuses connections"
         return (True, "the server accepts writes") if self.state is ServiceState.PRIMARY else (False, "it is a standby")
 
-    # ------------------------------------------------------------------ its processes
+    # ------------------------------------------------------------------ processes
 
     def shut_down(self) -> None:
-        """What it does by itself before it ends in order: all is on the disk."""
+        """Write a checkpoint, as a clean shutdown does."""
         self.checkpoint = self.lsn
 
     def kill(self) -> None:
-        """No process of it is left."""
+        """Kill all its processes."""
         self.state = ServiceState.DOWN
         self.receiving = False
         self.promoting = None
@@ -158,11 +158,11 @@ class Database:
         self.life += 1
 
     def lose_power(self) -> None:
-        """With its host."""
+        """Stop it because its host has lost power."""
         self.kill()
 
     def start(self) -> None:
-        """By anybody: read-only if it is sealed, else as what it was."""
+        """Start it, whatever the caller: read-only if it is sealed, and otherwise in its previous role."""
         if self.is_running or not self.initialised:
             return
         self.life += 1
@@ -175,7 +175,7 @@ class Database:
             self.upstream = None
 
     def become_primary(self, timeline: int) -> None:
-        """The end of a promotion. Who streamed from it before streams on, by the same sender."""
+        """Switch to a new timeline as the primary. Standbys that streamed from it keep their walsenders."""
         self.history = (*self.history, Branch(self.timeline, self.lsn))
         self.timeline = timeline
         self.state = ServiceState.PRIMARY
@@ -186,18 +186,20 @@ class Database:
         self.acknowledged = self.checkpoint = self.lsn
 
     def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
-        """It was asked for and is done; what to tell of it. `is_seen`: who asked is there to seal it."""
+        """Finish a promotion, and return a message for the trace. It is sealed again only if the requesting agent is running."""
         self.become_primary(timeline)
         self.sealed = is_seen
         return f"to timeline {timeline}"
 
     def belong_to_an_older_group(self, primary: str) -> None:
-        """As people had set it up before there was any agent: a primary that was promoted once, and its standbys."""
+        """Set it up as part of a cluster that predates the agents: a primary that was promoted once, or one of its standbys."""
         self.timeline = 2
         self.history = (Branch(1, 1),)
         self.log = [0, 0]
         if self.host.name == primary:
-            self.state, self.sealed, self.acknowledged = ServiceState.PRIMARY, False, self.lsn
+            self.state = ServiceState.PRIMARY
+            self.sealed = False
+            self.acknowledged = self.lsn
         else:
             self.upstream = primary
 
@@ -205,33 +207,38 @@ class Database:
 
     @property
     def sends(self) -> bool:
-        """Whether a standby can receive from it."""
+        """Whether a standby can stream from it."""
         return self.is_running and not self.is_frozen
 
     def is_beginning_of(self, other: Database) -> bool:
         return other.lsn >= self.lsn and other.log[: self.lsn] == self.log
 
     def lets_in(self, standby: Database) -> bool:
-        """Whether a sender would serve it: the same timeline's number, or an older one that is not past its end. It does not see more."""
+        """Return whether a walsender would serve the standby.
+
+        The standby must be on the same timeline number, or on an ancestor, and not past its end. Like Postgres, this does not compare the
+        writes themselves.
+        """
         if standby.timeline == self.timeline:
             return standby.lsn <= self.lsn
         return any(branch.timeline == standby.timeline and standby.lsn <= branch.switch_lsn for branch in self.history)
 
     def copy_of(self, source: Database) -> None:
-        """All of the source's data."""
+        """Replace its data with a full copy of the source's."""
         self.log = list(source.log)
         self.timeline = source.timeline
         self.history = source.history
-        self.initialised, self.checkpoint = True, self.lsn
+        self.initialised = True
+        self.checkpoint = self.lsn
 
     def take(self, source: Database) -> None:
-        """All that was streamed."""
+        """Receive everything that the source has."""
         self.log = list(source.log)
         self.timeline = source.timeline
         self.history = source.history
 
     def replicas(self) -> Iterator[Replica]:
-        """As its own statistics show them; a sender whose standby is gone may still be there."""
+        """Yield its standbys as pg_stat_replication shows them. A standby that is gone may still be listed."""
         for name, sender in self.senders.items():
             is_sync = name in self.sync_names
             yield Replica(
@@ -239,7 +246,7 @@ class Database:
             )
 
     def can_acknowledge_up_to(self) -> int:
-        """How much of the log all have that commits wait for."""
+        """Return the position that all synchronous standbys have flushed."""
         if not all(name in self.senders for name in self.sync_names):
             return self.acknowledged
         return min([self.lsn, *(self.senders[name].flushed for name in self.sync_names)])
@@ -256,7 +263,7 @@ class Replication:
         self._senders = 0
 
     def step(self) -> None:
-        """Clients write, standbys receive, replies come back, commits are acknowledged."""
+        """Advance one step: clients write, standbys receive and reply, and commits are acknowledged."""
         databases = [host.database for host in self._world.members]
         for database in databases:
             if database.is_writable and not database.is_frozen and not database.is_full:
@@ -307,20 +314,22 @@ class Replication:
             sender.replied_s = self._world.now_s
 
     def _joins(self, database: Database, source: Database) -> bool:
-        """Whether it receives from there from now on."""
+        """Return whether the standby can stream from the source."""
         return source.lets_in(database)
 
     def _drop_senders(self, database: Database) -> None:
-        """A standby whose processes ended says so if it can; of one that is gone without a word it takes long to know."""
+        """Drop the walsenders of standbys that have disconnected. One that vanished without closing its connection takes a timeout."""
         for name, sender in list(database.senders.items()):
             other = self._world.hosts[name]
             streams = other.database.receiving and other.database.upstream == database.host.name
             ends = other.is_up and not other.is_frozen and self._world.network.passes(name, database.host.name)
-            if (ends and not streams and not other.database.is_frozen) or self._world.now_s - sender.replied_s > DROPPED_AFTER_S:
+            has_disconnected = ends and not streams and not other.database.is_frozen
+            has_timed_out = self._world.now_s - sender.replied_s > DROPPED_AFTER_S
+            if has_disconnected or has_timed_out:
                 del database.senders[name]
 
     def acknowledge(self, database: Database) -> None:
-        """Clients are told of what is safe, as far as they can be told."""
+        """Acknowledge the writes that are safe, if the server is serving clients."""
         if not database.host.serves_clients:
             return
         upto = database.can_acknowledge_up_to()

@@ -1,10 +1,11 @@
 """A simulated Redis and its adapter. The primary role exists only in memory; the configuration file always makes it a replica.
 
-A master acknowledges before any replica has the write. A replica takes up its master's stream where its replication id and offset say that
-it can; else it throws its data away for a whole copy. What was not saved when a server ended is gone, and with nothing saved its id, too.
+A primary acknowledges a write before any replica has it. A replica continues its primary's stream if its replication ID and offset allow
+that, and otherwise discards its data for a full synchronisation. Unsaved data is lost when a server stops, and so is the replication ID if
+nothing was saved.
 
-With an append-only file all of it comes back, but for the last moment before a power cut; the id does not. How far it had come, the agent
-has noted beside that file, a little late.
+With an append-only file, all data survives except the last writes before a power cut, but the replication ID does not. The agent records
+the position next to that file, with a short delay.
 """
 
 from __future__ import annotations
@@ -25,11 +26,11 @@ from agent.watchdog.deadline import Kind
 
 COPY_TIMEOUT_S = 6.0
 COPY_SHARE = 0.3
-"""How often a copy that is under way ends at a step."""
+"""The probability that a full synchronisation finishes in one step."""
 NOTED_EVERY_S = 1.0
 KEPT_DATES = 8
 UNSYNCED_WRITES = 10
-"""So many at most are not on the disk yet: it is synced each second."""
+"""The most writes that a power cut can lose, because the append-only file is synced every second."""
 
 
 class Data(NamedTuple):
@@ -38,7 +39,7 @@ class Data(NamedTuple):
     log: tuple[int, ...]
     replication_id: int
     earlier: tuple[int, int]
-    """The id before, and up to which offset it is the same stream."""
+    """The previous replication ID, and the offset up to which it is the same stream."""
     timeline: int
     history: tuple[Branch, ...]
     origin: int
@@ -58,13 +59,13 @@ class Server(Database):
     origin: int = 0
     saved: Data | None = None
     noted: ServiceState | None = None
-    """As what the agent noted this very process for the watchdog."""
+    """The role that the agent has recorded for this process, for the watchdog."""
     dates: list[Position] = field(default_factory=list)
-    """Where its append-only file had come, each noted when it was there."""
+    """The positions that the agent recorded for the append-only file, oldest first."""
     is_reloaded: bool = False
-    """Its data is from that file, so that its replication id is new."""
+    """Whether its data was loaded from the append-only file, which gives it a new replication ID."""
     is_unloadable: bool = False
-    """That file is damaged: it does not start with it."""
+    """Whether the append-only file is damaged, so that it cannot start."""
     kept: set[int] = field(default_factory=set)
     """The writes in the files that were set aside before a full synchronisation."""
     received_s: float | None = None
@@ -72,7 +73,7 @@ class Server(Database):
 
     @property
     def seems_active(self) -> bool | None:
-        """As the note says; a process that nobody noted may be either."""
+        """Whether the recorded role is primary, or None if no role was recorded for this process."""
         if not self.is_running:
             return False
         return None if self.noted is None else self.noted is ServiceState.PRIMARY
@@ -83,7 +84,7 @@ class Server(Database):
 
     @property
     def date(self) -> Position | None:
-        """How far a reloaded one had come at least; None: it is none, or nobody can tell."""
+        """A lower bound of a reloaded server's position, or None if it was not reloaded or the position is unknown."""
         dates = (date for date in reversed(self.dates) if date.lsn <= self.lsn)
         return next(dates, None) if self.is_reloaded and not self.is_unloadable else None
 
@@ -99,22 +100,22 @@ class Server(Database):
 
     @property
     def role_in_file(self) -> ServiceState:
-        """As what it starts, whoever starts it."""
+        """The role in which it starts, whatever starts it."""
         return ServiceState.STANDBY
 
-    # ------------------------------------------------------------------ its processes
+    # ------------------------------------------------------------------ processes
 
     def save(self) -> None:
-        """All of it to its file."""
+        """Save all data to the dump file."""
         self.saved = Data(tuple(self.log), self.replication_id, self.earlier, self.timeline, self.history, self.origin)
 
     def shut_down(self) -> None:
-        """One that saves at all saves once more."""
+        """Save once more, if periodic saves are enabled."""
         if self.host.world.plan.saves_every_s is not None and not self.is_full:
             self.save()
 
     def kill(self) -> None:
-        """What is left is what was saved."""
+        """Kill the process. Only saved data remains."""
         if self.is_running:
             super(Server, self).kill()
             self.noted = None
@@ -131,7 +132,7 @@ class Server(Database):
             del self.log[max(1, self.lsn - self.host.world.rng.randint(0, UNSYNCED_WRITES)) :]
 
     def begin_anew(self) -> None:
-        """Without what it could not load."""
+        """Discard the data that it could not load, and start again from an empty data set."""
         self._load(self._nothing())
         self.dates.clear()
         self.is_reloaded = self.is_unloadable = False
@@ -152,12 +153,12 @@ class Server(Database):
         self.life += 1
         self.state = self.role_in_file
         self.acknowledged = self.lsn
-        if self.state is ServiceState.PRIMARY:  # an id that the group never had
+        if self.state is ServiceState.PRIMARY:  # it starts with a replication ID that the group does not know
             self.upstream = None
             self._begin_stream(0)
 
     def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
-        """In memory alone: its file stays a replica's."""
+        """Finish a promotion in memory only. The configuration file still makes it a replica."""
         del is_seen
         self._begin_stream(timeline)
         self.state = ServiceState.PRIMARY
@@ -169,7 +170,8 @@ class Server(Database):
 
     def _begin_stream(self, timeline: int) -> None:
         self.log = self.log or [0]
-        self.earlier, self.replication_id = (self.replication_id, self.lsn), self._new_id()
+        self.earlier = (self.replication_id, self.lsn)
+        self.replication_id = self._new_id()
         parent = self.date or self.position
         self.history = (Branch(parent.timeline, parent.lsn),)
         self.timeline = timeline
@@ -179,11 +181,11 @@ class Server(Database):
 
     @property
     def sends(self) -> bool:
-        """A replica without its own master sends nothing."""
+        """Whether a replica can stream from it. A replica that has no link to its own primary sends nothing."""
         return not self.is_frozen and (self.state is ServiceState.PRIMARY or (self.is_running and self.receiving))
 
     def lets_in(self, standby: Database) -> bool:
-        """Whether the stream is taken up where it was."""
+        """Return whether the replica can continue with a partial resynchronisation."""
         assert isinstance(standby, Server)
         if standby.replication_id == self.replication_id:
             return standby.lsn <= self.lsn
@@ -196,7 +198,7 @@ class Server(Database):
         self.is_reloaded = False
 
     def copy_of(self, source: Database) -> None:
-        """A whole copy comes as a file, which stays. The append-only file begins anew."""
+        """Perform a full synchronisation. The transferred dump file is kept, and the append-only file is rewritten."""
         self.take(source)
         self.dates.clear()
         self.save()
@@ -231,12 +233,12 @@ class SimulatedRedisAdapter(SimulatedService):
 
     guarded_as = Kind.NOTED
     _ended_at: Position | None = None
-    """Where it was stopped in order, until it runs again."""
+    """The position at which it was stopped cleanly, until it runs again."""
     _is_promoting = False
     _dated_s = -NOTED_EVERY_S
     _primary_at: Position | None = None
     _fault = ""
-    """Why it did not start, until it answers."""
+    """Why it failed to start, until it responds again."""
 
     async def read(self, timeout_s: float) -> ServiceView:
         view = await super().read(timeout_s)
@@ -246,7 +248,7 @@ class SimulatedRedisAdapter(SimulatedService):
         return replace(view, is_append_only=self._world.plan.appends)
 
     def _note_date(self) -> None:
-        """Of one whose replication id the group knows."""
+        """Record the position of the append-only file, if the group knows the server's replication ID."""
         server = self._database
         now_s = self._world.now_s
         assert isinstance(server, Server)
@@ -266,7 +268,7 @@ class SimulatedRedisAdapter(SimulatedService):
             server.noted = role
 
     def _view(self, database: Database, state: ServiceState) -> ServiceView:
-        """A server that is down cannot be asked what it had."""
+        """Return the server's view. A stopped server has a position only if it was stopped cleanly."""
         assert isinstance(database, Server)
         if state is ServiceState.DOWN:
             return ServiceView(state, position=self._ended_at, sealed=True, unwell=self._fault)
@@ -306,7 +308,7 @@ class SimulatedRedisAdapter(SimulatedService):
         return self.data_dir
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
-        """Follow it until its copy is loaded."""
+        """Follow the leader, and wait until the full synchronisation has finished."""
         del mode
         server = self._database
         assert isinstance(server, Server)
@@ -323,7 +325,7 @@ class SimulatedRedisAdapter(SimulatedService):
                 raise ActionError(f"its link to {leader} does not come up")
 
     async def _see_through(self, database: Database, timeline: int, guard: Guard) -> None:
-        """Only one that receives from nobody is promoted; the note comes first."""
+        """Promote the server, which must have no upstream. The new role is recorded for the watchdog first."""
         if database.upstream is not None:
             raise ActionError("it still receives: it is not promoted")
         self._note(ServiceState.PRIMARY)

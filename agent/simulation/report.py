@@ -1,6 +1,6 @@
 """Aggregates the results of many runs in constant memory.
 
-The same runs in any order give the same report, but for what they cost.
+The same runs in any order give the same report, except for their CPU time.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from agent.simulation.run import Timed
 from agent.simulation.world import Ending
 
 MOST_KEPT = 100
-"""Failed runs of which the sentence is kept: those with the lowest seeds."""
+"""The number of failed runs whose messages are kept. Those with the lowest seeds are kept."""
 GRAIN_S = 0.1
-"""How finely the healing is told: the world looks no more often."""
+"""The resolution of recovery times. The world does not check more often."""
 BOUNDS_S = (0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0)
 
 
@@ -100,18 +100,18 @@ class Tally:
 
     @property
     def runs_per_core_s(self) -> float:
-        """Runs in a second of one core."""
+        """The number of runs per second of CPU time."""
         return self.runs / self.cpu_s if self.cpu_s else 0.0
 
     def counted(self) -> Mapping[str, int]:
-        """Violations by invariant, by name."""
+        """Return the number of violations of each invariant, sorted by name."""
         return dict(sorted(self.by_invariant.items()))
 
     def healing(self) -> Healing:
         return Healing(self._healed.total(), self._after(0.50), self._after(0.95), self._after(0.99), self._after(1.0))
 
     def _after(self, share: float) -> float | None:
-        """After how long this share of the runs was well."""
+        """Return the time within which this share of the runs had recovered."""
         left = math.ceil(share * self._healed.total())
         for grains in sorted(self._healed):
             left -= self._healed[grains]
@@ -120,7 +120,7 @@ class Tally:
         return None
 
     def histogram(self) -> tuple[Bar, ...]:
-        """From the first to the last row that has runs."""
+        """Return the buckets of recovery times, up to the last one that has runs."""
         bars = []
         for low_s, high_s in zip((-1.0, *BOUNDS_S), (*BOUNDS_S, math.inf), strict=True):
             runs = sum(count for grains, count in self._healed.items() if low_s < round(grains * GRAIN_S, 1) <= high_s)

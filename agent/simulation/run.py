@@ -1,6 +1,6 @@
 """Executes one run, with logging and automatic garbage collection turned off.
 
-A bug of the agent ends a run as a broken invariant does (`no-error`): an exception is never the end of the whole search.
+An unexpected exception in the agent ends its run like a violated invariant (`no-error`). It never ends the whole search.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from agent.simulation.site_faults import with_sites
 from agent.simulation.world import Ending, World
 
 NO_ERROR = "no-error"
-"""Beside the invariants: no task of the agent ends with an unexpected exception."""
+"""An additional invariant: no task of the agent ends with an unexpected exception."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class Timed:
 
 @contextlib.contextmanager
 def quiet() -> Iterator[None]:
-    """What runs need around them: no log, no word about the coroutines of lives that were thrown away, garbage only between runs."""
+    """Prepare the process for runs: turn off logging, warnings about abandoned coroutines, and automatic garbage collection."""
     log = structlog.get_config()
     hook = sys.unraisablehook
     collects = gc.isenabled()
@@ -60,38 +60,41 @@ def quiet() -> Iterator[None]:
 
 
 def _say_nothing(_: object) -> None:
-    """A life that was killed leaves coroutines that never end."""
+    """Ignore the errors from a killed agent's coroutines, which never finish."""
 
 
 def draw(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Plan:
-    """The plan of a seed, out of all faults there are. `drift`: how wrong the rates of clocks may be, as a share."""
+    """Return the plan of a seed, drawn from all kinds of fault. `drift` is the largest error of a clock's rate, as a fraction."""
     return turned(with_sites(with_disaster(plans.draw(seed, faults.KINDS, drift))), engine)
 
 
 def perform(world: World, *, heals: bool = True) -> Ending:
-    """Run it, without `heals` only to the end of its faults. What the agent's own code raises is an ending, too. Inside `quiet`."""
+    """Run the world; without `heals`, only until the faults end. Call it inside `quiet`.
+
+    An exception from the agent's code is returned as a result too.
+    """
     try:
         return world.run(heals=heals)
-    except Exception as error:  # noqa: BLE001 - whatever it is, it is the find
+    except Exception as error:  # noqa: BLE001 - any exception is a finding
         return _ending_of_bug(world, error)
 
 
 def run(plan: Plan, *, heals: bool = True) -> Ending:
-    """One run, without its trace; nothing of it is left in memory. Inside `quiet`."""
+    """Run a plan without a trace, and free its memory afterwards. Call it inside `quiet`."""
     ending = perform(World(plan), heals=heals)
     gc.collect()
     return ending
 
 
 def run_seed(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Timed:
-    """One run by its seed. Inside `quiet`."""
+    """Run one seed, and measure its CPU time. Call it inside `quiet`."""
     began_s = time.process_time()
     ending = run(draw(seed, drift, engine))
     return Timed(ending, time.process_time() - began_s)
 
 
 def run_traced(plan: Plan) -> tuple[World, Ending]:
-    """One run with its trace, and the world as it was at the end. Inside `quiet`."""
+    """Run a plan with a trace, and return the final world and the result. Call it inside `quiet`."""
     world = World(plan, keeps_trace=True)
     ending = perform(world)
     return world, replace(ending, trace=tuple(world.trace))

@@ -1,6 +1,6 @@
 """Runs a range of seeds on all cores, until they are finished or the search is stopped.
 
-What is found is the same whatever the number of processes; only the time it takes is another.
+The number of processes affects only the duration, not the results.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from agent.simulation.report import Tally
 from agent.simulation.shrink import Shrunk, shrink
 
 ProgressCallback = Callable[[Tally, float], None]
-"""How far it is, and after how many seconds."""
+"""Called after each run with the totals so far and the elapsed seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """The result of a search. `is_whole` is false if it was interrupted."""
+    """The result of a search. `is_complete` is false if it was interrupted."""
 
     tally: Tally
     seconds: float
@@ -33,7 +33,7 @@ class Found:
 
 
 def search(seeds: range, jobs: int, told: ProgressCallback, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Found:
-    """Run them all. A Ctrl-C ends it with what was done so far. Inside `quiet`."""
+    """Run all seeds. After Ctrl-C, return the results so far. Call it inside `quiet`."""
     tally = Tally()
     began_s = time.monotonic()
     is_whole = True
@@ -48,11 +48,14 @@ def search(seeds: range, jobs: int, told: ProgressCallback, drift: float = RATE_
 
 
 def shrink_seed(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Shrunk | None:
-    """A failed seed made small; None: it does not fail again, which only happens when a run is not its seed's alone. Inside `quiet`."""
+    """Shrink the plan of a failed seed. Call it inside `quiet`.
+
+    Return None if it does not fail again, which means that the run was not deterministic.
+    """
     return shrink_plan(run.draw(seed, drift, engine))
 
 
 def shrink_plan(plan: Plan) -> Shrunk | None:
-    """A plan that fails made small; None: it does not fail. Inside `quiet`."""
+    """Shrink a failing plan, or return None if it does not fail. Call it inside `quiet`."""
     ending = run.run(plan)
     return None if ending.broken is None else shrink(plan, ending)

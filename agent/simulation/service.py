@@ -1,7 +1,7 @@
 """The adapter for the simulated Postgres (`agent.engines.contract.Service`). It follows the steps of the real actions in order.
 
-Each change takes its time, may fail where the run draws it, and touches the database only while this agent lives; a promotion alone goes on
-by itself once it was asked for.
+Each action takes time, may fail at random, and changes the database only while this agent process is alive. The exception is a promotion,
+which finishes by itself once it was requested.
 """
 
 from __future__ import annotations
@@ -39,20 +39,20 @@ class SimulatedService:
         self._world = life.world
         self._host = life.host
         self._wrote_to: Position | None = None
-        """As the real reader: where it was when it last took writes, and was not a standby since."""
+        """As in the real adapter, the last position at which it was seen as a primary, unless it was seen as a standby since."""
 
     @property
     def _database(self) -> Database:
         return self._host.database
 
     def main_pid(self) -> int | None:
-        """Its death is told by the world."""
+        """Return None, because the world reports the server's exit."""
         return None
 
     async def close(self) -> None:
-        """Nothing is held."""
+        """Do nothing, because there is no connection to close."""
 
-    # ------------------------------------------------------------------ facts
+    # ------------------------------------------------------------------ state
 
     async def read(self, timeout_s: float) -> ServiceView:
         database = self._database
@@ -72,6 +72,7 @@ class SimulatedService:
             return ServiceView(state, must_restart="it needs WAL before it accepts connections")
         if answers:
             self._wrote_to = database.position if state is ServiceState.PRIMARY else None
+        outdated_reason = OUTDATED if database.is_outdated and answers else ""
         return ServiceView(
             state=state,
             position=database.position if answers else self._position_offline(database),
@@ -84,19 +85,19 @@ class SimulatedService:
             replays_late=database.is_delayed and state is ServiceState.STANDBY,
             sync_effective_lsn=database.effective_lsn,
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
-            unwell="its disk is full" if database.is_full else OUTDATED if database.is_outdated and answers else "",
-            must_restart=OUTDATED if database.is_outdated and answers else "",
+            unwell="its disk is full" if database.is_full else outdated_reason,
+            must_restart=outdated_reason,
             pending_restore="a point-in-time restore is not finished" if database.has_pending_restore else "",
             last_write_wall_s=self._world.replication.written_wall_s.get(database.log[-1]) if state is ServiceState.STANDBY else None,
         )
 
     def _position_offline(self, database: Database) -> Position:
-        """Its last checkpoint, or more if this very life saw it write more."""
+        """Return the position of the last checkpoint, or a later one if this agent process saw the server write more."""
         position = Position(database.timeline, database.checkpoint)
         seen = self._wrote_to
         return position if seen is None or seen.timeline != position.timeline else max(seen, position)
 
-    # ------------------------------------------------------------------ changes
+    # ------------------------------------------------------------------ actions
 
     async def _pause(self, low_s: float, high_s: float) -> None:
         await asyncio.sleep(self._world.rng.uniform(low_s, high_s))
@@ -135,7 +136,10 @@ class SimulatedService:
             database.start()
 
     async def stop(self, guard: Guard) -> Position | None:
-        """Clean: whoever receives gets everything first, if it can within the time."""
+        """Stop the server cleanly, after its standbys have received everything.
+
+        Return the final position, or None if they did not catch up in time.
+        """
         database = self._database
         await guard.step("stop")
         if self._host.is_stubborn:
@@ -157,7 +161,7 @@ class SimulatedService:
     def _behind(self, database: Database) -> bool:
         return any(sender.flushed < database.lsn for sender in database.senders.values())
 
-    async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - nothing may hold a fence up
+    async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - nothing may delay a fence
         await self._pause(0.002, 0.03)
         self._host.fence_service("its agent")
 
@@ -199,13 +203,14 @@ class SimulatedService:
         await guard.step("recover")
         self._host.kill_service("stopped for a rewind")
         await guard.step("rewind")
-        if (source := self._source(leader)).timeline != database.timeline:
+        source = self._source(leader)
+        if source.timeline != database.timeline:
             self._world.invariants.losses.overwritten(self._host, source)
-        database.initialised = False  # what is cut short from here on can only be copied anew
+        database.initialised = False  # if the rewind is interrupted from here on, only a new base backup helps
         await self._pause(0.3, 1.5)
         source = self._source(leader)
         self._may_fail("the rewind")
-        if source.timeline != database.timeline:  # of one number it says that none is required, and leaves all as it is
+        if source.timeline != database.timeline:  # for the same timeline number, pg_rewind reports that no rewind is required
             database.copy_of(source)
         database.initialised = True
         await guard.step("settings")
@@ -246,7 +251,8 @@ class SimulatedService:
         life = database.life
         await guard.step("set_sync_names")
         await self._pause(0.01, 0.06)
-        self._running().sync_names, database.effective_lsn = sync_names or (), None
+        self._running().sync_names = sync_names or ()
+        database.effective_lsn = None
         if database.state is ServiceState.STANDBY:
             await guard.step("place_history")
             await guard.step("promote")
@@ -301,5 +307,6 @@ class SimulatedService:
         await self._pause(0.005, 0.05)
         if self._running().state is not ServiceState.PRIMARY:
             raise ActionError("the server is read-only")
-        database.sync_names, database.effective_lsn = names, database.lsn
+        database.sync_names = names
+        database.effective_lsn = database.lsn
         self._world.replication.acknowledge(database)

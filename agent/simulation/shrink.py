@@ -1,7 +1,7 @@
-"""Shrinks a failing plan to fewer and shorter faults in a calmer world, for as long as the same invariant is violated.
+"""Shrinks a failing plan to fewer and shorter faults in a simpler world, for as long as the same invariant is violated.
 
-Every try is a whole run, so tries and seconds are bounded: what comes out is small, not the smallest there is. Each plan that is kept
-has been run and has failed.
+Every try is a whole run, so the number of tries and the time are limited, and the result is small but not necessarily minimal. Every plan
+that is kept has been run and has failed.
 """
 
 from __future__ import annotations
@@ -34,15 +34,19 @@ class Shrunk:
 
 
 def shrink(plan: Plan, ending: Ending, runner: Runner | None = None, *, tries: int = MOST_TRIES, seconds: float = MOST_S) -> Shrunk:
-    """`ending`: how `plan` went; an invariant must be broken in it. `runner`: does a run. Inside `quiet`."""
+    """Shrink `plan`, whose `result` must be a violation. `runner` executes one run. Call it inside `quiet`."""
     if ending.broken is None:
         raise ValueError("nothing is broken in it")
-    if runner is None:  # what broke while there were faults needs no look at how all heals, which takes longest
+    if runner is None:  # a violation during the faults does not need the healing phase, which takes longest
         runner = functools.partial(run.run, heals=ending.at_s > CALM_S + plan.faults_s)
     search = _Search(plan, ending, runner, tries, time.monotonic() + seconds)
     search.drop_what_came_after()
     size = -1
-    while size != (size := search.weight()) and not search.is_over:
+    while not search.is_over:
+        previous_size = size
+        size = search.weight()
+        if size == previous_size:
+            break
         search.drop_faults()
         search.calm_down()
         search.shorten()
@@ -50,7 +54,7 @@ def shrink(plan: Plan, ending: Ending, runner: Runner | None = None, *, tries: i
 
 
 class _Search:
-    """`plan` and `ending`: the best so far."""
+    """The state of the shrinking. `plan` and `result` are the smallest failure so far."""
 
     def __init__(self, plan: Plan, ending: Ending, runner: Runner, most_tries: int, until_s: float) -> None:
         self.plan = plan
@@ -65,11 +69,11 @@ class _Search:
         return self.tries >= self._most_tries or time.monotonic() >= self._until_s
 
     def weight(self) -> int:
-        """Less is smaller: what a step may have changed."""
+        """Return the size of the plan: its number of faults, and then the simplifications that still apply."""
         return len(self.plan.faults) * 1000 + sum(change(self.plan) != self.plan for change in CHANGES)
 
     def keep_if_it_breaks(self, plan: Plan) -> bool:
-        """Whether the same invariant breaks in this plan, too; then it is the best one."""
+        """Run the plan, and keep it if it violates the same invariant. Return whether it was kept."""
         if plan == self.plan or self.is_over:
             return False
         self.tries += 1
@@ -81,11 +85,11 @@ class _Search:
         return True
 
     def drop_what_came_after(self) -> None:
-        """A fault after the break did nothing."""
+        """Remove the faults after the violation, which cannot have caused it."""
         self.keep_if_it_breaks(replace(self.plan, faults=tuple(fault for fault in self.plan.faults if fault.at_s <= self.ending.at_s)))
 
     def drop_faults(self) -> None:
-        """Halves, then smaller parts, in the end each one alone."""
+        """Try to remove faults: half of them at a time, then smaller chunks, and finally each one alone."""
         part = max(1, len(self.plan.faults) // 2)
         while not self.is_over:
             number = 0
@@ -110,7 +114,7 @@ class _Search:
 
 
 def _shorter(fault: FaultEvent) -> Iterator[FaultEvent]:
-    """The shortest first."""
+    """Yield shorter variants of the fault, the shortest first."""
     for share in (0.1, 0.3, 0.6):
         length_s = round(max(SHORTEST_S, fault.length_s * share), 2)
         if length_s < fault.length_s:
@@ -126,4 +130,4 @@ CHANGES: tuple[Callable[[Plan], Plan], ...] = (
     lambda plan: replace(plan, has_vip=False),
     lambda plan: plan if plan.clusters else replace(plan, consul_apart=False),
 )
-"""What makes a world simpler to read."""
+"""The changes that make a world easier to understand."""

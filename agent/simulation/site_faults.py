@@ -1,6 +1,6 @@
-"""Worlds with sites: their plans, and the faults that strike a whole site.
+"""Worlds with sites: their plans, and the faults that affect a whole site.
 
-Sites east and west have the members. Either a witness in a third site shares one Consul with them, or each has its own Consul.
+The members are in the sites east and west. Either they share one Consul with a witness in a third site, or each site has its own Consul.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def in_two_sites(plan: Plan, western_members: int) -> Plan:
 
 
 def _placed(plan: Plan, spec: GroupSpec, site_of: dict[str, str], clusters: tuple[tuple[str, ...], ...]) -> Plan:
-    """The additional hosts have the clock rates of the first ones."""
+    """Return the plan with these sites. The additional hosts reuse the clock rates of the first ones."""
     rates = {**dict(zip((*WESTERN, WESTERN_CONSUL), plan.rates.values(), strict=False)), **plan.rates}
     runs_before = plan.runs_before if plan.runs_before in spec.members else None
     return replace(plan, spec=spec, site_of=site_of, clusters=clusters, rates=rates, runs_before=runs_before)
@@ -61,7 +61,7 @@ def hosts_in(world: World, site: str) -> list[Host]:
 
 
 def links_of(world: World, site: str) -> list[tuple[str, str]]:
-    """All links that leave or enter the site."""
+    """Return all links that leave or enter the site."""
     pairs = [(host.name, other.name) for host in hosts_in(world, site) for other in world.hosts.values() if other.site != site]
     return [*pairs, *((other, name) for name, other in pairs)]
 
@@ -76,7 +76,7 @@ def site_cut(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def site_stalls(world: World, host: Host, fault: FaultEvent) -> None:
-    """Its agents and its Consul are well, but no service there stays up."""
+    """Kill every service in the site and keep it from running, while the agents and Consul stay healthy."""
     for each in hosts_in(world, host.site):
         each.kill_service("its storage stalled")
         faults.data_disk_full(world, each, fault)
@@ -92,15 +92,16 @@ def stop_standby_consul(world: World, _: Host, fault: FaultEvent) -> None:
 
 
 def move_site(world: World, host: Host, fault: FaultEvent) -> None:
-    """An operator runs `switchover --site` on this host, and may cancel it."""
+    """Have an operator run `switchover --site` on this host, and sometimes cancel it."""
     world.operator.move(host, cancel_after_s=4 * fault.pick if fault.pick < disasters.CANCEL_SHARE else None)
 
 
 def lose_site(world: World, host: Host, fault: FaultEvent) -> None:
-    """It is cut off until the faults end. Its hosts lose power or its storage stalls, and they come back after `length_s`."""
+    """Cut the site off until the faults end. Its hosts also lose power, or its storage stalls, for `length_s`."""
     world.needs_person = True
     world.network.lasting_cuts.update(links_of(world, host.site))
-    (site_off if fault.pick < 0.6 else site_stalls)(world, host, fault)
+    strike = site_off if fault.pick < 0.6 else site_stalls
+    strike(world, host, fault)
     world.changed()
 
 
@@ -110,8 +111,9 @@ TABLE: dict[str, faults.Strike] = {strike.__name__: strike for strike in (*OF_TW
 
 
 def with_sites(plan: Plan) -> Plan:
-    """The plan in three sites or in two, for some seeds. Faults of a site replace some of the others, and a site may be lost."""
-    rng, digit = Random(f"sites {plan.seed}"), plan.seed % 10  # noqa: S311 - a simulation is seeded, not secret
+    """Spread the plan over two or three sites, for some seeds. Site faults replace some of the others, and a site may be lost."""
+    rng = Random(f"sites {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
+    digit = plan.seed % 10
     if digit in ONE_CONSUL:
         plan = in_three_sites(plan, rng.choice(tuple(SyncStandby)), rng.choice((5.0, 15.0)))
     elif digit in TWO_CONSULS:

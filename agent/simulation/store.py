@@ -1,7 +1,8 @@
 """The simulated coordinator's state machine: keys, sessions and an index, changed by serial transactions. It has no notion of time.
 
-The semantics are Consul's as tests/contract/test_coordinator.py holds them for all coordinators: all or nothing; every write takes the next
-index; `cas` keeps the lock, `lock` and `unlock` change it; a session that ends releases its keys and moves their index.
+The semantics are Consul's, which tests/contract/test_coordinator.py checks for all coordinators. A transaction is atomic, and every write
+gets the next index. `cas` keeps the lock, while `lock` and `unlock` change it. When a session ends, its keys are unlocked and their index
+advances.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from agent.decision.transaction import Entry, Operation, Transaction, Verb
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """A snapshot of the store."""
+    """A backup of the store."""
 
     index: int
     entries: dict[str, Entry]
@@ -31,7 +32,7 @@ class Store:
     _snapshot: Snapshot | None = None
 
     def run(self, transaction: Transaction) -> Committed | Refused:
-        """Do all of it, or nothing."""
+        """Apply the transaction atomically."""
         work = dict(self.entries)
         index = self.index + 1
         for number, operation in enumerate(transaction):
@@ -43,21 +44,28 @@ class Store:
         return Committed(index)
 
     def _apply(self, work: dict[str, Entry], op: Operation, index: int) -> str:
-        """Why this step cannot be done; empty: it was."""
+        """Apply one operation to `entries`. Return why it was refused, or an empty string if it succeeded."""
         entry = work.get(op.key)
-        if refusal := self._objection(entry, op):
+        refusal = self._objection(entry, op)
+        if refusal:
             return refusal
         if op.verb in (Verb.CHECK_INDEX, Verb.CHECK_NOT_EXISTS, Verb.CHECK_SESSION):
             return ""
         if op.verb is Verb.DELETE_CAS:
             work.pop(op.key, None)
             return ""
-        session = op.session if op.verb is Verb.LOCK else None if op.verb is Verb.UNLOCK or entry is None else entry.session
+        if op.verb is Verb.LOCK:
+            session = op.session
+        elif op.verb is Verb.UNLOCK or entry is None:
+            session = None
+        else:
+            session = entry.session
         work[op.key] = Entry(b"" if op.value is None else op.value, index, session)
         return ""
 
     def _objection(self, entry: Entry | None, op: Operation) -> str:
-        index, holder = (0, None) if entry is None else (entry.index, entry.session)
+        index = 0 if entry is None else entry.index
+        holder = None if entry is None else entry.session
         match op.verb:
             case Verb.CHECK_INDEX if entry is None or index != op.index:
                 return "its index is another one"
@@ -84,7 +92,7 @@ class Store:
         return last
 
     def end_session(self, session: str) -> None:
-        """Behaviour `release`: the locks go, the values stay, their index moves."""
+        """End a session with Consul's `release` behaviour: its keys are unlocked and keep their values, and their index advances."""
         if session not in self.sessions:
             return
         self.sessions.discard(session)
@@ -94,17 +102,17 @@ class Store:
             self.entries = self.entries | freed
 
     def delete(self, key: str) -> None:
-        """What an operator's hand does."""
+        """Delete a key, as an operator might."""
         self.index += 1
         self.entries = {name: entry for name, entry in self.entries.items() if name != key}
 
-    # ------------------------------------------------------------------ the past
+    # ------------------------------------------------------------------ backups
 
     def image(self) -> Image:
         return Image(self.index, self.entries, frozenset(self.sessions))
 
     def restore(self, image: Image) -> None:
-        """Everything is as it was: keys, indexes, and sessions that had ended."""
+        """Restore the keys, indexes and sessions of a backup, including sessions that have ended since."""
         self.index = image.index
         self.entries = image.entries
         self.sessions = set(image.sessions)

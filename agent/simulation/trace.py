@@ -1,6 +1,6 @@
 """Formats a run's trace: its legend, its initial conditions, and each host's final state.
 
-Every word that the world says is explained here; a test holds this table to the code.
+`EVENTS` explains every event name that the world logs, and a test checks it against the code.
 """
 
 from __future__ import annotations
@@ -56,31 +56,31 @@ WORDS: Mapping[str, Word] = {
     "vip.off": Word("the VIP was removed from this host"),
     "BROKEN": Word("an invariant was violated, which ends the run", Tone.BAD),
 }
-"""What a line is about, by the first word of its third column."""
+"""The meaning of each event, by the first word of a trace line's third column."""
 
 COLUMNS = "seconds since the start, host (h: a member or witness, c: a Consul server, or all), event name and message"
 
 
 def legend() -> Iterator[str]:
-    """How to read a trace."""
+    """Yield the lines that explain how to read a trace."""
     yield f"Each line is an event: {COLUMNS}."
     width = max(map(len, WORDS))
     yield from (f"  {name:<{width}}  {word.meaning}" for name, word in WORDS.items())
 
 
 def meaning_of(invariant: str) -> str:
-    """What it says."""
+    """Return the description of an invariant."""
     return SENTENCES.get(invariant, "no task of the agent ends with an unexpected exception")
 
 
 def tone(line: Line) -> Tone:
-    """How loud it is."""
+    """Return the emphasis of a trace line."""
     word = WORDS.get(line.what.split(" ", maxsplit=1)[0])
     return Tone.PLAIN if word is None else word.tone
 
 
 def describe(plan: Plan) -> Iterator[str]:
-    """A plan for people: the group, the world, and its faults in their order."""
+    """Yield a readable description of a plan: the group, the world, and the faults in order."""
     spec = plan.spec
     witnesses = f", witness {', '.join(spec.witnesses)}" if spec.witnesses else ""
     failsafe = "failsafe" if spec.failsafe else "no failsafe"
@@ -105,25 +105,28 @@ def _world(plan: Plan) -> Iterator[str]:
     yield "with a VIP" if plan.has_vip else "without a VIP"
     weather = plan.weather
     yield f"messages: {weather.loss:.0%} lost, {weather.copies:.0%} twice, {weather.slow:.0%} slow"
-    yield from (f"{plan.runs_before} is the primary before any agent starts",) * bool(plan.runs_before)
+    if plan.runs_before:
+        yield f"{plan.runs_before} is the primary before any agent starts"
     if plan.spec.engine == "redis":
         saves = "nothing" if plan.saves_every_s is None else f"every {plan.saves_every_s:g} s"
         yield f"Redis saves {'each write' if plan.appends else saves}"
     if plan.spec.engine == "service":
         yield "the service runs everywhere" if plan.runs_everywhere else "the service runs on the leader"
-    yield from ("slow fences",) * plan.slow_fences
-    yield from ("slow promotions",) * plan.slow_promotions
+    if plan.slow_fences:
+        yield "slow fences"
+    if plan.slow_promotions:
+        yield "slow promotions"
     if plan.action_failures:
         yield f"{plan.action_failures:.0%} of the actions fail"
     worst = max(abs(rate - 1) for rates in plan.rates.values() for rate in rates)
     yield f"clock drift up to {worst:.2%}" if worst else "no clock drift"
 
 
-# ------------------------------------------------------------------ the end
+# ------------------------------------------------------------------ the final state
 
 
 def states(world: World) -> Iterator[str]:
-    """Where everything stood: Consul's lease and votes, then a line a host."""
+    """Yield the final state: the lease and the votes in Consul, and then one line for each host."""
     yield from _lease(world)
     yield from (f"{host.name}: {'; '.join(_host(host))}" for host in world.members)
     yield from (f"{host.name}: {'; '.join(_agent(host))}" for host in world.voters if host not in world.members)
@@ -201,7 +204,7 @@ def _fences(host: Host) -> Iterator[str]:
 
 
 def page(world: World, last: int = 40) -> str:
-    """A whole failure as plain text: its plan, the last lines of its trace, where all hosts stood. For a world that kept its trace."""
+    """Return a failure as plain text: its plan, the end of its trace, and each host's final state. The world must have kept its trace."""
     hidden = max(0, len(world.trace) - last)
     lines = [*describe(world.plan), "", *legend(), "", *((f"({hidden} lines before)",) if hidden else ())]
     lines += [str(line) for line in world.trace[hidden:]]

@@ -1,7 +1,7 @@
 """A simulated watchdog that uses the real deadline rules (agent/watchdog/deadline.py), and an agent's connection to it.
 
-What is simulated is only the process: it can be dead or frozen, a fence takes its time within fence_budget, and what is held is looked at
-now and then. It outlives the agent.
+Only the process is simulated. It can be dead or frozen, a fence takes some time within fence_budget, and a service that must not be
+writable is polled. The watchdog outlives the agent.
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ class HostWatchdog:
         self.is_alive = True
         self.is_frozen = False
         self.number = 0
-        """One more with each start."""
+        """A counter that increases with each restart."""
         self._fencing = False
         self._is_on_trial = False
         self.acknowledged: Instant | None = None
-        """The end of the lease as it was last handed over, in this boot."""
+        """The last deadline that the agent handed over in this boot."""
 
-    # ------------------------------------------------------------------ its life
+    # ------------------------------------------------------------------ lifecycle
 
     def kill(self) -> None:
-        """SIGKILL; its supervisor starts it again, and then it holds what was registered, with nothing armed. A pause goes on."""
+        """Kill the process (SIGKILL). Its supervisor restarts it with its registration and any pause, but without a deadline."""
         self.is_alive = False
         self.is_frozen = False
         self._fencing = False
@@ -63,17 +63,17 @@ class HostWatchdog:
         self._tell_agent()
 
     def _tell_agent(self) -> None:
-        """Its agent finds it at its next try."""
+        """Let the agent find the watchdog at its next connection attempt."""
         life = self._host.life
         if life is not None:
             self._world.after(self._world.rng.uniform(0.0, FOUND_S), lambda: life.deliver(life.watchdog_started))
 
     def tell_agent_later(self) -> None:
-        """A line was given up: it is tried again."""
+        """Let the agent reconnect some time after it has dropped a connection."""
         self._world.after(self._world.rng.uniform(0.1, 1.0), self._tell_agent)
 
     def reboot(self) -> None:
-        """The host was off."""
+        """Reset the watchdog after a boot of the host. Only the registration remains."""
         self.number += 1
         self.is_alive = True
         self.is_frozen = False
@@ -95,10 +95,10 @@ class HostWatchdog:
         here = self._host.now()
         return Moment(here.boot_ns, here.raw_ns)
 
-    # ------------------------------------------------------------------ what it does by itself
+    # ------------------------------------------------------------------ fencing
 
     def turn(self) -> None:
-        """Fence what is due; look at what is held."""
+        """Fence the service if its deadline has passed, or if it is writable without a valid deadline."""
         if not self.works or self.state is None:
             return
         self.state = rules.expire(self.state, self.now())
@@ -134,7 +134,7 @@ class HostWatchdog:
         self._world.after(self._host.database.looked_at_every_s, self.turn)
 
     def service_is_writable(self) -> None:
-        """It came up writable: it will be seen at the next look."""
+        """Schedule a poll, which will notice that the service has become writable."""
         if self.state is not None:
             self._look_later()
 
@@ -144,7 +144,7 @@ class HostWatchdog:
         moment = Instant(*self.state.deadline.at)
         self._world.after(max(0.0, self._host.clocks.until_s(moment, self._world.now_s)) + 0.0005, self.turn)
 
-    # ------------------------------------------------------------------ what its agent asks
+    # ------------------------------------------------------------------ requests from the agent
 
     @property
     def _proven(self) -> bool:
@@ -213,12 +213,12 @@ class WatchdogLine:
         return self._watchdog.is_alive and self._watchdog.number == self._number
 
     def connect(self) -> bool:
-        """Connect again; whether there is one."""
+        """Reconnect, and return whether the watchdog is alive."""
         self._number = self._watchdog.number
         return self._watchdog.is_alive
 
     async def _reach(self, timeout_s: float) -> None:
-        """A request is on its way. One that is frozen answers nobody."""
+        """Simulate the transfer of a request. Raise `WatchdogError` if the watchdog is dead, or is frozen until the timeout."""
         await asyncio.sleep(0.0002)
         if self.alive and self._watchdog.is_frozen:
             await asyncio.sleep(timeout_s)

@@ -1,7 +1,8 @@
 """The world of one run: an event queue for time, the hosts, the network, Consul, the clients and the plan's faults.
 
-Phase one: the faults of the plan, with every invariant looked at whenever it could break. Phase two: all heals, and a primary must be
-there within a bound. Everything is drawn from the plan's seed; the same plan is the same world, event by event.
+In the first phase the plan's faults are injected, and each invariant is checked whenever it could be violated. In the second phase all
+faults end, and there must be a primary within a time limit. All randomness comes from the plan's seed, so the same plan produces the same
+events.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from agent.simulation.redis import Server
 from agent.simulation.store import Image
 
 STEP_S = 0.1
-"""Between two writes of the clients, and two steps of replication."""
+"""The interval between two client writes, and between two steps of replication."""
 HEALED_WITHIN_S = 90.0
 IMAGE_EVERY_S = 5.0
 MOST_EVENTS = 2_000_000
@@ -53,7 +54,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Ending:
-    """The result of a run. `broken` names the violated invariant. `healed_s` is the time from healing until there was a primary."""
+    """The result of a run. `violation` names the violated invariant. `healed_s` is the time from healing until there was a primary."""
 
     seed: int
     broken: str | None
@@ -79,11 +80,11 @@ class World:
         self.trace: list[Line] = []
         self.keeps_trace = keeps_trace
         self.action_failures = plan.action_failures
-        """Which share of the actions fails; none once all has healed."""
+        """The share of actions that fail. It drops to zero when the faults end."""
         self.graveyard: list[AgentProcess] = []
         self.images: list[Image] = []
         self.armed_step: tuple[str, int] | None = None
-        """At which host, after how many steps of its commands, its agent is killed."""
+        """The host whose agent is to be killed, and after how many more command steps."""
         self.needs_person = False
         """The rules cannot continue by themselves, so the operator may use `failover` and `recover`."""
         self.has_restored_disk = False
@@ -103,13 +104,14 @@ class World:
         """The hosts that run an agent."""
         self.consuls = {self.hosts[servers[0]].site: Consul(self, servers) for servers in plan.consul_clusters}
         self.consul = next(iter(self.consuls.values()))
-        """The one in which the newest lease was written."""
+        """The Consul cluster in which the newest lease was written."""
         self.highest_epoch = 0
         for consul in self.consuls.values():
             consul.on_commit = partial(self._committed, consul)
         self.replication = self.parts.replication(self)
-        for host in self.members if plan.runs_before else ():
-            host.database.belong_to_an_older_group(plan.runs_before or "")
+        if plan.runs_before:
+            for host in self.members:
+                host.database.belong_to_an_older_group(plan.runs_before)
 
     def _committed(self, consul: Consul, commit: Commit) -> None:
         record = Invariants.record_in(commit.after)
@@ -135,7 +137,7 @@ class World:
         return self.numbers
 
     def run_until(self, end_s: float, enough: Callable[[], bool] | None = None) -> None:
-        """Let things happen until `end_s`, or until `enough` at a step."""
+        """Process events until `end_s`, or until `is_done` returns true after a replication step."""
         queue = self._queue
         while queue and queue[0][0] <= end_s:
             at_s, _, event = heapq.heappop(queue)
@@ -176,7 +178,7 @@ class World:
     # ------------------------------------------------------------------ one run
 
     def run(self, *, heals: bool = True) -> Ending:
-        """From the first start to the healed end; without `heals` only to the end of the faults."""
+        """Run from the first start until the group has healed. Without `heals`, stop when the faults end."""
         healed_s: float | None = None
         try:
             self.begin()
@@ -185,7 +187,7 @@ class World:
                 return self._ending(None, None)
             faults.heal(self)
             began_s = self.now_s
-            if not self.needs_person and not self.invariants.has_overrides:  # an order from before the end may yet be carried out
+            if not self.needs_person and not self.invariants.has_overrides:  # an order that was submitted earlier may still be carried out
                 self.run_until(began_s + HEALED_WITHIN_S, lambda: self.is_well() or self.invariants.has_overrides)
             if not self.needs_person and self.invariants.has_overrides:
                 self._wait_until_well((OrderKind.REINIT,))
@@ -194,7 +196,8 @@ class World:
             if not self.is_well():
                 sentence = f"no primary that all follow {self.now_s - began_s:.0f} s after all healed: {self.state()}"
                 self.invariants.broken("progress-after-heal", sentence)
-            healed_s, leader = self.now_s - began_s, self.primary()
+            healed_s = self.now_s - began_s
+            leader = self.primary()
             assert leader is not None
             self.invariants.final_check(leader)
         except Broken as broken:
@@ -202,12 +205,15 @@ class World:
         return self._ending(None, healed_s)
 
     def _wait_until_well(self, allowed: tuple[OrderKind, ...]) -> None:
-        """An operator who could always override would hide rules that fail to make progress."""
+        """Wait for the group to become healthy, while an operator runs only the allowed commands.
+
+        An operator who could always override would hide rules that fail to make progress.
+        """
         self.operator.attend(HEALED_WITHIN_S, kinds=allowed)
         self.run_until(self.now_s + HEALED_WITHIN_S, self.is_well)
 
     def begin(self) -> None:
-        """Agents start; what the plan lists is set on its times."""
+        """Start the agents, and schedule the plan's faults."""
         for host in self.voters:
             host.start_agent()
         self.at(STEP_S, self._step)
@@ -234,10 +240,10 @@ class World:
             trace=tuple(self.trace),
         )
 
-    # ------------------------------------------------------------------ what is asked of it
+    # ------------------------------------------------------------------ queries and callbacks
 
     def choose(self, target: str, pick: float) -> Host:
-        """The host that a role means at this moment."""
+        """Return the host that a fault's target (`leader`, `other` or a name) means at this moment."""
         if target in self.hosts:
             return self.hosts[target]
         leader = self.primary() or self._holder()
@@ -254,7 +260,7 @@ class World:
         return next((host for host in self.members if host.database.state is ServiceState.PRIMARY), None)
 
     def is_well(self) -> bool:
-        """One primary that leads by its own lease and serves clients; everybody else streams from it."""
+        """Return whether a primary holds the lease and serves clients, and all other members stream from it."""
         leader = self.primary()
         if leader is None or not leader.serves_clients or leader.life is None or leader.life.knowledge.tenure is None:
             return False
@@ -265,30 +271,30 @@ class World:
         return all(host is leader or host.database.stands_by(leader.name) for host in self.members)
 
     def _is_coordinated(self, leader: AgentProcess) -> bool:
-        """The lease is in Consul and every node accepts it: a primary may also outlive Consul's data in failsafe mode."""
+        """Return whether the lease is in Consul and every node accepts it. In failsafe mode a primary can outlive Consul's data."""
         record = Invariants.record_in(self.consul.store.snapshot())
         tenure = leader.knowledge.tenure
         is_current = record is not None and tenure is not None and record.nonce == tenure.record.nonce
         return is_current and all(host.life is not None and not host.life.knowledge.went_back for host in self.voters)
 
     def situation_of(self, host: str) -> str:
-        """What its agent last called its own; empty: it has not decided yet."""
+        """Return the state that the host's agent last reported, or an empty string if it has not decided yet."""
         return self._situations.get(host, "")
 
     def state(self) -> str:
-        """All hosts in a few words."""
+        """Return a one-line summary of all members."""
         return "; ".join(
             f"{host.name} {host.database.state.value}{' receiving' * host.database.receiving} {self.situation_of(host.name)}"
             for host in self.members
         )
 
     def changed(self) -> None:
-        """A host or a link came or went."""
+        """Re-evaluate Consul's leadership after a host or a link went up or down."""
         for consul in self.consuls.values():
             consul.review()
 
     def passing(self, host: Host, command: str, step: str) -> None:
-        """A command is about to do a step. Where the plan says so, its agent dies right here."""
+        """Kill the host's agent just before this step of a command, if a fault is armed for it."""
         if self.armed_step is None or self.armed_step[0] != host.name:
             return
         left = self.armed_step[1] - 1
@@ -297,7 +303,7 @@ class World:
             self.say(host.name, "FAULT dies at", f"{command}/{step}")
             life = host.life
             if life is not None:
-                life.has_ended = True  # nothing of it runs after this callback
+                life.has_ended = True  # none of its code runs after this callback
             host.kill_agent()
 
     def decided(self, host: Host, decision: Decision) -> None:
@@ -307,9 +313,10 @@ class World:
             self.say(host.name, f"is {name}", decision.reason)
 
     def _is_lost(self) -> bool:
-        """The key is gone, and nobody who held it is left to make it anew; or no member has any data left, and none may be chosen.
+        """Return whether the rules cannot continue by design, and set `needs_operator` if so.
 
-        Or restored disks have left no eligible member with all acknowledged writes, or only the standby site still has the data.
+        That is the case if the lease key is gone and no holder is left to recreate it, if no member has any data, if restored disks have
+        left no eligible member with all acknowledged writes, or if only members that cannot be elected have the data.
         """
         is_blank = all(host.database.is_blank for host in self.members)
         is_destroyed = self.has_restored_disk and not self.invariants.has_complete_candidate()
@@ -319,31 +326,35 @@ class World:
         return self.needs_person
 
     def _is_only_beyond_the_fork(self) -> bool:
-        """The last primary lost its data before any replica had it, and the others went past the point of its promotion."""
+        """Return whether the last primary lost its data before any replica had it, and the others are past the point of its promotion."""
         record = Invariants.record_in(self.consul.store.snapshot())
         last = None if record is None else newest_promotion(record)
         kept = [host.database for host in self.members if not host.database.is_blank]
         return last is not None and all(each.forgets and each.timeline < last.timeline and each.lsn > last.switch_lsn for each in kept)
 
     def _chosen_member_lost_data(self) -> bool:
-        """The member that an operator chose restarted before its promotion, with less data than the plan showed."""
+        """Return whether the member that an operator chose restarted before its promotion, with less data than the plan showed."""
         record = Invariants.record_in(self.consul.store.snapshot())
-        if record is None or not record.overrides or (last := record.overrides[-1]).node != record.holder:
+        if record is None or not record.overrides:
+            return False
+        last = record.overrides[-1]
+        if last.node != record.holder:
             return False
         has_led = any(promotion.epoch >= last.epoch and not promotion.is_reserved for promotion in record.promotions)
         return not has_led and self.hosts[last.node].database.position < last.position
 
     def _is_only_in_the_standby_site(self) -> bool:
-        """Every Redis in the active site has restarted with less data than a member of the other site has."""
+        """Return whether every Redis in the active site has restarted with less data than a member of the other site has."""
         servers = [host for host in self.members if isinstance(host.database, Server)]
         active = [host for host in servers if self.consuls.get(host.site, self.consul) is self.consul]
         return bool(active) and max(host.database.position for host in active) < max(host.database.position for host in servers)
 
     def say(self, host: str, what: str, sentence: str) -> None:
+        """Add a line to the trace, if the world keeps one."""
         if self.keeps_trace:
             self.trace.append(Line(self.now_s, host, what, sentence))
 
 
 def simulate(plan: Plan, *, keeps_trace: bool = False) -> Ending:
-    """One run."""
+    """Run a plan, and return the result."""
     return World(plan, keeps_trace=keeps_trace).run()

@@ -15,7 +15,7 @@ PROGRESS = "progress-after-heal"
 
 @mutant("strict-promotes-alone", family="strict", violates=LOSS, schedule="strict-last-member")
 def promotes_without_a_standby() -> Patch:
-    """A primary without a live standby starts by waiting for none."""
+    """A primary without a live standby starts without waiting for any."""
     real = succession.first_sync_names
 
     def first_sync_names(ctx: Context) -> tuple[str, ...] | None:
@@ -41,7 +41,7 @@ def gives_up_the_last_standby() -> Patch:
 
 @mutant("strict-replaces-nobody", family="strict", violates=PROGRESS, schedule="strict-standbys-lost")
 def replaces_no_standby() -> Patch:
-    """A dead standby is awaited although another streams."""
+    """Commits keep waiting for a dead standby although another one is streaming."""
     real = durability._gives_up
     return everywhere(real, lambda group, *rest: not group.is_strict and real(group, *rest))
 

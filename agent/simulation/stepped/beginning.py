@@ -1,7 +1,7 @@
 """The explorer's initial state (interleavings.py): a bootstrapped group whose lease every node has just seen renewed.
 
-Ticks are chosen so that the margins of the protocol fall between two of them, with the holder's clock as slow and the others' as fast as is
-promised for: without fence_budget or without the drift of clocks in takeover_wait a taker is a tick too early.
+The leader's clock is as slow, and the others' as fast, as is supported. The tick length puts the protocol's margins between two ticks: if
+takeover_wait lacks either fence_budget or the allowance for clock drift, a takeover comes one tick too early.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from agent.watchdog.deadline import GroupState as WatchdogState
 GROUP = "g"
 TERMS = Terms(2.0, 0.3)
 TICK_S = 0.76
-"""Three ticks are longer than ttl by the holder's clock; four are longer than takeover_wait by the others', three are not."""
+"""Three ticks exceed the ttl on the leader's clock. Four exceed takeover_wait on the others' clocks, and three do not."""
 RENEW_S = 0.7
 FAULTS = frozenset({"crash", "service", "freeze", "cut", "session", "stale", "hold"})
 NEVER_S = 1000.0
@@ -45,16 +45,16 @@ class Configuration:
     ticks: int
     fault_ticks: int = 2
     from_tick: int = 0
-    """Up to this tick there is one schedule, in which every step that is in a hurry is taken in a fixed order; from it on there are all."""
+    """Before this tick there is only one schedule, which runs the urgent steps in a fixed order. From it on, all orders are explored."""
     failsafe: bool = True
     cut_off: str | None = None
-    """Who is cut off from the store from the beginning, until that is mended at any time; the fault comes beside it."""
+    """The host that is cut off from the store at the start. It may reconnect at any time, and this does not count as the fault."""
     may_see: frozenset[str] = frozenset()
-    """Who may say, once and at any time, that it sees the leader take writes; before that nobody does."""
+    """The hosts that may, at any time, begin to see the leader accept writes. Until then no host does."""
     faults: int = 1
     kinds: frozenset[str] = FAULTS
     struck: frozenset[str] | None = None
-    """Whom the fault may strike; None: anybody. What holds a single message up, strikes any of them."""
+    """The hosts that the fault may affect, or None for all. A fault that delays a single message may affect any host."""
     tick_s: float = TICK_S
 
 
@@ -88,7 +88,7 @@ def group_of(members: tuple[str, ...], witnesses: tuple[str, ...] = ()) -> Group
 
 
 def begin(configuration: Configuration) -> Beginning:
-    """The first voter holds epoch 1 and its service takes writes; the other members follow it."""
+    """Return the initial state: the first voter holds epoch 1 and is the primary, and the other members follow it."""
     spec = replace(configuration.spec, failsafe=configuration.failsafe)
     holder = spec.voters[0]
     record = LeaseRecord(

@@ -1,7 +1,8 @@
 """The I/O of a stepped host (host.py). Each operation has the fewest steps that still expose every relevant order.
 
-A request to the coordinator, a question to another agent, a deadline for the watchdog, a promotion, and what is saved of a vote, a takeover
-or a promise each wait to be chosen; everything else is done at once. Nothing here decides, and nothing here knows time but by its host.
+These operations wait until the explorer chooses them: a request to the coordinator or another agent, a deadline for the watchdog, a
+promotion, and saving a vote, a takeover or a failsafe acknowledgement. Everything else completes immediately. Nothing here makes decisions,
+and all time comes from the host.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ class Database(NamedTuple):
     history: tuple[Branch, ...] = ()
     upstream: str | None = None
     promoting: int | None = None
-    """The timeline that it is being promoted to, by whoever may be dead by now."""
+    """The timeline that it is being promoted to. The agent that requested it may have died since."""
 
 
 class Edge:
@@ -54,14 +55,14 @@ class Edge:
     def __init__(self, host: SteppedHost) -> None:
         self._host = host
         self.arriving: Callable[[], Snapshot] | None = None
-        """The answer to the reading that is about to be asked for."""
+        """Returns the response to the next read, if that response is already known."""
 
     def end(self) -> None:
-        """Its life is over: whatever is left of it finds nothing any more."""
+        """Detach from the host when the agent process dies, so that its leftover coroutines cannot change it."""
         del self._host
 
     def coordinator(self) -> Coordinator:
-        """It never asks for a session or a store's name here."""
+        """Return this object as the coordinator. The agent never requests a session or the store's identity here."""
         return cast("Coordinator", self)
 
     def journal(self) -> CommandJournal:
@@ -121,7 +122,7 @@ class Edge:
         return bool(await done)
 
     def passing(self, command: str, step: str) -> None:
-        """An agent is crashed by whoever chooses the steps."""
+        """Do nothing, because the explorer crashes agents between its own steps."""
 
 
 class _NoJournal:
@@ -129,10 +130,10 @@ class _NoJournal:
         return ""
 
     async def step(self, entry: str, name: str) -> None:
-        """Nothing is kept."""
+        """Do nothing, because the journal is not stored."""
 
     async def end(self, entry: str, outcome: JournalOutcome, sentence: str) -> None:
-        """Nothing is kept."""
+        """Do nothing, because the journal is not stored."""
 
 
 class SteppedWatchdog:
@@ -158,7 +159,7 @@ class SteppedWatchdog:
         kind: Kind = Kind.POSTGRES,
         first: Armed | None = None,
     ) -> None:
-        """It is."""
+        """Do nothing, because the service is already registered."""
 
     async def adopt(self, group: str) -> Armed | None:  # noqa: ARG002
         guard = self._host.guard
@@ -208,11 +209,11 @@ class SteppedService:
         self._host = host
 
     def main_pid(self) -> int | None:
-        """Its end is heard of by a step of its own."""
+        """Return None, because the agent learns of the server's exit in a separate step."""
         return None
 
     async def close(self) -> None:
-        """Nothing is held."""
+        """Do nothing, because there is no connection to close."""
 
     def _set(self, state: ServiceState, upstream: str | None = None) -> None:
         self._host.database = self._host.database._replace(state=state, upstream=upstream, promoting=None)
@@ -254,13 +255,13 @@ class SteppedService:
         self._set(ServiceState.STANDBY, leader)
 
     async def seal(self, guard: Guard) -> None:
-        """It always is."""
+        """Do nothing, because the server is always sealed."""
 
     async def unseal(self, guard: Guard) -> None:
-        """Never asked for: there is no pause here."""
+        """Do nothing. This is never called, because pauses are not explored."""
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        """Nothing waits for anybody."""
+        """Do nothing, because replication is asynchronous here."""
 
     async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
         guard.permit()

@@ -1,7 +1,7 @@
 """A group of stepped hosts (host.py), with the store, the messages in flight, the time and the fault.
 
-`steps` says everything that can be next from a state. Time goes by in ticks, and a tick comes when nothing is left to be done first, so
-nothing is late but by the fault: one message, one host's agent, one host's links, held for any length. Invariants are looked at in
+`steps` yields every possible next step of a state. Time advances in ticks, and only when no urgent step is left. So nothing is late except
+through the fault, which delays one message, one host's agent or one host's links for any length of time. The invariants are checked in
 every state, and at each commit and promotion.
 """
 
@@ -20,7 +20,7 @@ from agent.simulation.stepped.host import Event, Facts, Setting
 from agent.simulation.stepped.states import Hosts, Stores
 
 WAITS_TICKS = {"write": 2, "read": 2, "reply": 2, "look": 2, "await": 1}
-"""After how many ticks whoever asked waits no longer."""
+"""The number of ticks after which the sender of each kind of message times out."""
 
 
 class Message(NamedTuple):
@@ -36,7 +36,10 @@ class Message(NamedTuple):
 
 
 class Trouble(NamedTuple):
-    """The fault state: the remaining budget, frozen agents and cut links. `cut_apart` cuts only the links to the coordinator."""
+    """The fault state: the remaining budget, the frozen agent and the host whose links are cut (-1 for none).
+
+    With `is_store_only`, only that host's link to the coordinator is cut.
+    """
 
     left: int
     frozen: int = -1
@@ -74,7 +77,7 @@ class Broken(AssertionError):
 
 
 def _is_doomed(transaction: Transaction, entries: Mapping[str, Entry]) -> bool:
-    """Whether it can never succeed any more: an index that it was built upon is gone, and none comes back."""
+    """Return whether the transaction can never succeed, because an index that it checks has changed and indexes never repeat."""
     return any(_index(entries, op) != op.index for op in transaction if op.verb in (Verb.CHECK_INDEX, Verb.CAS))
 
 
@@ -102,13 +105,13 @@ class SteppedGroup:
         self.first = State(0, (0,) * len(self.names), first, (), Trouble(configuration.faults, cut=cut, cut_apart=cut >= 0))
 
     def beginning(self) -> State:
-        """The state from which all schedules are taken."""
+        """Return the state from which all schedules are explored."""
         state = self.first
         while state.tick < self.configuration.from_tick:
             state = next(step.state for step in self.steps(state) if step.is_urgent)
         return state
 
-    # ------------------------------------------------------------------ small things
+    # ------------------------------------------------------------------ helpers
 
     def facts(self, state: State, host: int) -> Facts:
         return self.hosts[host].all[state.hosts[host]].facts
@@ -121,14 +124,14 @@ class SteppedGroup:
         return number
 
     def _swap(self, state: State, old: int | None, *new: Message) -> State:
-        """With one message less and others more."""
+        """Return the state with the message `old` removed and the messages `new` added."""
         messages = list(state.messages)
         if old is not None:
             messages.remove(old)
         return state._replace(messages=tuple(sorted([*messages, *map(self._number, new)])))
 
     def _hears(self, state: State, host: int) -> bool:
-        """Whether its agent runs at all and can be told something."""
+        """Return whether the host's agent is running and can receive a message."""
         return state.trouble.frozen != host and self.facts(state, host).is_up
 
     def _reaches_store(self, state: State, host: int) -> bool:
@@ -139,7 +142,7 @@ class SteppedGroup:
         return trouble.cut_apart or trouble.cut not in (one, other)
 
     def _moved(self, state: State, host: int, event: Event) -> State:
-        """After a step of one host."""
+        """Return the state after one step of a host, including the messages that it sent."""
         number, sent = self.hosts[host].move(state.hosts[host], event)
         state = state._replace(hosts=(*state.hosts[:host], number, *state.hosts[host + 1 :]))
         if not sent:
@@ -157,10 +160,10 @@ class SteppedGroup:
                 new.append(Message(kind, host, asked, said))
         return self._swap(state, None, *new)
 
-    # ------------------------------------------------------------------ what can be next
+    # ------------------------------------------------------------------ next steps
 
     def steps(self, state: State) -> Iterator[Step]:
-        """All of it. Raises `Broken`."""
+        """Yield every possible next step. Raise `InvariantViolation` if one violates an invariant."""
         waits = False
         for step in self._work(state):
             waits = waits or step.is_urgent
@@ -205,7 +208,7 @@ class SteppedGroup:
             yield Step("reads the store", host, "", self._moved(state, host, event))
 
     def _is_looking(self, state: State, host: int) -> bool:
-        """Its reading is held by the fault."""
+        """Return whether the fault is delaying a read of this host."""
         return any(self.messages[m].kind == "look" and self.messages[m].host == host for m in state.messages)
 
     def _new_session(self, state: State, host: int) -> State:
@@ -218,7 +221,7 @@ class SteppedGroup:
         return not message.is_orphan and message.age >= WAITS_TICKS.get(message.kind, 1_000)
 
     def _give_up(self, state: State, number: int, message: Message) -> Step:
-        """Whoever asked waits no longer. A write may be done all the same."""
+        """Return the step in which the sender times out. A write may still be executed later."""
         late = () if message.kind != "write" else (message._replace(is_orphan=True, age=0, is_held=False),)
         after = self._swap(state, number, *late)
         label = "waits no longer"
@@ -228,7 +231,7 @@ class SteppedGroup:
         return Step(label, message.host, message.kind, self._moved(after, message.host, ("lost", message.number, kind)))
 
     def _deliver(self, state: State, number: int, message: Message) -> Step | None:
-        """A message gets one step on; None: it cannot."""
+        """Return the step that advances a message, or None if it cannot advance now."""
         host = message.host
         kind = message.kind
         if kind == "ask":
@@ -246,7 +249,7 @@ class SteppedGroup:
         return Step("arrives", host, kind, self._moved(self._swap(state, number), host, event), in_hurry)
 
     def _starts_waiting(self, state: State, message: Message) -> bool:
-        """A starting agent is told what it waits for, too."""
+        """Return whether the message is a reply that a starting agent is waiting for, which it can receive before it is up."""
         facts = self.facts(state, message.host)
         return state.trouble.frozen != message.host and facts.is_alive and message.number in facts.waits and message.kind == "reply"
 
@@ -272,7 +275,7 @@ class SteppedGroup:
     # ------------------------------------------------------------------ the store
 
     def _serve(self, state: State, number: int, message: Message) -> State:
-        """The coordinator does it."""
+        """Return the state after the coordinator has executed the request."""
         if message.kind == "read":
             return self._swap(state, number, message._replace(kind="reply", said=state.store, is_held=False))
         store = self.stores.store(state.store)
@@ -289,7 +292,11 @@ class SteppedGroup:
         return rest if message.is_orphan else self._swap(rest, None, message._replace(kind="reply", said=result, is_held=False))
 
     def _committed(self, before: State, after: int) -> None:
-        """The lease goes only forwards, changes hands only with a quorum's votes, and never by one who promised not to take it."""
+        """Check a commit.
+
+        The lease must only advance, and change hands only with a quorum's votes. A node whose failsafe acknowledgement still binds it must
+        not take it.
+        """
         old = self.stores.record(before.store)
         new = self.stores.record(after)
         if new == old:
@@ -358,7 +365,7 @@ class SteppedGroup:
                 yield Step("FAULT a reading of it is held", host, "", self._swap(state, None, look), is_urgent=False)
 
     def _crashed(self, state: State, host: int) -> State:
-        """What it sent may still be done; what it waited for finds nobody."""
+        """Return the state after the host's agent dies. Its requests may still be executed, and the replies to it are dropped."""
         kept: list[int] = []
         for number in state.messages:
             message = self.messages[number]
@@ -385,18 +392,15 @@ class SteppedGroup:
         return self._moved(state, host, ("promoted",))
 
     def check(self, state: State) -> None:
-        """What must hold in every state. Raises `Broken`."""
+        """Raise `InvariantViolation` if the state violates an invariant."""
         all_facts = [self.facts(state, host) for host in range(len(self.names))]
         writers = [name for name, facts in zip(self.names, all_facts, strict=True) if facts.is_writable]
         if len(writers) > 1:
             raise Broken("single-writer", f"{' and '.join(writers)} accept writes at the same time")
         record = self.stores.record(state.store)
         for name, facts in zip(self.names, all_facts, strict=True):
-            if (
-                facts.bound == record.epoch
-                and record.state is LeaseState.HELD
-                and self.stores.votes_down(state.store, (name,), record.epoch)
-            ):
+            is_bound_to_leader = facts.bound == record.epoch and record.state is LeaseState.HELD
+            if is_bound_to_leader and self.stores.votes_down(state.store, (name,), record.epoch):
                 raise Broken(
                     "vote-or-promise", f"{name} has promised {record.holder} its epoch {record.epoch}, and its vote against it stands"
                 )

@@ -1,12 +1,12 @@
-# ruff: noqa: SLF001 - the loops of a GroupLoop are not started here: what each of them would do is done from outside
+# ruff: noqa: SLF001 - a GroupLoop's own loops are not started here, so their work is done from outside
 """A host as a state machine that advances one step at a time.
 
-The agent's own control loop, executors and promise desk stand inside, and whatever they wait for waits until somebody says which of it
-happens next (group.py).
+It contains the agent's real control loop, executors and failsafe voter. Whatever they await stays pending until the explorer chooses it as
+the next step (group.py).
 
-Everything outside the agent is a plain value here: disk, watchdog, service. `key` names a state by all that can change what the agent does
-from here on, coroutines in the middle of their work included, with moments as they are seen from now. It must never leave anything of
-that kind out: two states of one name are taken for one.
+Everything outside the agent is a plain value: the disk, the watchdog and the service. `key` identifies a state by everything that can
+affect the agent's future behaviour, including suspended coroutines, with times relative to now. It must never omit any of that, because two
+states with the same key are treated as one.
 """
 
 from __future__ import annotations
@@ -47,11 +47,11 @@ from agent.watchdog.deadline import Moment
 
 Event = tuple[object, ...]
 Thought = tuple[Memory, bool]
-"""The core's memory, and whether a turn would begin something."""
+"""The decision core's memory, and whether an iteration of the control loop would start a command."""
 Sent = tuple[str, int, object]
-"""What a step sends: of which kind, under which number the sender waits for the answer, and what is said."""
+"""A message that a step sends: its kind, the number under which the sender awaits the reply, and its payload."""
 BEATS_FROM = 1_000_000
-"""The index of heartbeats: none of them is older than the newest look."""
+"""The base index of heartbeats. It is so high that no heartbeat is older than the newest read."""
 BASE_NS = 10_000 * NANOSECONDS
 
 
@@ -66,10 +66,10 @@ class Facts(NamedTuple):
     """The properties of a state that are needed to choose the next step."""
 
     is_up: bool
-    """An agent runs and has looked around."""
+    """Whether an agent is running and has finished its startup."""
     is_alive: bool
     wants_turn: bool
-    """A turn now would begin something."""
+    """Whether an iteration of the control loop would start a command now."""
     looked: bool
     is_looking: bool
     read_index: int
@@ -79,14 +79,14 @@ class Facts(NamedTuple):
     wants_refresh: bool
     may_strike: bool
     must_strike: bool
-    """Before the next tick its time to fence is over."""
+    """Whether the watchdog's time to fence ends before the next tick."""
     is_promoting: bool
     is_running: bool
     is_writable: bool
     believes: int | None
-    """The epoch in which its agent holds itself for the leader, by its own clocks."""
+    """The epoch in which the agent considers itself the leader, by its own clocks."""
     bound: int | None
-    """The epoch whose holder was promised that nobody takes it over, for as long as that binds, whatever the agent remembers of it."""
+    """The epoch for which a failsafe acknowledgement still binds this host, whether or not its agent remembers it."""
     may_see: bool
     session: str | None
     waits: frozenset[int]
@@ -142,12 +142,12 @@ def _heartbeat(voter: str, record: LeaseRecord, beat: int) -> bytes:
 
 
 def copied(knowledge: GroupRuntimeState) -> GroupRuntimeState:
-    """What changes in place is copied, too."""
+    """Return a copy, including the dictionaries that are modified in place."""
     return replace(knowledge, in_flight=dict(knowledge.in_flight), outcomes=dict(knowledge.outcomes))
 
 
 class SteppedHost:
-    """A host that is restored from a `Kept` snapshot and advanced with `step`."""
+    """A host that is restored from a `HostSnapshot` and advanced with `step`."""
 
     def __init__(self, setting: Setting, kept: Kept) -> None:
         self.setting = setting
@@ -171,7 +171,7 @@ class SteppedHost:
         self.promotion: asyncio.Future[object] | None = None
         self.tasks: list[asyncio.Task[None]] = []
         self.is_looking = self.starts = False
-        self.loop = VirtualLoop(self._clock_s)  # type: ignore[abstract]  # it has of a loop what is used
+        self.loop = VirtualLoop(self._clock_s)  # type: ignore[abstract]  # it implements only what the agent uses
         if self.is_alive:
             self._build(kept.knowledge, kept.memory, kept.remembered)
 
@@ -214,10 +214,13 @@ class SteppedHost:
         self.group = GroupLoop(self.tools, edge, Reports(decided=(), finished=()), NoWatch())
         self.group._memory = memory
 
-    # ------------------------------------------------------------------ a step
+    # ------------------------------------------------------------------ steps
 
     def step(self, event: Event, thought: Thought | None = None) -> tuple[Sent, ...]:
-        """Do it, and whatever follows of itself. What it sent. `thought`: what it is known to think after it, for a step done again."""
+        """Handle the event and everything that follows immediately, and return the messages that were sent.
+
+        When a step is replayed, `decision_state` is its known outcome, which saves running the decision core again.
+        """
         self.out = []
         handler = cast("Callable[..., None]", getattr(self, f"do_{event[0]}"))
         self.loop.call_soon(handler, *event[1:])
@@ -226,13 +229,13 @@ class SteppedHost:
             raise AssertionError(f"{self.name}: {self.loop.troubles[0]}")
         self.tasks = [task for task in self.tasks if not task.done()]
         if self.is_alive and self.is_at_rest:
-            self.group._readings = self.group.executor._next = 0  # nobody is left who has noted one of them
+            self.group._readings = self.group.executor._next = 0  # no running task refers to these counters, so they can be reset
             self.group.executor._running.clear()
         self._think(thought)
         return tuple(self.out)
 
     def _think(self, known: Thought | None) -> None:
-        """A turn that begins nothing happens by itself; one that would is a step of its own."""
+        """Run the decision core. An iteration that starts no command takes effect at once; any other becomes a separate step."""
         self.wants_turn = False
         if not self.is_alive or self.starts:
             return
@@ -253,10 +256,11 @@ class SteppedHost:
 
     @property
     def thought(self) -> Thought:
-        """What it thinks now."""
+        """The decision core's current memory, and whether it would start a command."""
         return (self.group._memory if self.is_alive else Memory()), self.wants_turn
 
     def do_turn(self) -> None:
+        """Run one iteration of the control loop."""
         self.group._turn()
         self.tasks += [task for task in self.group.executor.tasks if task not in self.tasks]
 
@@ -265,25 +269,25 @@ class SteppedHost:
         self.looked = False
 
     def do_see(self) -> None:
-        """From now on it sees that the leader's service takes writes."""
+        """From now on, observe that the leader's service accepts writes."""
         self.sees = True
 
     def do_reply(self, number: int, result: object) -> None:
-        """`result`: Committed or Refused, the number of a snapshot, or a voter's answer."""
+        """Deliver a reply. `result` is `Committed` or `Refused`, the number of a store snapshot, or a voter's reply."""
         self.waiting.pop(number).set_result(self._seen(result) if isinstance(result, int) else result)
 
     def do_lost(self, number: int, kind: str) -> None:
-        """It has waited long enough."""
+        """Time out a request."""
         error = PeerError("it does not answer") if kind == "ask" else CoordinationError("no answer in time")
         self.waiting.pop(number).set_exception(error)
 
     def do_look(self, floor: int, index: int, snapshot: int) -> None:
-        """A reading arrives that was asked for when `floor` was the own newest write and `index` the newest reading."""
+        """Deliver a read that was sent when `min_index` was this node's newest write and `index` its newest read."""
         self.looked = self.is_looking = True
         self._begin(self._look(floor, index, self._seen(snapshot)))
 
     def _seen(self, number: int) -> Snapshot:
-        """A state of the store, with a heartbeat of everybody in it: all live, and all could lead."""
+        """Return a snapshot of the store with a fresh heartbeat for every voter, so that all are alive and eligible."""
         snapshot = self.setting.snapshots[number]
         group = self.setting.spec.name
         record = decode_record(snapshot.entries[lease_key(self.setting.spec.name)].value)
@@ -310,12 +314,12 @@ class SteppedHost:
         self.is_looking = False
 
     def do_disk(self) -> None:
-        """What is being saved is on the disk."""
+        """Complete the oldest pending save."""
         self.disk, done = self.saving.pop(0)
         done.set_result(True)
 
     def do_watchdog(self) -> None:
-        """A request reaches the watchdog, and its answer the agent."""
+        """Deliver the oldest pending request to the watchdog, and its reply to the agent."""
         _, work, done = self.asked.pop(0)
         result = work()
         if isinstance(result, WatchdogError):
@@ -324,7 +328,7 @@ class SteppedHost:
             done.set_result(result)
 
     def do_refresh(self) -> None:
-        """The agent hears that its service is not what it was."""
+        """Let the agent notice that the state of its service has changed."""
         self._begin(self.group.refresh_service())
 
     def do_question(self, asker: str, number: int, question: Question) -> None:
@@ -339,10 +343,10 @@ class SteppedHost:
     def do_session(self, session: str) -> None:
         self.knowledge.session = session
 
-    # ------------------------------------------------------------------ what needs no agent
+    # ------------------------------------------------------------------ steps that need no agent
 
     def do_promoted(self) -> None:
-        """A promotion ends, whatever became of who asked for it."""
+        """Finish the promotion, even if the agent that requested it has died."""
         database = self.database
         assert database.promoting is not None
         history = (*database.history, Branch(database.timeline, LSN))
@@ -350,7 +354,7 @@ class SteppedHost:
         self._promotion_ended()
 
     def do_strike(self) -> None:
-        """The watchdog fences."""
+        """Let the watchdog fence the service."""
         self.guard = rules.expire(self.guard, self.moment())
         if not self.guard.latched:
             self.guard = rules.demand_fence(self.guard)
@@ -368,7 +372,7 @@ class SteppedHost:
             promotion.set_result(None)
 
     def do_crash(self) -> None:
-        """Nothing of this life runs after this."""
+        """Kill the agent process. None of its tasks runs again."""
         self.is_alive = self.starts = self.is_looking = False
         self.edge.end()
         self.waiting = {}
@@ -376,7 +380,7 @@ class SteppedHost:
         self.asked = []
         self.tasks = []
         self.promotion = None
-        self.loop = VirtualLoop(self._clock_s)  # type: ignore[abstract]  # it has of a loop what is used
+        self.loop = VirtualLoop(self._clock_s)  # type: ignore[abstract]  # it implements only what the agent uses
 
     def do_restart(self) -> None:
         self.is_alive = self.starts = True
@@ -385,7 +389,7 @@ class SteppedHost:
         self._begin(self._start())
 
     async def _start(self) -> None:
-        """As GroupLoop.start, without its loops and its first reading."""
+        """Start like `GroupLoop.start`, but without its loops and its first read."""
         await self.group._adopt_fences()
         await self.group.refresh_service()
         self.group._resume_tenure()
@@ -395,21 +399,24 @@ class SteppedHost:
         self.tasks.append(self.loop.create_task(work))
 
     async def wait(self, kind: str, said: object) -> object:
-        """Send something, and wait for what comes back. The answer to an old life, or to an old round of questions, finds no number."""
+        """Send a message, and wait for the reply.
+
+        The numbers are chosen so that a reply to an earlier process, or to an earlier round of failsafe requests, matches no request.
+        """
         first = 100 * self.lives if kind != "ask" else 10_000 + 10 * self.nonces
         number = next(each for each in range(first, first + len(self.waiting) + 1) if each not in self.waiting)
         future = self.waiting[number] = self.loop.create_future()
         self.out.append((kind, number, said))
         return await future
 
-    # ------------------------------------------------------------------ what a state is
+    # ------------------------------------------------------------------ describing the state
 
     @property
     def is_at_rest(self) -> bool:
         return not self.tasks and not self.waiting
 
     def keep(self) -> Kept:
-        """Its values, for a host at rest."""
+        """Return a snapshot of the host, which must be idle."""
         alive = self.is_alive
         return Kept(
             *(self.tick, self.lives, alive, self.disk, self.height, self.guard, self.database, self.nonces, self.sees, self.looked),
@@ -421,7 +428,7 @@ class SteppedHost:
         )
 
     def key(self) -> tuple[object, ...]:
-        """The name of this state."""
+        """Return the canonical key of this state."""
         guard = self.guard
         now = self.now()
         name = Namer(now)
@@ -482,7 +489,10 @@ class SteppedHost:
         return running and (due or (self.database.state is ServiceState.PRIMARY and rules.must_hold(guard, moment)))
 
     def _must_strike(self) -> bool:
-        """Its deadline and its time to fence end before the next tick. What is held without a deadline is looked at more often."""
+        """Return whether the deadline plus fence_budget ends before the next tick.
+
+        A writable service without a deadline is always fenced before the next tick, because the watchdog polls it more often.
+        """
         deadline = self.guard.deadline
         if deadline is None:
             return True

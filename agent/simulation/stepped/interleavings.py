@@ -1,10 +1,10 @@
 """Explores every order of a few hosts' steps, with one fault at any point. Start with `explore`.
 
-Each host is the agent's own code as a state machine (host.py); group.py says what can be next; here every next step is taken
-from each state, breadth first, each once. So the first schedule that breaks an invariant is one of the shortest.
+Each host runs the agent's real code as a state machine (host.py), and group.py lists the possible next steps. This module takes every step
+from every state once, breadth first, so the first schedule that violates an invariant is one of the shortest.
 
-It must never call a sample exhaustive: `is_complete` says whether nothing was left to try, `depth` how many steps every schedule was
-followed for.
+A partial search must never be reported as exhaustive. `is_complete` shows whether every state was explored, and `depth` for how many steps
+every schedule was followed.
 """
 
 from __future__ import annotations
@@ -57,15 +57,15 @@ class Search:
         self._numbers: dict[State, int] = {self._first: 0}
         self._from = array("q", [-1])
         self._whose = array("b", [-1])
-        """Which host's step led to each state; -1: nobody's."""
+        """The host whose step led to each state, or -1 for none."""
         self._level: list[State] = []
-        """All states that are `depth` steps away."""
+        """All states at the current depth."""
         self.transitions = 0
         self.depth = 0
         self.is_complete = False
         self.violation: Violation | None = None
         self._is_new = False
-        """The state that was added last is being checked."""
+        """Whether the most recently added state is being checked."""
 
     def run(self) -> None:
         level = [self._first]
@@ -80,7 +80,7 @@ class Search:
         self.is_complete = self.violation is None
 
     def _go_on(self, state: State, further: list[State]) -> bool:
-        """Take every step from one state; whether an invariant broke."""
+        """Take every step from one state, and return whether an invariant was violated."""
         here = self._numbers[state]
         try:
             for step in self._group.steps(state):
@@ -104,7 +104,10 @@ class Search:
         return len(self._numbers)
 
     def most_even(self) -> Mapping[str, int]:
-        """Of all schedules of `depth` steps the one in which the host that takes the fewest takes the most: how many each takes."""
+        """Return each host's number of steps in the most even schedule of `depth` steps.
+
+        That is the schedule in which the least active host takes the most steps.
+        """
         names = self._group.names
         shares = (self._shares(self._numbers[state]) for state in self._level)
         return max(shares, key=lambda taken: min(taken[name] for name in names))
@@ -118,7 +121,7 @@ class Search:
         return taken
 
     def schedule(self, last: int) -> list[Step]:
-        """The steps to a state."""
+        """Return the steps that lead to a state."""
         path = [last]
         while self._from[path[-1]] >= 0:
             path.append(self._from[path[-1]])
@@ -134,16 +137,16 @@ class Search:
         raise AssertionError("a state was reached once and is not reached again")
 
     def told(self, last: int) -> Iterator[str]:
-        """The same, for people."""
+        """Yield the steps that lead to a state, as lines of text."""
         for step in self.schedule(last):
             name = "all" if step.host < 0 else self._group.names[step.host]
             yield f"tick {step.state.tick}  {name:<3} {step.label}{f' ({step.of})' if step.of else ''}"
 
 
 def explore(configuration: Configuration, limit: int) -> Explored:
-    """Every schedule of a configuration, up to `limit` states. A bug of the agent's raises what it raised."""
+    """Explore every schedule of a configuration, up to `limit` states. An exception from the agent's code propagates."""
     with run.quiet():
-        return _explore(configuration, limit)  # whatever it made is gone before the silence is over
+        return _explore(configuration, limit)  # its coroutines are freed before `quiet` stops suppressing their warnings
 
 
 def _explore(configuration: Configuration, limit: int) -> Explored:

@@ -1,8 +1,8 @@
-"""Canonical names for host states. Two states with the same name behave identically from then on, whenever they are reached.
+"""Canonical keys for host states. Two states with the same key behave identically from then on, whenever they are reached.
 
-A moment is named by how long ago it was; one past every bound, simply as long ago. What is only for people (sentences, since
-when a situation has its name) is left out; everything else is in. A coroutine is named by where each of its frames stands and what these
-hold.
+A time is represented by its distance from now, and all times older than every timeout are equal. Values that exist only for display, such
+as messages and since when a state has lasted, are omitted; everything else is included. A coroutine is represented by the position and the
+local variables of each of its frames.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from agent.group.tools import ExecutorContext
 from agent.toolkit.instant import Instant
 
 LONG_AGO_NS = 8_000_000_000
-"""Every bound that a configuration of the explorer reaches is shorter."""
+"""Longer than every timeout that a configuration of the explorer can reach."""
 PLAIN = (str, int, float, bytes, bool, type(None), Enum, LeaseRecord, Terms)
 TOOLS = (ExecutorContext, GroupRuntimeState)
-"""Named elsewhere, or nothing by themselves."""
+"""Types whose state is included elsewhere in the key, or that have none."""
 SAME_IN_ALL = frozenset({"group", "node", "incarnation", "beat", "routes", "told", "is_news", "observation"})
-"""What no state differs in, or what is set anew before it is read."""
+"""The fields that are equal in all states, or are always set again before they are read."""
 NAMED_APART = frozenset({"in_flight", "sightings", "service"})
 
 _FIELDS: dict[type, tuple[str, ...]] = {}
@@ -42,13 +42,13 @@ def _fields(kind: type) -> tuple[str, ...]:
 
 
 class Namer:
-    """Computes the canonical names of values at the time `now`."""
+    """Computes the canonical keys of values at the time `now`."""
 
     def __init__(self, now: Instant) -> None:
         self._now_ns = now.boot_ns
 
     def of(self, value: object) -> object:
-        """The name of a value; of a tool, which holds nothing of its own, the name of its kind."""
+        """Return the key of a value. A stateless object is represented by the name of its type."""
         if isinstance(value, PLAIN):
             return value
         if isinstance(value, Instant):
@@ -80,7 +80,7 @@ class Namer:
         return type(error).__name__ if error is not None else (True, self.of(future.result()))
 
     def task(self, task: asyncio.Task[object]) -> tuple[object, ...]:
-        """Where a task stands."""
+        """Return the key of a task: the position and local variables of each suspended frame."""
         found: list[object] = []
         work: object = task.get_coro()
         while isinstance(work, Coroutine):
@@ -91,7 +91,7 @@ class Namer:
                 [
                     (name, self.of(each))
                     for name, each in sorted(frame.f_locals.items())
-                    if (frame.f_code.co_name, name) != ("_run", "number")
+                    if (frame.f_code.co_name, name) != ("_run", "number")  # the executor's counter does not affect behaviour
                 ]
             )
             found.append((frame.f_code.co_name, frame.f_lasti, held))
@@ -99,7 +99,10 @@ class Namer:
         return tuple(found)
 
     def knowledge(self, knowledge: GroupRuntimeState) -> tuple[object, ...]:
-        """What an agent knows. Of a heartbeat only when it moved: its index is another one with each tick."""
+        """Return the key of an agent's runtime state.
+
+        Of a heartbeat it includes only when it last advanced, because its index changes with every tick.
+        """
         sights = knowledge.sightings
         service = knowledge.service
         moved = tuple([(name, self.of(heard.at)) for name, heard in sorted(sights.moved.items())])

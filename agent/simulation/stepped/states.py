@@ -1,7 +1,7 @@
 """The tables of host and store states that a search has found (interleavings.py), with their transitions.
 
-A host's step is done once and remembered: whatever else is true elsewhere, the same step from the same state does the same. A host is gone
-back to by its last rest and the steps since; hosts that stand at a state already are parked for its next step.
+Each step of a host is executed once and cached, because the same step from the same state always has the same result. A host state is
+rebuilt from its last idle snapshot and the steps since. Host objects that are already in a state are cached for its next step.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from agent.simulation.store import Store
 
 MOST_PARKED = 3000
 COLLECT_EVERY = 3000
-"""New states of a host after which what was thrown away is collected: coroutines in the middle of their work are never freed before."""
+"""Garbage is collected after this many new host states, because suspended coroutines are never freed otherwise."""
 
 
 @dataclass(slots=True)
@@ -31,7 +31,7 @@ class Local:
     since: tuple[tuple[Event, Thought], ...]
     facts: Facts
     own: tuple[tuple[str, Event, bool, bool], ...]
-    """What it can do by itself: what that is, the event, whether it is urgent, whether it needs an agent that runs."""
+    """The steps that the host can take by itself: the label, the event, whether it is urgent, and whether it needs a running agent."""
     moves: dict[Event, tuple[int, tuple[Sent, ...]]] = field(default_factory=dict)
 
 
@@ -61,7 +61,7 @@ class Hosts:
         self._add(SteppedHost(setting, kept), kept, ())
 
     def move(self, number: int, event: Event) -> tuple[int, tuple[Sent, ...]]:
-        """The state after a step, and what was sent."""
+        """Return the state after a step, and the messages that were sent."""
         local = self.all[number]
         found = local.moves.get(event)
         if found is None:

@@ -17,7 +17,7 @@ UNIX_TIME_S = 1.8e9
 
 @dataclass(slots=True)
 class HostClocks:
-    """The clocks of one host. A rate is clock seconds per world second. `began_s` is the world time of this boot."""
+    """The clocks of one host. A rate is clock seconds per world second. `booted_at_s` is the world time of this boot."""
 
     boot_rate: float = 1.0
     raw_rate: float = 1.0

@@ -87,7 +87,7 @@ class Invariants:
         self.has_overrides = False
         self.tolerates_split_brain = False
         self.tolerates_any_loss = False
-        """Two sites were recovered at once, so neither history counts."""
+        """Whether any loss is accepted, because two sites were recovered at once and either history may win."""
         self.wrongly_assumed_down: Host | None = None
         """A primary that an operator wrongly assumed down. The writes that it acknowledges may be lost."""
         self.promotions = 0
@@ -185,7 +185,7 @@ class Invariants:
                 self.losses.given_up.update(writes)
             else:
                 self._safe.update(writes)
-            is_adopted = not self.promotions and database.effective_lsn is None  # it runs as the operator started it
+            is_adopted = not self.promotions and database.effective_lsn is None  # it still has its settings from before the agents
             if database.host.spec.is_strict and not database.sync_names and not is_adopted:
                 self.broken("no-acknowledged-loss", f"{database.host.name} acknowledged a commit without a standby in strict mode")
 

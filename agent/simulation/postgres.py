@@ -259,7 +259,7 @@ class Replication:
         self._world = world
         self._writes = 0
         self.written_wall_s: dict[int, float] = {}
-        """The true time of each write."""
+        """The wall time of each write, without any clock error."""
         self._senders = 0
 
     def step(self) -> None:

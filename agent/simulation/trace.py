@@ -1,6 +1,6 @@
 """Formats a run's trace: its legend, its initial conditions, and each host's final state.
 
-`EVENTS` explains every event name that the world logs, and a test checks it against the code.
+`EVENTS` explains every event name that the world logs.
 """
 
 from __future__ import annotations

@@ -86,7 +86,7 @@ class World:
         self.armed_step: tuple[str, int] | None = None
         """The host whose agent is to be killed, and after how many more command steps."""
         self.needs_person = False
-        """The rules cannot continue by themselves, so the operator may use `failover` and `recover`."""
+        """Whether the rules cannot continue by themselves, so that the operator may use `failover` and `recover`."""
         self.has_restored_disk = False
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._events = 0

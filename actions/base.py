@@ -43,34 +43,34 @@ class CancellableWait:
     """A cancellable wait for another host, after the action's own part is done. It lasts until `cancel` or the action's deadline."""
 
     def __init__(self) -> None:
-        self._why = ""
-        self._waiting: asyncio.Timeout | None = None
+        self._cancel_reason = ""
+        self._timeout: asyncio.Timeout | None = None
 
-    def end(self, why: str) -> None:
+    def cancel(self, reason: str) -> None:
         """Cancel the wait, now or as soon as it begins. Steps that change the system are never interrupted."""
-        if self._why:
+        if self._cancel_reason:
             return
-        self._why = why
-        if self._waiting is not None:
-            self._waiting.reschedule(0.0)  # a deadline in the past expires immediately
+        self._cancel_reason = reason
+        if self._timeout is not None:
+            self._timeout.reschedule(0.0)  # a deadline in the past expires immediately
 
     @asynccontextmanager
-    async def lasts(self) -> AsyncIterator[None]:
+    async def scope(self) -> AsyncIterator[None]:
         """Enclose code that only waits and can safely be cancelled at any await. Raises ActionAbandoned if the wait is cancelled."""
-        if self._why:
-            raise ActionAbandoned(self._why)
+        if self._cancel_reason:
+            raise ActionAbandoned(self._cancel_reason)
         try:
-            async with asyncio.timeout(None) as self._waiting:
+            async with asyncio.timeout(None) as self._timeout:
                 yield
         except TimeoutError:
-            if self._why:
-                raise ActionAbandoned(self._why) from None
+            if self._cancel_reason:
+                raise ActionAbandoned(self._cancel_reason) from None
             raise
         finally:
-            self._waiting = None
+            self._timeout = None
 
 
-async def _no_step(_: str) -> None:
+async def _ignore_step(_: str) -> None:
     """Do not record the step. This is the default of `Guard.step`."""
 
 
@@ -84,5 +84,5 @@ class Guard:
     """
 
     permit: Callable[[], None] = lambda: None
-    step: Callable[[str], Awaitable[None]] = _no_step
-    patience: CancellableWait = field(default_factory=CancellableWait)
+    step: Callable[[str], Awaitable[None]] = _ignore_step
+    wait: CancellableWait = field(default_factory=CancellableWait)

@@ -12,70 +12,70 @@ from collections.abc import Mapping
 from typing import NamedTuple, Unpack
 
 from actions.base import ActionError, ActionTimeout
-from actions.program import Rights, Tail, run_to_end
+from actions.program import Credentials, Tail, run_to_end
 
-KEPT_BYTES = 4096
-LAST_WORDS = 200
-KEPT_ENVIRONMENT = ("PATH", "LANG", "LC_ALL", "TZ")
+OUTPUT_LIMIT_BYTES = 4096
+MAX_LINE_LENGTH = 200
+INHERITED_VARIABLES = ("PATH", "LANG", "LC_ALL", "TZ")
 
 
-class Ended(NamedTuple):
+class CommandResult(NamedTuple):
     """The outcome of a command. `code` is negative for a signal; `last_line` is its last line of output, truncated and printable."""
 
     code: int
-    last_words: str
+    last_line: str
 
 
-def kept_environment() -> dict[str, str]:
+def inherited_environment() -> dict[str, str]:
     """Return the variables that a command inherits from the agent's environment."""
-    return {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ}
+    return {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}
 
 
 async def run_command(
-    known_as: str, command: tuple[str, ...], environment: Mapping[str, str], timeout_s: float, **rights: Unpack[Rights]
-) -> Ended:
+    label: str, command: tuple[str, ...], environment: Mapping[str, str], timeout_s: float, **privileges: Unpack[Credentials]
+) -> CommandResult:
     """Run a command and return its result, whatever the exit code. `label` names the command in messages.
 
     Raises ActionTimeout after killing its process group, and ActionError if it cannot be started.
     """
-    said = Tail(KEPT_BYTES)
+    output = Tail(OUTPUT_LIMIT_BYTES)
     try:
-        code = await run_to_end(command, environment, timeout_s, said, **rights)
+        code = await run_to_end(command, environment, timeout_s, output, **privileges)
     except TimeoutError:  # a subclass of OSError, so it must be caught first
-        raise ActionTimeout(f"{known_as} was killed after the timeout of {timeout_s:g} s{_after(_last_words(said))}") from None
+        raise ActionTimeout(f"{label} was killed after the timeout of {timeout_s:g} s{_as_suffix(_last_line(output))}") from None
     except OSError as error:
-        raise ActionError(f"cannot run {known_as}: {error.strerror}") from None
-    return Ended(code, _last_words(said))
+        raise ActionError(f"cannot run {label}: {error.strerror}") from None
+    return CommandResult(code, _last_line(output))
 
 
-async def run_well(
-    known_as: str, command: tuple[str, ...], environment: Mapping[str, str], timeout_s: float, **rights: Unpack[Rights]
+async def run_checked(
+    label: str, command: tuple[str, ...], environment: Mapping[str, str], timeout_s: float, **privileges: Unpack[Credentials]
 ) -> str:
     """Run a command and return its last line of output. Raises like `run_command`, and ActionError if the exit code is not 0."""
-    ended = await run_command(known_as, command, environment, timeout_s, **rights)
-    if ended.code != 0:
-        raise ended_badly(known_as, ended)
-    return ended.last_words
+    result = await run_command(label, command, environment, timeout_s, **privileges)
+    if result.code != 0:
+        raise exit_error(label, result)
+    return result.last_line
 
 
 async def run_program(command: tuple[str, ...], timeout_s: float) -> str:
     """Run a command like `run_checked`, labelled with its program name, and return a success message."""
-    said = await run_well(command[0], command, kept_environment(), timeout_s)
-    return f"{command[0]} succeeded{_after(said)}"
+    output = await run_checked(command[0], command, inherited_environment(), timeout_s)
+    return f"{command[0]} succeeded{_as_suffix(output)}"
 
 
-def ended_badly(known_as: str, ended: Ended) -> ActionError:
+def exit_error(label: str, result: CommandResult) -> ActionError:
     """Return the error for a command that was killed or exited with an unexpected code."""
-    how = f"was killed by signal {-ended.code}" if ended.code < 0 else f"exited with code {ended.code}"
-    return ActionError(f"{known_as} {how}{_after(ended.last_words)}")
+    outcome = f"was killed by signal {-result.code}" if result.code < 0 else f"exited with code {result.code}"
+    return ActionError(f"{label} {outcome}{_as_suffix(result.last_line)}")
 
 
-def _last_words(said: Tail) -> str:
-    lines = [line.strip() for line in said.text.splitlines() if line.strip()]
+def _last_line(output: Tail) -> str:
+    lines = [line.strip() for line in output.text.splitlines() if line.strip()]
     if not lines:
         return ""
-    return "".join(c if c.isprintable() else "?" for c in lines[-1])[:LAST_WORDS]
+    return "".join(c if c.isprintable() else "?" for c in lines[-1])[:MAX_LINE_LENGTH]
 
 
-def _after(last_words: str) -> str:
-    return f": {last_words}" if last_words else ""
+def _as_suffix(last_line: str) -> str:
+    return f": {last_line}" if last_line else ""

@@ -15,13 +15,13 @@ from typing import Any
 from urllib.parse import quote
 
 from actions.base import ActionError
-from actions.http_exchange import GOOD, HttpResponse, Request, exchange
+from actions.http_exchange import SUCCESS_STATUSES, HttpResponse, Request, exchange
 from agent.toolkit.tls import Tls
-from agent.toolkit.words import quoted
+from agent.toolkit.words import as_suffix
 
 NOT_MODIFIED = 304
 """The container was already started or stopped."""
-OTHER_VERSION = 400
+UNSUPPORTED_VERSION = 400
 """The engine does not support the API version in the path. The response body confirms this cause."""
 NO_SUCH_CONTAINER = 404
 NOT_RUNNING = 409
@@ -50,13 +50,13 @@ class Container:
     """A snapshot of one container's state."""
 
     state: ContainerState
-    identity: str = ""
+    container_id: str = ""
     """The container ID. It changes when the container is recreated under the same name."""
     pid: int = 0
     """The pid of its main process on the engine's host, or 0 if there is none."""
     restart_policy: str = "no"
     """With `always`, `unless-stopped` and `on-failure`, the engine restarts the container after it is killed."""
-    is_removed_at_end: bool = False
+    is_auto_removed: bool = False
     cgroup_parent: str = ""
     health: str = ""
     """The result of its health check: `starting`, `healthy` or `unhealthy`. Empty if it has no health check."""
@@ -81,76 +81,76 @@ class DockerEngine:
         self._tls = tls or Tls()
         scheme, _, rest = host.partition("://")
         self._socket = rest if scheme == "unix" else None
-        self._base = "http://docker" if scheme == "unix" else f"{'http' if self._tls == Tls() else 'https'}://{rest}"
+        self._base_url = "http://docker" if scheme == "unix" else f"{'http' if self._tls == Tls() else 'https'}://{rest}"
         self._timeout_s = timeout_s
-        self._version: str | None = None
+        self._version_prefix: str | None = None
         """The version prefix of each path, or None until it has been queried."""
 
-    async def look(self, name: str) -> Container:
+    async def inspect(self, name: str) -> Container:
         """Return the state of a container. Raises ActionError if the engine does not report it."""
-        answer = await self._ask("GET", f"{_path(name)}/json")
-        if answer.status == NO_SUCH_CONTAINER:
+        response = await self._request("GET", f"{_path(name)}/json")
+        if response.status == NO_SUCH_CONTAINER:
             return Container(ContainerState.MISSING)
         try:
-            return _container(json.loads(answer.text))
+            return _parse_container(json.loads(response.text))
         except (ValueError, KeyError, TypeError, AttributeError):
             raise ActionError(
-                f"cannot read the state of container {name}: Docker sent an invalid response (HTTP {answer.status})"
+                f"cannot read the state of container {name}: Docker sent an invalid response (HTTP {response.status})"
             ) from None
 
     async def has_systemd_cgroups(self) -> bool:
         """Return whether the engine uses the systemd cgroup driver. Raises ActionError."""
-        answer = await self._ask("GET", "/info")
+        response = await self._request("GET", "/info")
         try:
-            return bool(json.loads(answer.text)["CgroupDriver"] == "systemd")
+            return bool(json.loads(response.text)["CgroupDriver"] == "systemd")
         except (ValueError, KeyError, TypeError):
-            raise ActionError(f"cannot read the cgroup driver: Docker sent an invalid response (HTTP {answer.status})") from None
+            raise ActionError(f"cannot read the cgroup driver: Docker sent an invalid response (HTTP {response.status})") from None
 
     async def start(self, name: str, timeout_s: float) -> None:
         """Start a container, unless it is already running. Raises ActionError."""
-        _want(await self._ask("POST", f"{_path(name)}/start", timeout_s), "start", name)
+        _require_success(await self._request("POST", f"{_path(name)}/start", timeout_s), "start", name)
 
     async def stop(self, name: str, grace_s: float) -> None:
         """Send the container's stop signal, then SIGKILL after `grace_s`, and wait until it has exited. Raises ActionError."""
         path = f"{_path(name)}/stop?t={math.ceil(grace_s)}"
-        _want(await self._ask("POST", path, grace_s + self._timeout_s), "stop", name)
+        _require_success(await self._request("POST", path, grace_s + self._timeout_s), "stop", name)
 
     async def restart(self, name: str, grace_s: float) -> None:
         """Stop a container like `stop`, and start it again. Raises ActionError."""
         path = f"{_path(name)}/restart?t={math.ceil(grace_s)}"
-        _want(await self._ask("POST", path, grace_s + self._timeout_s), "restart", name)
+        _require_success(await self._request("POST", path, grace_s + self._timeout_s), "restart", name)
 
     async def kill(self, name: str) -> str:
         """Send SIGKILL to a container, even a paused one, and return a message.
 
         A stopped or missing container is not an error. Raises ActionError.
         """
-        answer = await self._ask("POST", f"{_path(name)}/kill")
-        if answer.status in GOOD:
+        response = await self._request("POST", f"{_path(name)}/kill")
+        if response.status in SUCCESS_STATUSES:
             return f"Docker killed {name}"
-        if answer.status == NO_SUCH_CONTAINER:
+        if response.status == NO_SUCH_CONTAINER:
             return f"container {name} does not exist"
-        if answer.status == NOT_RUNNING and any(text in answer.text for text in NOT_RUNNING_TEXTS):
+        if response.status == NOT_RUNNING and any(text in response.text for text in NOT_RUNNING_TEXTS):
             return f"{name} was not running"
-        raise _refused(answer, "kill", name)
+        raise _request_error(response, "kill", name)
 
-    async def _ask(self, method: str, path: str, timeout_s: float | None = None) -> HttpResponse:
+    async def _request(self, method: str, path: str, timeout_s: float | None = None) -> HttpResponse:
         """Send a request with the engine's API version. If the engine has been replaced and rejects that version, detect it and retry."""
-        if self._version is None:
-            self._version = await self._speaks()
-        answer = await self._send(method, f"{self._version}{path}", timeout_s)
-        if answer.status == OTHER_VERSION and "API version" in answer.text:
-            self._version = await self._speaks()
-            answer = await self._send(method, f"{self._version}{path}", timeout_s)
-        return answer
+        if self._version_prefix is None:
+            self._version_prefix = await self._detect_version()
+        response = await self._send(method, f"{self._version_prefix}{path}", timeout_s)
+        if response.status == UNSUPPORTED_VERSION and "API version" in response.text:
+            self._version_prefix = await self._detect_version()
+            response = await self._send(method, f"{self._version_prefix}{path}", timeout_s)
+        return response
 
-    async def _speaks(self) -> str:
+    async def _detect_version(self) -> str:
         version = (await self._send("GET", "/_ping")).headers.get("Api-Version", "")
         return f"/v{version}" if re.fullmatch(r"\d+\.\d+", version) else ""
 
     async def _send(self, method: str, path: str, timeout_s: float | None = None) -> HttpResponse:
         return await exchange(
-            "Docker", Request(method, f"{self._base}{path}", tls=self._tls), {}, timeout_s or self._timeout_s, self._socket
+            "Docker", Request(method, f"{self._base_url}{path}", tls=self._tls), {}, timeout_s or self._timeout_s, self._socket
         )
 
 
@@ -158,32 +158,32 @@ def _path(name: str) -> str:
     return f"/containers/{quote(name, safe='')}"
 
 
-def _container(said: Any) -> Container:
-    state = said["State"]
-    host = said.get("HostConfig") or {}
+def _parse_container(details: Any) -> Container:
+    state = details["State"]
+    host = details.get("HostConfig") or {}
     return Container(
         ContainerState(state["Status"]),
-        str(said["Id"]),
+        str(details["Id"]),
         int(state.get("Pid") or 0),
         str((host.get("RestartPolicy") or {}).get("Name") or "no"),
         bool(host.get("AutoRemove")),
         str(host.get("CgroupParent") or ""),
         str((state.get("Health") or {}).get("Status") or "").replace("none", ""),
-        int(said.get("RestartCount") or 0),
+        int(details.get("RestartCount") or 0),
         int(state.get("ExitCode") or 0),
         bool(state.get("OOMKilled")),
-        str((said.get("Config") or {}).get("Image") or ""),
+        str((details.get("Config") or {}).get("Image") or ""),
     )
 
 
-def _want(answer: HttpResponse, verb: str, name: str) -> None:
-    if answer.status not in GOOD and answer.status != NOT_MODIFIED:
-        raise _refused(answer, verb, name)
+def _require_success(response: HttpResponse, verb: str, name: str) -> None:
+    if response.status not in SUCCESS_STATUSES and response.status != NOT_MODIFIED:
+        raise _request_error(response, verb, name)
 
 
-def _refused(answer: HttpResponse, verb: str, name: str) -> ActionError:
+def _request_error(response: HttpResponse, verb: str, name: str) -> ActionError:
     try:
-        said = str(json.loads(answer.text)["message"])
+        message = str(json.loads(response.text)["message"])
     except (ValueError, KeyError, TypeError):
-        said = answer.text
-    return ActionError(f"Docker failed to {verb} {name} (HTTP {answer.status}){quoted(said)}")
+        message = response.text
+    return ActionError(f"Docker failed to {verb} {name} (HTTP {response.status}){as_suffix(message)}")

@@ -40,18 +40,18 @@ class Leader:
 class EndpointState:
     """The current target of a route. `is_current` is True only if every authoritative server and record points to the leader."""
 
-    here: bool
+    is_current: bool
     epoch: int | None = None
     """The epoch of the last update, if the system stores it."""
     sentence: str = ""
     """A message for the operator: where the route points, and which part of an update is incomplete."""
 
 
-class Overtaken(Exception):
+class Superseded(Exception):
     """A newer epoch has updated the route, so this leader must not change it. The text is a one-line message."""
 
 
-class AskedToWait(ActionError):
+class RateLimited(ActionError):
     """The provider is rate limiting requests and asks for a delay of `wait_s` seconds."""
 
     def __init__(self, sentence: str, wait_s: float) -> None:
@@ -71,7 +71,7 @@ class LeaderEndpoint(abc.ABC, Generic[OptionsT]):
     kind: ClassVar[str]
     """The key in `follows_leader`, or the `provider` of a DNS entry."""
     options_model: ClassVar[type[BaseModel]]
-    leads_by: ClassVar[str] = ""
+    description: ClassVar[str] = ""
     """A short description of what it updates, for the manual."""
     example: ClassVar[str] = ""
     """A YAML example of a `follows_leader` entry with a comment on every option. It is copied into config/quorate.yaml."""
@@ -106,13 +106,13 @@ AnyEndpoint = LeaderEndpoint[Any]
 class EndpointEventKind(StrEnum):
     """The kinds of events of a route."""
 
-    TURNED = "turned"
+    UPDATED = "turned"
     """The route now points entirely to this node, for the first time in this epoch or after a correction."""
     DRIFTED = "drifted"
     """The route pointed to this node, and another client has changed it."""
     FAILED = "failed"
     """The route cannot be read or updated."""
-    OVERTAKEN = "overtaken"
+    SUPERSEDED = "overtaken"
     """A newer epoch has updated the route."""
     CIRCUIT = "circuit"
     """The state of the provider's circuit breaker has changed."""
@@ -122,7 +122,7 @@ class EndpointEventKind(StrEnum):
 class EndpointEvent:
     """An event of the route `name` in `epoch`."""
 
-    happening: EndpointEventKind
+    kind: EndpointEventKind
     name: str
     epoch: int
     sentence: str

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from actions.base import Guard
-from actions.command import kept_environment, run_well
+from actions.command import inherited_environment, run_checked
 
-PERMIT_EVERY_S = 0.2
+PERMIT_INTERVAL_S = 0.2
 
 
 class Role(StrEnum):
@@ -22,7 +22,7 @@ class Role(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Occasion:
+class HookEvent:
     """The event passed to a hook: the group, the epoch, this node's new role and its name."""
 
     group: str
@@ -33,22 +33,27 @@ class Occasion:
     @property
     def environment(self) -> Mapping[str, str]:
         """The complete environment of the hook."""
-        told = {"QUORATE_GROUP": self.group, "QUORATE_EPOCH": str(self.epoch), "QUORATE_ROLE": self.role.value, "QUORATE_NODE": self.node}
-        return {**kept_environment(), **told}
+        variables = {
+            "QUORATE_GROUP": self.group,
+            "QUORATE_EPOCH": str(self.epoch),
+            "QUORATE_ROLE": self.role.value,
+            "QUORATE_NODE": self.node,
+        }
+        return {**inherited_environment(), **variables}
 
 
-async def run_hook(command: tuple[str, ...], timeout_s: float, occasion: Occasion, guard: Guard) -> str:
+async def run_hook(command: tuple[str, ...], timeout_s: float, event: HookEvent, guard: Guard) -> str:
     """Run a hook and return its last line of output. The hook is killed if the permission expires.
 
     Undoing its effects is left to `on_defeated`. Raises ActionTimeout and ActionError like `run_checked`, and ActionTooLate.
     """
     guard.permit()
-    running = asyncio.create_task(run_well(f"hook {command[0]}", command, occasion.environment, timeout_s))
+    task = asyncio.create_task(run_checked(f"hook {command[0]}", command, event.environment, timeout_s))
     try:
-        while not (await asyncio.wait({running}, timeout=PERMIT_EVERY_S))[0]:
+        while not (await asyncio.wait({task}, timeout=PERMIT_INTERVAL_S))[0]:
             guard.permit()
     finally:
-        if not running.done():
-            running.cancel()
-            await asyncio.wait({running})
-    return await running
+        if not task.done():
+            task.cancel()
+            await asyncio.wait({task})
+    return await task

@@ -20,11 +20,11 @@ from agent.toolkit.http_session import open_session, read_body
 from agent.toolkit.secrets import read_small_file
 from agent.toolkit.threads import in_thread
 from agent.toolkit.tls import Tls, TlsError
-from agent.toolkit.words import quoted, reason_of
+from agent.toolkit.words import as_suffix, reason_of
 
-ANSWER_LIMIT_BYTES = 4 << 20
+RESPONSE_LIMIT_BYTES = 4 << 20
 """At most this much of a response is read."""
-GOOD = range(200, 300)
+SUCCESS_STATUSES = range(200, 300)
 HEADERS_LIMIT_BYTES = 16384
 HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
@@ -52,26 +52,28 @@ class Request:
     proxy: str | None = field(default=None, repr=False)
 
 
-async def send(whom: str, request: Request, timeout_s: float) -> str:
+async def send(label: str, request: Request, timeout_s: float) -> str:
     """Send a request with the headers from its file, and return a message. Raises ActionError unless the status is 2xx."""
-    answer = await exchange(whom, request, headers_of(request.headers_file), timeout_s)
-    if answer.status not in GOOD:
-        words = quoted(answer.text) if request.headers_file is None else ""  # a response may echo the secret headers
-        raise ActionError(f"{whom} returned HTTP {answer.status}{words}")
-    return f"{whom} returned HTTP {answer.status}"
+    response = await exchange(label, request, load_headers(request.headers_file), timeout_s)
+    if response.status not in SUCCESS_STATUSES:
+        detail = as_suffix(response.text) if request.headers_file is None else ""  # a response may echo the secret headers
+        raise ActionError(f"{label} returned HTTP {response.status}{detail}")
+    return f"{label} returned HTTP {response.status}"
 
 
 async def exchange(
-    whom: str, request: Request, headers: Mapping[str, str], timeout_s: float, unix_socket: str | None = None
+    label: str, request: Request, headers: Mapping[str, str], timeout_s: float, unix_socket: str | None = None
 ) -> HttpResponse:
     """Send a request and return the response, whatever its status. Raises ActionError or ActionTimeout; `label` names the server."""
     async with open_session(unix_socket=unix_socket) as session:
-        return await ask(session, whom, request, headers, timeout_s)
+        return await exchange_in_session(session, label, request, headers, timeout_s)
 
 
-async def ask(session: aiohttp.ClientSession, whom: str, request: Request, headers: Mapping[str, str], timeout_s: float) -> HttpResponse:
+async def exchange_in_session(
+    session: aiohttp.ClientSession, label: str, request: Request, headers: Mapping[str, str], timeout_s: float
+) -> HttpResponse:
     """Like `exchange`, but in an existing session, which reuses its connections."""
-    async with _failures_named(whom, timeout_s):
+    async with _translate_errors(label, timeout_s):
         context = await in_thread(request.tls.context, "tls") if request.url.lower().startswith("https:") else None
         async with session.request(
             request.method,
@@ -82,40 +84,40 @@ async def ask(session: aiohttp.ClientSession, whom: str, request: Request, heade
             ssl=context or True,
             proxy=request.proxy,
         ) as response:
-            body = await read_body(response, ANSWER_LIMIT_BYTES)
+            body = await read_body(response, RESPONSE_LIMIT_BYTES)
             return HttpResponse(response.status, body.decode("utf-8", "replace"), response.headers, not response.content.at_eof())
 
 
 @contextlib.asynccontextmanager
-async def _failures_named(whom: str, timeout_s: float) -> AsyncIterator[None]:
+async def _translate_errors(label: str, timeout_s: float) -> AsyncIterator[None]:
     """Enforce the deadline of one exchange, and convert its failures to ActionError with a message for the operator."""
     try:
         async with asyncio.timeout(timeout_s):
             yield
     except TimeoutError:
-        raise ActionTimeout(f"{whom} did not respond within {timeout_s:g} s") from None
+        raise ActionTimeout(f"{label} did not respond within {timeout_s:g} s") from None
     except TlsError as error:
-        raise ActionError(f"cannot connect to {whom}: {error}") from None
+        raise ActionError(f"cannot connect to {label}: {error}") from None
     except aiohttp.ClientConnectorCertificateError as error:
         reason = getattr(error.certificate_error, "verify_message", "it is not trusted")
-        raise ActionError(f"the certificate of {whom} failed verification{quoted(reason)}") from None
+        raise ActionError(f"the certificate of {label} failed verification{as_suffix(reason)}") from None
     except aiohttp.ClientHttpProxyError as error:
-        raise ActionError(f"the proxy for {whom} returned HTTP {error.status}") from None
+        raise ActionError(f"the proxy for {label} returned HTTP {error.status}") from None
     except aiohttp.ClientProxyConnectionError as error:
-        raise ActionError(f"the proxy for {whom} is unreachable: {reason_of(error.os_error)}") from None
+        raise ActionError(f"the proxy for {label} is unreachable: {reason_of(error.os_error)}") from None
     except aiohttp.ClientConnectorError as error:
-        raise ActionError(f"{whom} is unreachable: {reason_of(error.os_error)}") from None
+        raise ActionError(f"{label} is unreachable: {reason_of(error.os_error)}") from None
     except (aiohttp.ClientError, ValueError) as error:  # ValueError means an invalid header in the headers file
-        raise ActionError(f"the request to {whom} failed ({type(error).__name__})") from None
+        raise ActionError(f"the request to {label} failed ({type(error).__name__})") from None
 
 
 async def read_headers(path: Path | None, timeout_s: float) -> Mapping[str, str]:
     """Like `load_headers`, without blocking the event loop."""
-    async with _failures_named(f"the disk of {path}", timeout_s):
-        return {} if path is None else await in_thread(lambda: headers_of(path), "file")
+    async with _translate_errors(f"the disk of {path}", timeout_s):
+        return {} if path is None else await in_thread(lambda: load_headers(path), "file")
 
 
-def headers_of(path: Path | None) -> Mapping[str, str]:
+def load_headers(path: Path | None) -> Mapping[str, str]:
     """Return the headers in a file. Raises ActionError, whose message never includes the file's content."""
     if path is None:
         return {}

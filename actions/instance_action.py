@@ -21,8 +21,8 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
     """One change to one instance, with its result. Subclasses implement `_apply`; this class handles the deadline and errors."""
 
     instance: Instance
-    _limit: asyncio.Timeout | None = None
-    _end: asyncio.TimerHandle | None = None
+    _timeout: asyncio.Timeout | None = None
+    _timer: asyncio.TimerHandle | None = None
 
     def __init__(self, instance: Instance) -> None:
         self.instance = instance
@@ -33,16 +33,16 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
         """The action's name in messages, such as `stop_receiving`."""
         return re.sub(r"(?<!^)(?=[A-Z])", "_", type(self).__name__).lower()
 
-    def goes_on(self) -> None:
+    def extend_deadline(self) -> None:
         """Restart the timeout, because the action has made progress."""
-        if self._limit is not None:
-            self._stop_counting()
+        if self._timeout is not None:
+            self._cancel_timer()
             # A deadline in the past expires immediately.
-            self._end = asyncio.get_running_loop().call_later(self.timeout_s, self._limit.reschedule, 0.0)
+            self._timer = asyncio.get_running_loop().call_later(self.timeout_s, self._timeout.reschedule, 0.0)
 
-    def _stop_counting(self) -> None:
-        if self._end is not None:
-            self._end.cancel()
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
 
     @abc.abstractmethod
     async def _apply(self, guard: Guard) -> ResultT:
@@ -52,34 +52,34 @@ class InstanceAction(abc.ABC, Generic[ResultT]):
     def _processes(self) -> tuple[int, ...]:
         """Return the pids of all processes of the instance. Blocks."""
 
-    def _strike(self, budget_s: float) -> None:
+    def _kill_processes(self, budget_s: float) -> None:
         """Kill every process of the instance as the watchdog does, without querying the server or running a program. Blocks."""
         kill_tree(str(self.instance.data_dir), self.instance.owner_uid, budget_s)
 
-    async def _is_over(self) -> bool:
+    async def _is_stopped(self) -> bool:
         """Return whether no process of the instance is left."""
         return not await asyncio.to_thread(self._processes)
 
     async def _kill(self, budget_s: float) -> None:
         """Kill the instance and verify that no process is left. Raises ActionError if any remains after `budget_s`."""
-        await asyncio.to_thread(self._strike, budget_s)
-        if left := await asyncio.to_thread(self._processes):
-            raise ActionError(f"processes are still running after SIGKILL: {', '.join(map(str, left))}")
+        await asyncio.to_thread(self._kill_processes, budget_s)
+        if remaining := await asyncio.to_thread(self._processes):
+            raise ActionError(f"processes are still running after SIGKILL: {', '.join(map(str, remaining))}")
 
-    def lateness(self) -> str:
+    def timeout_reason(self) -> str:
         """Return the likely reason for a timeout, or an empty string if it is unknown."""
         return ""
 
     async def apply(self, guard: Guard) -> ResultT:
         """Reach the desired state within `timeout_s`. Raises ActionError."""
         try:
-            async with asyncio.timeout(None) as self._limit:
-                self.goes_on()
+            async with asyncio.timeout(None) as self._timeout:
+                self.extend_deadline()
                 return await self._apply(guard)
         except TimeoutError:
-            why = self.lateness()
-            raise ActionTimeout(f"{self.name} timed out after {self.timeout_s:g} s{': ' if why else ''}{why}") from None
+            reason = self.timeout_reason()
+            raise ActionTimeout(f"{self.name} timed out after {self.timeout_s:g} s{': ' if reason else ''}{reason}") from None
         except OSError as error:
             raise ActionError(f"{self.name} failed: {error.strerror or error} ({error.filename})") from None
         finally:
-            self._stop_counting()
+            self._cancel_timer()

@@ -13,13 +13,13 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.toolkit.processes import STARTED, stat_fields
+from agent.toolkit.processes import START_TIME_FIELD, stat_fields
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
 from agent.watchdog.process import age_s
 
 POLL_S = 0.005
 LOG_TAIL_BYTES = 16 * 1024
-ENDED = (b"Z", b"X")
+EXITED_STATES = (b"Z", b"X")
 """The states of a process that has exited but has not been reaped yet."""
 
 
@@ -30,11 +30,11 @@ class Process(NamedTuple):
     start_ticks: int
 
 
-def life_of(pid: int) -> Process | None:
+def identify_process(pid: int) -> Process | None:
     """Return the running process with this pid, or None if there is none."""
     with contextlib.suppress(OSError, ValueError, IndexError):
         fields = stat_fields(pid)
-        return None if fields[0] in ENDED else Process(pid, int(fields[STARTED]))
+        return None if fields[0] in EXITED_STATES else Process(pid, int(fields[START_TIME_FIELD]))
     return None
 
 
@@ -45,7 +45,7 @@ def parent_of(pid: int) -> int | None:
     return None
 
 
-def any_is_runnable(pids: Iterable[int]) -> bool:
+def is_any_runnable(pids: Iterable[int]) -> bool:
     """Return whether any of the processes is using a CPU or waiting for one. A stopped, deadlocked or I/O-blocked process is not."""
     for pid in pids:
         with contextlib.suppress(OSError, IndexError):
@@ -54,7 +54,7 @@ def any_is_runnable(pids: Iterable[int]) -> bool:
     return False
 
 
-def oldest_s(pids: Iterable[int]) -> float | None:
+def oldest_age_s(pids: Iterable[int]) -> float | None:
     """Return the age of the oldest of the processes, or None if none of them exists."""
     ages = []
     for pid in pids:
@@ -67,53 +67,55 @@ def all_pids() -> Iterator[int]:
     return (int(name) for name in os.listdir("/proc") if name.isdigit())  # noqa: PTH208 - called often, for hundreds of names
 
 
-def works_in(pid: int, folder: Path) -> bool:
+def has_working_directory(pid: int, directory: Path) -> bool:
     """Return whether `directory` is the working directory of any thread of the process.
 
     The main thread may have exited while another thread still holds the port.
     """
     with contextlib.suppress(OSError):
-        return _is_at(f"/proc/{pid}/cwd", folder)
+        return _is_same_file(f"/proc/{pid}/cwd", directory)
     with contextlib.suppress(OSError):
-        return any(_is_at(f"/proc/{pid}/task/{thread}/cwd", folder) for thread in os.listdir(f"/proc/{pid}/task") if thread != str(pid))  # noqa: PTH208
+        return any(
+            _is_same_file(f"/proc/{pid}/task/{thread}/cwd", directory) for thread in os.listdir(f"/proc/{pid}/task") if thread != str(pid)
+        )  # noqa: PTH208
     return False
 
 
-def _is_at(place: str, folder: Path) -> bool:
-    return os.path.samefile(place, folder)  # noqa: PTH121 - compares inodes, so links and mounts do not matter
+def _is_same_file(path: str, directory: Path) -> bool:
+    return os.path.samefile(path, directory)  # noqa: PTH121 - compares inodes, so links and mounts do not matter
 
 
-def is_owners(pid: int, folder: Path) -> bool:
+def runs_as_owner(pid: int, directory: Path) -> bool:
     """Return whether the process runs as the owner of `directory`."""
     with contextlib.suppress(OSError):
-        return Path(f"/proc/{pid}").stat().st_uid == folder.stat().st_uid
+        return Path(f"/proc/{pid}").stat().st_uid == directory.stat().st_uid
     return False
 
 
-def signal_process(process: Process, number: signal.Signals) -> bool:
+def signal_process(process: Process, signum: signal.Signals) -> bool:
     """Send a signal to exactly this process, and return False if it has exited. Raises PermissionError if that is not allowed."""
     with contextlib.suppress(ProcessLookupError):
-        handle = pidfd_open(process.pid)
+        pidfd = pidfd_open(process.pid)
         try:
-            if life_of(process.pid) == process:
-                pidfd_send_signal(handle, number)
+            if identify_process(process.pid) == process:
+                pidfd_send_signal(pidfd, signum)
                 return True
         finally:
-            os.close(handle)
+            os.close(pidfd)
     return False
 
 
-async def until(condition: Callable[[], Awaitable[bool]]) -> None:
+async def poll_until(condition: Callable[[], Awaitable[bool]]) -> None:
     """Return once `condition` is true. The caller enforces the deadline."""
     while not await condition():  # noqa: ASYNC110 - another process changes it, so there is no event to wait for
         await asyncio.sleep(POLL_S)
 
 
-def last_lines(log: Path, since: int = 0) -> list[str]:
+def last_lines(log: Path, offset: int = 0) -> list[str]:
     """Return the last lines written to a log after byte `offset`, or an empty list if it cannot be read."""
     try:
         with log.open("rb") as file:
-            file.seek(max(since, log.stat().st_size - LOG_TAIL_BYTES))
+            file.seek(max(offset, log.stat().st_size - LOG_TAIL_BYTES))
             text = file.read().decode("utf-8", "replace")
     except OSError:
         return []

@@ -14,10 +14,10 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-_NAMES_ITSELF = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
+_KIND_DECLARATION = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
 
 
-class Folder(StrEnum):
+class Package(StrEnum):
     """The packages that contain the types."""
 
     PROXIES = "proxies"
@@ -26,16 +26,18 @@ class Folder(StrEnum):
 
 
 @functools.cache
-def known_kinds(folder: Folder) -> Mapping[str, str]:
+def known_kinds(package: Package) -> Mapping[str, str]:
     """Return the module name of each kind in a package, sorted by kind. No module is imported."""
-    files = sorted((Path(__file__).parent / folder).glob("*.py"))
-    found = {kind: f"actions.{folder}.{path.stem}" for path in files for kind in _NAMES_ITSELF.findall(path.read_text(encoding="utf-8"))}
-    return dict(sorted(found.items()))
+    files = sorted((Path(__file__).parent / package).glob("*.py"))
+    modules = {
+        kind: f"actions.{package}.{path.stem}" for path in files for kind in _KIND_DECLARATION.findall(path.read_text(encoding="utf-8"))
+    }
+    return dict(sorted(modules.items()))
 
 
-def load_kind(folder: Folder, kind: str) -> type[Any]:
+def load_kind(package: Package, kind: str) -> type[Any]:
     """Return the class of a known kind, a `LeaderEndpoint` or a `WeightedProxy`. Only its module is imported."""
-    for value in vars(importlib.import_module(known_kinds(folder)[kind])).values():
+    for value in vars(importlib.import_module(known_kinds(package)[kind])).values():
         if isinstance(value, type) and vars(value).get("kind") == kind:
             return value
-    raise LookupError(f"{known_kinds(folder)[kind]} defines no client routing type {kind}")
+    raise LookupError(f"{known_kinds(package)[kind]} defines no client routing type {kind}")

@@ -25,15 +25,15 @@ def require_memory(needed_bytes: int, purpose: str) -> None:
 def available_bytes(proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cgroup")) -> Iterator[int]:
     """Yield the available memory of the host, and of each cgroup (version 2) that contains this process and has a limit."""
     with contextlib.suppress(OSError, KeyError, ValueError):
-        yield _numbers(proc / "meminfo")["MemAvailable:"] * 1024
+        yield _read_counters(proc / "meminfo")["MemAvailable:"] * 1024
     with contextlib.suppress(OSError):
-        own = Path((proc / "self/cgroup").read_text(encoding="utf-8").partition("0::/")[2].strip())
-        for group in (cgroups / each for each in (own, *own.parents)):
+        own_cgroup = Path((proc / "self/cgroup").read_text(encoding="utf-8").partition("0::/")[2].strip())
+        for group in (cgroups / path for path in (own_cgroup, *own_cgroup.parents)):
             with contextlib.suppress(OSError, KeyError, ValueError):
                 limit, used = (int((group / name).read_bytes()) for name in ("memory.max", "memory.current"))
-                statistics = _numbers(group / "memory.stat")
+                statistics = _read_counters(group / "memory.stat")
                 yield limit - used + statistics["inactive_file"] + statistics["active_file"]
 
 
-def _numbers(path: Path) -> dict[str, int]:
-    return {words[0]: int(words[1]) for words in map(str.split, path.read_text(encoding="ascii").splitlines()) if len(words) > 1}
+def _read_counters(path: Path) -> dict[str, int]:
+    return {fields[0]: int(fields[1]) for fields in map(str.split, path.read_text(encoding="ascii").splitlines()) if len(fields) > 1}

@@ -34,8 +34,8 @@ CREATE = 0x400
 APPEND = 0x800
 NESTED = 0x8000
 FAMILY_INET = 1
-LARGEST_ANSWER = 1 << 16
-MOST_ANSWERS = 4096
+MAX_REPLY_BYTES = 1 << 16
+MAX_REPLIES = 4096
 TCP = 6
 RST = 0x04
 
@@ -46,7 +46,7 @@ class NetfilterError(OSError):
     """The kernel rejected the batch, and none of it was applied. `errno` gives the reason."""
 
 
-class Kind(IntEnum):
+class MessageType(IntEnum):
     """The nf_tables message types."""
 
     NEW_TABLE = 0
@@ -75,7 +75,7 @@ class Hook(IntEnum):
 class Message:
     """One part of a batch."""
 
-    kind: Kind
+    kind: MessageType
     flags: int
     body: bytes
 
@@ -84,7 +84,7 @@ class Message:
 class Element:
     """A set element that has not expired. `remaining_ms` is the time until it expires, or None if it never does."""
 
-    left_ms: int | None
+    remaining_ms: int | None
 
 
 # ------------------------------------------------------------------ attributes
@@ -109,13 +109,13 @@ def _u32(kind: int, value: int) -> bytes:
 
 def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
     """Yield the type (without flags) and value of each attribute in a reply."""
-    at = 0
-    while at + 4 <= len(data):
-        size, kind = struct.unpack_from("=HH", data, at)
+    offset = 0
+    while offset + 4 <= len(data):
+        size, kind = struct.unpack_from("=HH", data, offset)
         if size < 4:
             return
-        yield kind & 0x3FFF, data[at + 4 : at + size]
-        at += size + -size % 4
+        yield kind & 0x3FFF, data[offset + 4 : offset + size]
+        offset += size + -size % 4
 
 
 # ------------------------------------------------------------------ tables, chains, sets, elements
@@ -123,28 +123,28 @@ def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 def new_table(table: str) -> Message:
     """Create the table unless it exists."""
-    return Message(Kind.NEW_TABLE, CREATE, _text(1, table))
+    return Message(MessageType.NEW_TABLE, CREATE, _text(1, table))
 
 
 def delete_table(table: str) -> Message:
     """Delete the table and everything in it."""
-    return Message(Kind.DELETE_TABLE, 0, _text(1, table))
+    return Message(MessageType.DELETE_TABLE, 0, _text(1, table))
 
 
 def new_chain(table: str, chain: str, hook: Hook, priority: int) -> Message:
     """Create a filter chain with the default policy `accept`, unless it exists."""
-    where = _nested(4, _u32(1, hook), _u32(2, priority))
-    return Message(Kind.NEW_CHAIN, CREATE, _text(1, table) + _text(3, chain) + where + _u32(5, 1) + _text(7, "filter"))
+    hook_attribute = _nested(4, _u32(1, hook), _u32(2, priority))
+    return Message(MessageType.NEW_CHAIN, CREATE, _text(1, table) + _text(3, chain) + hook_attribute + _u32(5, 1) + _text(7, "filter"))
 
 
 def delete_chain(table: str, chain: str) -> Message:
     """Delete a chain, which must have no rules."""
-    return Message(Kind.DELETE_CHAIN, 0, _text(1, table) + _text(3, chain))
+    return Message(MessageType.DELETE_CHAIN, 0, _text(1, table) + _text(3, chain))
 
 
 def flush_chain(table: str, chain: str) -> Message:
     """Remove all rules of a chain."""
-    return Message(Kind.DELETE_RULE, 0, _text(1, table) + _text(2, chain))
+    return Message(MessageType.DELETE_RULE, 0, _text(1, table) + _text(2, chain))
 
 
 def new_port_set(table: str, name: str) -> Message:
@@ -152,34 +152,34 @@ def new_port_set(table: str, name: str) -> Message:
     timeouts = 0x10
     port_type = 13
     port_size = 2
-    shape = _u32(3, timeouts) + _u32(4, port_type) + _u32(5, port_size) + _u32(10, 1)
-    return Message(Kind.NEW_SET, CREATE, _text(1, table) + _text(2, name) + shape)
+    set_attributes = _u32(3, timeouts) + _u32(4, port_type) + _u32(5, port_size) + _u32(10, 1)
+    return Message(MessageType.NEW_SET, CREATE, _text(1, table) + _text(2, name) + set_attributes)
 
 
 def delete_set(table: str, name: str) -> Message:
     """Remove a set; no rule may refer to it."""
-    return Message(Kind.DELETE_SET, 0, _text(1, table) + _text(2, name))
+    return Message(MessageType.DELETE_SET, 0, _text(1, table) + _text(2, name))
 
 
 def flush_set(table: str, name: str) -> Message:
     """Remove all elements of a set."""
-    return Message(Kind.DELETE_ELEMENT, 0, _text(1, table) + _text(2, name))
+    return Message(MessageType.DELETE_ELEMENT, 0, _text(1, table) + _text(2, name))
 
 
-def add_port(table: str, name: str, port: int, left_ms: int | None) -> Message:
+def add_port(table: str, name: str, port: int, remaining_ms: int | None) -> Message:
     """Add an element, which must not exist yet. It expires after `remaining_ms`, or never if that is None."""
-    timeout = b"" if left_ms is None else _attribute(4, struct.pack(">Q", left_ms))
-    return Message(Kind.NEW_ELEMENT, CREATE | EXCLUSIVE, _element(table, name, port, timeout))
+    timeout = b"" if remaining_ms is None else _attribute(4, struct.pack(">Q", remaining_ms))
+    return Message(MessageType.NEW_ELEMENT, CREATE | EXCLUSIVE, _element(table, name, port, timeout))
 
 
 def delete_port(table: str, name: str, port: int) -> Message:
     """Delete an element, which must exist and must not have expired."""
-    return Message(Kind.DELETE_ELEMENT, 0, _element(table, name, port, b""))
+    return Message(MessageType.DELETE_ELEMENT, 0, _element(table, name, port, b""))
 
 
-def _element(table: str, name: str, port: int, more: bytes) -> bytes:
+def _element(table: str, name: str, port: int, extra_attributes: bytes) -> bytes:
     key = _nested(1, _attribute(1, struct.pack(">H", port)))
-    return _text(1, table) + _text(2, name) + _nested(3, _nested(1, key, more))
+    return _text(1, table) + _text(2, name) + _nested(3, _nested(1, key, extra_attributes))
 
 
 # ------------------------------------------------------------------ rules
@@ -187,7 +187,7 @@ def _element(table: str, name: str, port: int, more: bytes) -> bytes:
 
 def new_rule(table: str, chain: str, *expressions: bytes) -> Message:
     """Add a rule at the end of a chain."""
-    return Message(Kind.NEW_RULE, CREATE | APPEND, _text(1, table) + _text(2, chain) + _nested(4, *expressions))
+    return Message(MessageType.NEW_RULE, CREATE | APPEND, _text(1, table) + _text(2, chain) + _nested(4, *expressions))
 
 
 def _expression(name: str, *parts: bytes) -> bytes:
@@ -221,14 +221,18 @@ def loopback(hook: Hook) -> bytes:
     return _meta(6 if hook is Hook.INPUT else 7) + _compare(b"lo".ljust(16, b"\0"))
 
 
-def between(peer: Address, but_not: Iterable[Address], hook: Hook) -> bytes:
+def peer_traffic(peer: Address, excluded_addresses: Iterable[Address], hook: Hook) -> bytes:
     """Match packets from `peer` (input) or to it (output) whose local address is not in `excluded_addresses`."""
     size = len(peer.packed)
     source, destination = (12, 16) if size == 4 else (8, 24)
-    theirs, ours = (source, destination) if hook is Hook.INPUT else (destination, source)
-    is_family = _meta(15) + _compare(bytes([socket.AF_INET if size == 4 else socket.AF_INET6]))
-    excluded = (_payload(1, ours, size) + _compare(own.packed, equal=False) for own in but_not if own.version == peer.version)
-    return is_family + _payload(1, theirs, size) + _compare(peer.packed) + b"".join(excluded)
+    peer_offset, local_offset = (source, destination) if hook is Hook.INPUT else (destination, source)
+    family_match = _meta(15) + _compare(bytes([socket.AF_INET if size == 4 else socket.AF_INET6]))
+    excluded = (
+        _payload(1, local_offset, size) + _compare(address.packed, equal=False)
+        for address in excluded_addresses
+        if address.version == peer.version
+    )
+    return family_match + _payload(1, peer_offset, size) + _compare(peer.packed) + b"".join(excluded)
 
 
 def tcp_reset() -> bytes:
@@ -266,113 +270,113 @@ class Netfilter:
     """
 
     def __init__(self) -> None:
-        self._link: socket.socket | None = None
+        self._socket: socket.socket | None = None
         self._sequence = 0
 
-    def change(self, messages: Sequence[Message]) -> None:
+    def apply_batch(self, messages: Sequence[Message]) -> None:
         """Apply the messages atomically. Raises NetfilterError."""
-        first = self._sequence + 1
-        parts = [_packed(BATCH_BEGIN, 0, first, b"", SUBSYSTEM)]
-        parts += [_packed(SUBSYSTEM << 8 | m.kind, m.flags | ACK, first + n, m.body, 0) for n, m in enumerate(messages, 1)]
-        self._sequence = first + len(messages) + 1
-        parts.append(_packed(BATCH_END, 0, self._sequence, b"", SUBSYSTEM))
-        done: set[int] = set()
-        for kind, sequence, data in self._exchange(b"".join(parts), first):
+        first_sequence = self._sequence + 1
+        parts = [_pack_message(BATCH_BEGIN, 0, first_sequence, b"", SUBSYSTEM)]
+        parts += [_pack_message(SUBSYSTEM << 8 | m.kind, m.flags | ACK, first_sequence + n, m.body, 0) for n, m in enumerate(messages, 1)]
+        self._sequence = first_sequence + len(messages) + 1
+        parts.append(_pack_message(BATCH_END, 0, self._sequence, b"", SUBSYSTEM))
+        acknowledged: set[int] = set()
+        for kind, sequence, data in self._exchange(b"".join(parts), first_sequence):
             if kind == ERROR:
-                _raise_for(data)
-                done.add(sequence)
-        if not done.issuperset(range(first + 1, self._sequence)):
+                _raise_on_error(data)
+                acknowledged.add(sequence)
+        if not acknowledged.issuperset(range(first_sequence + 1, self._sequence)):
             raise NetfilterError(errno.EIO, "the kernel acknowledged only a part of the batch")
 
     def find_element(self, table: str, name: str, port: int) -> Element | None:
         """Return the element, or None if it is missing or has expired. Raises NetfilterError if the query fails."""
-        answer = self._ask(Message(Kind.GET_ELEMENT, 0, _element(table, name, port, b"")))
-        if answer is None:
+        reply = self._query(Message(MessageType.GET_ELEMENT, 0, _element(table, name, port, b"")))
+        if reply is None:
             return None
-        listed = dict(_attributes(answer)).get(3, b"")
-        fields = dict(_attributes(dict(_attributes(listed)).get(1, b"")))
-        left = fields.get(5)
-        return Element(None if left is None else int.from_bytes(left, "big"))
+        elements = dict(_attributes(reply)).get(3, b"")
+        fields = dict(_attributes(dict(_attributes(elements)).get(1, b"")))
+        expiration = fields.get(5)
+        return Element(None if expiration is None else int.from_bytes(expiration, "big"))
 
     def count_in_table(self, table: str) -> int | None:
         """Return the number of chains, sets and other objects in the table, or None if it does not exist. Raises NetfilterError."""
-        answer = self._ask(Message(Kind.GET_TABLE, 0, _text(1, table)))
-        return None if answer is None else int.from_bytes(dict(_attributes(answer)).get(3, b""), "big")
+        reply = self._query(Message(MessageType.GET_TABLE, 0, _text(1, table)))
+        return None if reply is None else int.from_bytes(dict(_attributes(reply)).get(3, b""), "big")
 
     def count_rules(self, table: str, chain: str) -> int | None:
         """Return the number of rules in the chain, or None if it does not exist. Raises NetfilterError."""
-        answer = self._ask(Message(Kind.GET_CHAIN, 0, _text(1, table) + _text(3, chain)))
-        return None if answer is None else int.from_bytes(dict(_attributes(answer)).get(6, b""), "big")
+        reply = self._query(Message(MessageType.GET_CHAIN, 0, _text(1, table) + _text(3, chain)))
+        return None if reply is None else int.from_bytes(dict(_attributes(reply)).get(6, b""), "big")
 
     def close(self) -> None:
         """Close the socket. The changes to the packet filter remain."""
-        link = self._link
-        self._link = None
-        if link is not None:
-            link.close()
+        sock = self._socket
+        self._socket = None
+        if sock is not None:
+            sock.close()
 
-    def _ask(self, message: Message) -> bytes | None:
+    def _query(self, message: Message) -> bytes | None:
         self._sequence += 1
-        request = _packed(SUBSYSTEM << 8 | message.kind, message.flags, self._sequence, message.body, 0)
+        request = _pack_message(SUBSYSTEM << 8 | message.kind, message.flags, self._sequence, message.body, 0)
         for kind, _, data in self._exchange(request, self._sequence):
             if kind != ERROR:
                 return data[4:]
             if -struct.unpack_from("=i", data)[0] == errno.ENOENT:
                 return None
-            _raise_for(data)
+            _raise_on_error(data)
         raise NetfilterError(errno.EIO, "the kernel did not reply")
 
-    def _exchange(self, request: bytes, first: int) -> list[tuple[int, int, bytes]]:
+    def _exchange(self, request: bytes, first_sequence: int) -> list[tuple[int, int, bytes]]:
         """Send a request and return the type, sequence number and payload of each reply.
 
         Replies before `first_sequence` belong to abandoned requests and are dropped.
         """
-        if self._link is None:
-            self._link = _open()
+        if self._socket is None:
+            self._socket = _open()
         try:
-            self._link.sendto(request, (0, 0))
-            return [answer for data in _datagrams(self._link) for answer in _split(data) if answer[1] >= first]
+            self._socket.sendto(request, (0, 0))
+            return [reply for data in _datagrams(self._socket) for reply in _split_messages(data) if reply[1] >= first_sequence]
         except OSError:
             self.close()
             raise
 
 
 def _open() -> socket.socket:
-    link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, NETLINK_NETFILTER)
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, NETLINK_NETFILTER)
     try:
-        link.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
-        link.setblocking(False)  # noqa: FBT003 - the standard library's signature
-        link.bind((0, 0))
+        sock.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
+        sock.setblocking(False)  # noqa: FBT003 - the standard library's signature
+        sock.bind((0, 0))
     except OSError:
-        link.close()
+        sock.close()
         raise
-    return link
+    return sock
 
 
-def _datagrams(link: socket.socket) -> Iterator[bytes]:
-    for _ in range(MOST_ANSWERS):
+def _datagrams(sock: socket.socket) -> Iterator[bytes]:
+    for _ in range(MAX_REPLIES):
         try:
-            yield link.recv(LARGEST_ANSWER)
+            yield sock.recv(MAX_REPLY_BYTES)
         except BlockingIOError:
             return
 
 
-def _packed(kind: int, flags: int, sequence: int, body: bytes, resource: int) -> bytes:
+def _pack_message(kind: int, flags: int, sequence: int, body: bytes, resource: int) -> bytes:
     family = FAMILY_INET if kind not in (BATCH_BEGIN, BATCH_END) else 0
     return struct.pack("=IHHII", 20 + len(body), kind, REQUEST | flags, sequence, 0) + struct.pack(">BBH", family, 0, resource) + body
 
 
-def _raise_for(data: bytes) -> None:
+def _raise_on_error(data: bytes) -> None:
     code = -struct.unpack_from("=i", data)[0]
     if code:
         raise NetfilterError(code, os.strerror(code))
 
 
-def _split(data: bytes) -> Iterator[tuple[int, int, bytes]]:
-    at = 0
-    while at + 16 <= len(data):
-        size, kind, _, sequence, _ = struct.unpack_from("=IHHII", data, at)
+def _split_messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
+    offset = 0
+    while offset + 16 <= len(data):
+        size, kind, _, sequence, _ = struct.unpack_from("=IHHII", data, offset)
         if size < 16:
             return
-        yield kind, sequence, data[at + 16 : at + size]
-        at += size + -size % 4
+        yield kind, sequence, data[offset + 16 : offset + size]
+        offset += size + -size % 4

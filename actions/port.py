@@ -25,7 +25,7 @@ from actions.netfilter import Address, Hook, Message, Netfilter
 
 PRIORITY = -10
 """Runs before the host's own filter chains, which have priority 0. They cannot reopen a port that is closed here."""
-SHORTEST_MS = 20
+MIN_LEASE_MS = 20
 """The shortest lease. Some kernels treat a timeout below one tick (at most 10 ms) as no timeout."""
 
 
@@ -37,7 +37,7 @@ class PortFilterState(StrEnum):
     CLOSED = "closed"
     LEASED = "leased"
     """Open until the lease expires."""
-    STANDING = "standing"
+    PERMANENT = "standing"
     """Open permanently."""
 
 
@@ -46,12 +46,12 @@ class PortFilter:
     """The port filter as the kernel has it. `remaining_ms` is the remaining time of a lease, otherwise None."""
 
     state: PortFilterState
-    left_ms: int | None = None
+    remaining_ms: int | None = None
 
     @property
     def is_open(self) -> bool:
         """Whether the filter is installed and lets clients through."""
-        return self.state in (PortFilterState.LEASED, PortFilterState.STANDING)
+        return self.state in (PortFilterState.LEASED, PortFilterState.PERMANENT)
 
 
 class PortExpired(ActionError):
@@ -68,22 +68,26 @@ class Port:
         self._filter = Netfilter()
         self._set = f"open_{node}"
         self._chains = {Hook.INPUT: f"in_{node}", Hook.OUTPUT: f"out_{node}"}
-        self._rules = {hook: self._rules_of(hook, peers, client_addresses) for hook in Hook}
-        frame = [netfilter.new_table(self.table), netfilter.new_port_set(self.table, self._set)]
+        self._rules = {hook: self._build_rules(hook, peers, client_addresses) for hook in Hook}
+        messages = [netfilter.new_table(self.table), netfilter.new_port_set(self.table, self._set)]
         for hook, chain in self._chains.items():
-            frame += [netfilter.new_chain(self.table, chain, hook, PRIORITY), netfilter.flush_chain(self.table, chain), *self._rules[hook]]
-        self._install = tuple(frame)
+            messages += [
+                netfilter.new_chain(self.table, chain, hook, PRIORITY),
+                netfilter.flush_chain(self.table, chain),
+                *self._rules[hook],
+            ]
+        self._install_messages = tuple(messages)
 
-    def _rules_of(self, hook: Hook, peers: tuple[Address, ...], client_addresses: tuple[Address, ...]) -> tuple[Message, ...]:
+    def _build_rules(self, hook: Hook, peers: tuple[Address, ...], client_addresses: tuple[Address, ...]) -> tuple[Message, ...]:
         """Return the rules in order: accept all while the port is open, accept the traffic that is never blocked, and block the rest."""
-        ours = netfilter.tcp_port(self.port, hook)
-        passing = [netfilter.port_in_set(self._set, hook), netfilter.loopback(hook)]
-        passing += [netfilter.between(peer, client_addresses, hook) for peer in peers]
+        port_match = netfilter.tcp_port(self.port, hook)
+        accept_conditions = [netfilter.port_in_set(self._set, hook), netfilter.loopback(hook)]
+        accept_conditions += [netfilter.peer_traffic(peer, client_addresses, hook) for peer in peers]
         if hook is Hook.OUTPUT:
-            passing.append(netfilter.tcp_reset())
-        shut = netfilter.reject_with_reset() if hook is Hook.INPUT else netfilter.drop()
-        expressions = [*(ours + condition + netfilter.accept() for condition in passing), ours + shut]
-        return tuple(netfilter.new_rule(self.table, self._chains[hook], e) for e in expressions)
+            accept_conditions.append(netfilter.tcp_reset())
+        block_verdict = netfilter.reject_with_reset() if hook is Hook.INPUT else netfilter.drop()
+        expressions = [*(port_match + condition + netfilter.accept() for condition in accept_conditions), port_match + block_verdict]
+        return tuple(netfilter.new_rule(self.table, self._chains[hook], expression) for expression in expressions)
 
     # ------------------------------------------------------------------ reading
 
@@ -94,77 +98,85 @@ class Port:
                 return PortFilter(PortFilterState.MISSING)
             element = self._filter.find_element(self.table, self._set, self.port)
         except OSError as error:
-            raise _refused(error) from error
+            raise _filter_error(error) from error
         if element is None:
             return PortFilter(PortFilterState.CLOSED)
-        return PortFilter(PortFilterState.STANDING) if element.left_ms is None else PortFilter(PortFilterState.LEASED, element.left_ms)
+        return (
+            PortFilter(PortFilterState.PERMANENT)
+            if element.remaining_ms is None
+            else PortFilter(PortFilterState.LEASED, element.remaining_ms)
+        )
 
     # ------------------------------------------------------------------ changes, each in one atomic batch
 
     def close(self) -> None:
         """Block clients immediately. Established connections end with their next packet."""
-        self._change(*self._install, self._empty())
+        self._apply_batch(*self._install_messages, self._flush_message())
 
-    def open_for(self, left_ms: int) -> None:
+    def open_for(self, remaining_ms: int) -> None:
         """Open the port for `remaining_ms`, atomically replacing any previous lease. Raises ActionTooLate if that time is too short."""
-        _refuse_too_short(left_ms)
-        self._change(*self._install, self._empty(), self._add(left_ms))
+        _refuse_too_short(remaining_ms)
+        self._apply_batch(*self._install_messages, self._flush_message(), self._add_message(remaining_ms))
 
-    def open_standing(self) -> None:
+    def open_permanently(self) -> None:
         """Open the port without a timeout. This is for a service that accepts no writes."""
-        self._change(*self._install, self._empty(), self._add(None))
+        self._apply_batch(*self._install_messages, self._flush_message(), self._add_message(None))
 
-    def renew(self, left_ms: int) -> None:
+    def renew(self, remaining_ms: int) -> None:
         """Make the open port close in `remaining_ms` from now.
 
         Raises PortExpired if it is no longer open, and ActionTooLate if the time is too short. Nothing is changed in either case.
         """
-        _refuse_too_short(left_ms)
+        _refuse_too_short(remaining_ms)
         try:
-            self._filter.change((netfilter.delete_port(self.table, self._set, self.port), self._add(left_ms)))
+            self._filter.apply_batch((netfilter.delete_port(self.table, self._set, self.port), self._add_message(remaining_ms)))
         except OSError as error:
             if error.errno == errno.ENOENT:
                 raise PortExpired(f"cannot renew the kernel lease of port {self.port}: it has expired") from None
-            raise _refused(error) from error
+            raise _filter_error(error) from error
 
-    def undo(self) -> None:
+    def uninstall(self) -> None:
         """Remove this node's chains and set, and the group's table if it is then empty."""
-        ours = [
-            *(step(self.table, chain) for chain in self._chains.values() for step in (netfilter.flush_chain, netfilter.delete_chain)),
+        deletions = [
+            *(
+                make_message(self.table, chain)
+                for chain in self._chains.values()
+                for make_message in (netfilter.flush_chain, netfilter.delete_chain)
+            ),
             netfilter.delete_set(self.table, self._set),
         ]
         try:
             if self._filter.count_rules(self.table, self._chains[Hook.INPUT]) is not None:
-                self._filter.change(ours)
+                self._filter.apply_batch(deletions)
             if self._filter.count_in_table(self.table) == 0:
-                self._filter.change((netfilter.delete_table(self.table),))
+                self._filter.apply_batch((netfilter.delete_table(self.table),))
         except OSError as error:
             if error.errno != errno.ENOENT:
-                raise _refused(error) from error
+                raise _filter_error(error) from error
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         """Close the netlink socket. The filter stays as it is."""
         self._filter.close()
 
-    def _empty(self) -> Message:
+    def _flush_message(self) -> Message:
         return netfilter.flush_set(self.table, self._set)
 
-    def _add(self, left_ms: int | None) -> Message:
-        return netfilter.add_port(self.table, self._set, self.port, left_ms)
+    def _add_message(self, remaining_ms: int | None) -> Message:
+        return netfilter.add_port(self.table, self._set, self.port, remaining_ms)
 
-    def _change(self, *messages: Message) -> None:
+    def _apply_batch(self, *messages: Message) -> None:
         try:
-            self._filter.change(messages)
+            self._filter.apply_batch(messages)
         except OSError as error:
-            raise _refused(error) from error
+            raise _filter_error(error) from error
 
 
-def _refuse_too_short(left_ms: int) -> None:
-    if left_ms < SHORTEST_MS:
-        raise ActionTooLate(f"too little of the lease is left ({left_ms} ms) to open the port")
+def _refuse_too_short(remaining_ms: int) -> None:
+    if remaining_ms < MIN_LEASE_MS:
+        raise ActionTooLate(f"too little of the lease is left ({remaining_ms} ms) to open the port")
 
 
-def _refused(error: OSError) -> ActionError:
+def _filter_error(error: OSError) -> ActionError:
     """Convert a packet filter error to an ActionError with a message for the operator."""
     if error.errno in (errno.EPERM, errno.EACCES):
         return ActionError("no permission to change the packet filter (CAP_NET_ADMIN is required)")

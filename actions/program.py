@@ -29,7 +29,7 @@ class Supervisor(Protocol):
 SUPERVISOR: ContextVar[Supervisor | None] = ContextVar("supervisor", default=None)
 
 
-class Rights(TypedDict, total=False):
+class Credentials(TypedDict, total=False):
     """The user and groups to run as. Empty means those of this process."""
 
     user: int
@@ -37,7 +37,7 @@ class Rights(TypedDict, total=False):
     extra_groups: list[int]
 
 
-def rights_of_user(os_user: str, *, with_groups: bool) -> Rights:
+def credentials_of_user(os_user: str, *, with_groups: bool) -> Credentials:
     """Return the user and group IDs of `os_user`. Raises KeyError if the user does not exist.
 
     `with_groups` adds the user's supplementary groups.
@@ -53,27 +53,27 @@ class Tail:
     `on_output` is called whenever there is more output.
     """
 
-    def __init__(self, most: int, heard: Callable[[], None] = lambda: None) -> None:
-        self.most = most
-        self.heard = heard
+    def __init__(self, limit_bytes: int, on_output: Callable[[], None] = lambda: None) -> None:
+        self.limit_bytes = limit_bytes
+        self.on_output = on_output
         self.content = bytearray()
 
     @property
     def text(self) -> str:
         return self.content.decode("utf-8", "replace").replace("\r", "\n")
 
-    def take(self, handle: int) -> bool:
+    def read_from(self, fd: int) -> bool:
         """Append what the pipe holds now, without blocking. Return False if there was nothing to read."""
         try:
-            chunk = os.read(handle, self.most)
+            chunk = os.read(fd, self.limit_bytes)
         except BlockingIOError:
             return False
         if not chunk:
-            asyncio.get_running_loop().remove_reader(handle)
+            asyncio.get_running_loop().remove_reader(fd)
             return False
-        self.heard()
+        self.on_output()
         self.content += chunk
-        del self.content[: -self.most]
+        del self.content[: -self.limit_bytes]
         return True
 
 
@@ -81,11 +81,11 @@ async def run_to_end(
     command: tuple[str, ...],
     environment: Mapping[str, str],
     timeout_s: float,
-    said: Tail,
+    output: Tail,
     *,
     umask: int = -1,
     stdin: int = asyncio.subprocess.DEVNULL,
-    **rights: Unpack[Rights],
+    **credentials: Unpack[Credentials],
 ) -> int:
     """Run a program and return its exit code, which is negative if a signal killed it.
 
@@ -93,27 +93,27 @@ async def run_to_end(
     """
     if (supervisor := SUPERVISOR.get()) is not None:
         await supervisor.before_start()
-    reading, writing = os.pipe()
+    read_fd, write_fd = os.pipe()
     try:
         process = await asyncio.create_subprocess_exec(
             *command,
             stdin=stdin,
-            stdout=writing,
-            stderr=writing,
+            stdout=write_fd,
+            stderr=write_fd,
             start_new_session=True,
             cwd="/",
             env=dict(environment),
             umask=umask,
-            **rights,
+            **credentials,
         )
     except OSError:
-        os.close(reading)
+        os.close(read_fd)
         raise
     finally:
-        os.close(writing)
-    os.set_blocking(reading, False)
+        os.close(write_fd)
+    os.set_blocking(read_fd, False)
     loop = asyncio.get_running_loop()
-    loop.add_reader(reading, said.take, reading)
+    loop.add_reader(read_fd, output.read_from, read_fd)
     try:
         async with asyncio.timeout(timeout_s):
             if supervisor is not None:
@@ -121,10 +121,10 @@ async def run_to_end(
             return await process.wait()
     finally:
         await _kill_group(process)
-        loop.remove_reader(reading)
-        while said.take(reading):  # drain without blocking: a process that it left running may hold the pipe open
+        loop.remove_reader(read_fd)
+        while output.read_from(read_fd):  # drain without blocking: a process that it left running may hold the pipe open
             pass
-        os.close(reading)
+        os.close(read_fd)
 
 
 async def _kill_group(process: asyncio.subprocess.Process) -> None:

@@ -12,22 +12,22 @@ import subprocess
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout
-from actions.command import kept_environment, run_well
-from actions.program import Rights, rights_of_user
+from actions.command import inherited_environment, run_checked
+from actions.program import Credentials, credentials_of_user
 
 
-def rights_of(os_user: str | None) -> Rights:
+def privileges_for(os_user: str | None) -> Credentials:
     """Return the arguments for running a program as `os_user`, or as this process if None. Raises ActionError for an unknown user."""
     if os_user is None:
         return {}
     try:
-        rights = rights_of_user(os_user, with_groups=True)
+        privileges = credentials_of_user(os_user, with_groups=True)
     except KeyError:
         raise ActionError(f"system user {os_user} does not exist") from None
-    return {} if rights["user"] == os.geteuid() else rights
+    return {} if privileges["user"] == os.geteuid() else privileges
 
 
-def begin(program: tuple[str, ...], folder: Path, log_file: Path, rights: Rights) -> subprocess.Popen[bytes]:
+def start_program(program: tuple[str, ...], directory: Path, log_file: Path, privileges: Credentials) -> subprocess.Popen[bytes]:
     """Start a program and leave it running. The caller must reap it. Raises ActionError if it cannot be started."""
     try:
         with log_file.open("ab") as log:
@@ -37,20 +37,20 @@ def begin(program: tuple[str, ...], folder: Path, log_file: Path, rights: Rights
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
-                cwd=folder,
-                env=kept_environment(),
-                **rights,
+                cwd=directory,
+                env=inherited_environment(),
+                **privileges,
             )
     except OSError as error:
         raise ActionError(f"cannot run {program[0]}: {error.strerror} ({error.filename})") from None
 
 
-async def tell(command: tuple[str, ...], timeout_s: float, rights: Rights) -> None:
+async def run_service_command(command: tuple[str, ...], timeout_s: float, privileges: Credentials) -> None:
     """Run a start or stop command to completion. Raises ActionError with its last line of output if it fails."""
-    await run_well(command[0], command, kept_environment(), timeout_s, **rights)
+    await run_checked(command[0], command, inherited_environment(), timeout_s, **privileges)
 
 
-async def until_open(host: str, port: int, timeout_s: float) -> None:
+async def wait_for_port(host: str, port: int, timeout_s: float) -> None:
     """Wait until the port accepts connections. Raises ActionTimeout."""
     try:
         async with asyncio.timeout(timeout_s):

@@ -8,8 +8,8 @@ import shutil
 import stat
 from pathlib import Path
 
-from actions.ownership import created, give_as
-from agent.toolkit.files import sync_folder
+from actions.ownership import create_file, set_owner_like
+from agent.toolkit.files import sync_directory
 
 CHUNK_BYTES = 8 << 20
 
@@ -26,9 +26,9 @@ def move(source: Path, target: Path) -> None:
             delete(partial)
             _copy(source, partial)
             partial.rename(target)
-        sync_folder(target.parent)
+        sync_directory(target.parent)
     delete(source)
-    sync_folder(source.parent)
+    sync_directory(source.parent)
 
 
 def delete(path: Path) -> None:
@@ -39,18 +39,18 @@ def delete(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def is_same_file_system(one: Path, other: Path) -> bool:
-    return one.stat().st_dev == other.stat().st_dev
+def is_same_file_system(first: Path, second: Path) -> bool:
+    return first.stat().st_dev == second.stat().st_dev
 
 
-def make_directory(path: Path, like: os.stat_result) -> None:
+def make_directory(path: Path, owner_stat: os.stat_result) -> None:
     """Create a directory that only the owner in `owner_stat` can use, unless it exists."""
     path.mkdir(mode=0o700, exist_ok=True)
-    handle = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
-        give_as(handle, like)
+        set_owner_like(fd, owner_stat)
     finally:
-        os.close(handle)
+        os.close(fd)
 
 
 def _copy(source: Path, target: Path) -> None:
@@ -62,9 +62,9 @@ def _copy(source: Path, target: Path) -> None:
         make_directory(target, status)
         for entry in source.iterdir():
             _copy(entry, target / entry.name)
-        sync_folder(target)
+        sync_directory(target)
     elif stat.S_ISREG(status.st_mode):
-        with os.fdopen(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb") as old, created(target, status) as new:
+        with os.fdopen(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb") as old, create_file(target, status) as new:
             shutil.copyfileobj(old, new, CHUNK_BYTES)
             new.flush()
             os.fsync(new.fileno())

@@ -26,31 +26,31 @@ import structlog
 
 import agent
 from agent.configuration.engine_section import seen_from
-from agent.configuration.group_spec import consul_sites, group_spec_of, is_in_a_group, node_named
+from agent.configuration.group_spec import consul_sites, group_spec_of, is_in_a_group, local_node_name
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
-from agent.configuration.this_host import refuse_strange_users
+from agent.configuration.this_host import require_os_users
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.host_identity import whereabouts
+from agent.coordination.host_identity import describe_host
 from agent.coordination.measured import MeasuredCoordinator
 from agent.coordination.peers.keys import PeerKeyFile
 from agent.coordination.two_sites import ActiveSiteCoordinator
 from agent.decision.command import Resource
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer, GroupSpec
-from agent.engines.parts import follow_sentinel
-from agent.group.commands.lease import farewell
+from agent.engines.parts import build_sentinel_loop
+from agent.group.commands.lease import shutdown_warning
 from agent.group.crash_points import CrashPoint
 from agent.group.disk.decision_record import RecordRing
 from agent.group.disk.decision_recorder import Recorder
 from agent.group.disk.journal import Journal, JournalEntry, JournalOutcome
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateFolder, Writer
-from agent.group.failsafe_voter import FailsafeVoter, recall
-from agent.group.fences.kernel_lease import kernel_lease_of, take_away
-from agent.group.fences.own_watchdog import device_of, may_start_watchdog, needs_watchdog
+from agent.group.disk.state_folder import StateDirectory, Writer
+from agent.group.failsafe_voter import FailsafeVoter, restore_saved_state
+from agent.group.fences.kernel_lease import build_kernel_lease, remove_stale_rules
+from agent.group.fences.own_watchdog import may_start_watchdog, needs_watchdog, watchdog_device
 from agent.group.fences.watchdog_client import WatchdogClient
-from agent.group.loop import GroupLoop, Reports
+from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
 from agent.parts import Parts
@@ -62,13 +62,13 @@ from agent.routing.vips import Vips
 from agent.routing.vips_of_groups import build_vips
 from agent.shutdown import Scope, shut_down
 from agent.toolkit import sd_notify
-from agent.toolkit.capabilities import keep_to_ourselves
+from agent.toolkit.capabilities import clear_ambient
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
 from agent.toolkit.machine import boot_id, machine_id
-from agent.toolkit.memory import give_back
+from agent.toolkit.memory import release_free_memory
 from agent.wiring import build_remote_fencer, hooks_of, open_coordinator, peers_of, tokens_of
 from checks.loading import is_plugin
 
@@ -78,26 +78,26 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger()
 
-THREADS_YIELD_S = 0.0002
+THREAD_SWITCH_INTERVAL_S = 0.0002
 """The thread switch interval: how long a busy thread may keep the event loop waiting for the GIL.
 
 The event loop needs the GIL again after each system call. With Python's default of 5 ms, a lease renewal that takes a dozen sends and
 receives would last seconds during a reload with hundreds of clients connected.
 """
-STOP_COMMANDS_S = 2.0
+COMMAND_STOP_TIMEOUT_S = 2.0
 """How long a stopping agent waits for its running command."""
-CLOSE_SESSIONS_S = 0.3
-CONNECTS = 2
+SESSION_CLOSE_TIMEOUT_S = 0.3
+WATCHDOG_CONNECT_ATTEMPTS = 2
 """How often to try to connect to the watchdog at startup.
 
 The watchdog has the lease deadline of the previous agent process. Without it, a healthy primary appears to be running without a lease.
 """
 WATCHDOG_RETRY_S = 0.2
-SUPERVISION_S = 0.5
-FIRST_RENEWAL_S = 1.0
+SUPERVISION_INTERVAL_S = 0.5
+FIRST_RENEWAL_TIMEOUT_S = 1.0
 """How long the rest of the agent waits for the first renewal, which never comes if the coordinator and the peers are unreachable."""
 FIRST_RENEWAL_POLL_S = 0.01
-BEGIN_ANEW = 75
+RESTART_REQUIRED = 75
 """Returned by `App.run` if a reload needs a restart. It never becomes the exit code."""
 
 
@@ -106,11 +106,11 @@ def run_agent(configuration_path: Path, node: str | None, on_started: Callable[[
 
     `on_started` is called once everything is loaded and running.
     """
-    keep_to_ourselves()
-    sys.setswitchinterval(THREADS_YIELD_S)
+    clear_ambient()
+    sys.setswitchinterval(THREAD_SWITCH_INTERVAL_S)
     configure_logging()
     code = asyncio.run(App(configuration_path, node).run(on_started))
-    if code == BEGIN_ANEW:
+    if code == RESTART_REQUIRED:
         signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another SIGHUP must not kill the new process before it installs its handler
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - re-executes the agent with the same arguments
     return code
@@ -122,23 +122,23 @@ class App:
     def __init__(self, configuration_path: Path, node: str | None, environment: Mapping[str, str] | None = None) -> None:
         self._path = configuration_path
         self._environment = dict(os.environ) if environment is None else dict(environment)
-        self._given_node = node
+        self._node_option = node
         self._stopping = asyncio.Event()
-        self._reload_wanted = asyncio.Event()
-        self._begins_anew = False
+        self._reload_requested = asyncio.Event()
+        self._must_restart = False
         self._shutdown: Scope | None = None
         self._services: Services | None = None
 
     async def run(self, on_started: Callable[[], None]) -> int:
         """Start the agent, run until it is asked to stop, and return the exit code or `RESTART_REQUIRED`."""
         loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, self._stop_for_good)
+        for signum in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(signum, self._request_stop)
         for scope in Scope:
-            loop.add_signal_handler(scope.value, self._stop_for_good, scope)
-        loop.add_signal_handler(signal.SIGHUP, self._reload_wanted.set)
+            loop.add_signal_handler(scope.value, self._request_stop, scope)
+        loop.add_signal_handler(signal.SIGHUP, self._reload_requested.set)
         configuration = load(self._path, self._environment, skip_plugins=True)
-        node = node_named(configuration, self._given_node, self._environment, socket.gethostname())
+        node = local_node_name(configuration, self._node_option, self._environment, socket.gethostname())
         if not is_in_a_group(configuration, node) and any(is_plugin(entry.type) for entry in configuration.checks.values()):
             configuration = load(self._path, self._environment)
         parts = await self._build(seen_from(configuration, node), node)
@@ -153,17 +153,17 @@ class App:
             await self._services.start()
             on_started()
             sd_notify.notify("READY=1")
-            give_back()
-            code = await self._stay(parts, self._services)
+            release_free_memory()
+            code = await self._run_until_stopped(parts, self._services)
             if self._shutdown is not None:
                 await shut_down(parts.groups, self._shutdown)
-            return code or (BEGIN_ANEW if self._begins_anew else 0)
+            return code or (RESTART_REQUIRED if self._must_restart else 0)
         finally:
             await self._stop(parts)
 
-    def _stop_for_good(self, shutdown: Scope | None = None) -> None:
+    def _request_stop(self, shutdown: Scope | None = None) -> None:
         self._shutdown = self._shutdown or shutdown
-        self._begins_anew = False
+        self._must_restart = False
         self._stopping.set()
 
     # ------------------------------------------------------------------ construction
@@ -171,15 +171,15 @@ class App:
     async def _build(self, configuration: Configuration, node: str) -> Parts:
         clock = SystemClock()
         incarnation = f"{boot_id()[:8]}-{clock.nonce()}"
-        refuse_strange_users(configuration, node)
+        require_os_users(configuration, node)
         tokens = tokens_of(configuration)
-        folder = StateFolder.open(configuration.state_dir / node, Writer(boot_id(), machine_id(), incarnation))
-        journal = Journal.open(folder.path, incarnation, clock)
+        state_dir = StateDirectory.open(configuration.state_dir / node, Writer(boot_id(), machine_id(), incarnation))
+        journal = Journal.open(state_dir.path, incarnation, clock)
         audit = EventLog(clock, log)
         metrics = Metrics()
 
         async def connect(site: str | None) -> Coordinator:
-            return MeasuredCoordinator(await open_coordinator(configuration, clock, site), clock, metrics.coordination_asked)
+            return MeasuredCoordinator(await open_coordinator(configuration, clock, site), clock, metrics.coordination_request_ended)
 
         coordinators = {site: await connect(site) for site in consul_sites(configuration)}
         coordinator = coordinators.get(configuration.nodes[node].site or "") or await connect(None)
@@ -188,28 +188,30 @@ class App:
             node=node,
             incarnation=incarnation,
             clock=clock,
-            folder=folder,
+            state_dir=state_dir,
             journal=journal,
-            records=RecordRing.open(folder.path),
+            decision_records=RecordRing.open(state_dir.path),
             coordinator=coordinator,
             coordinators=coordinators,
-            watchdog=WatchdogClient(folder.path, clock, device_of(configuration, node)) if needs_watchdog(configuration, node) else None,
+            watchdog=WatchdogClient(state_dir.path, clock, watchdog_device(configuration, node))
+            if needs_watchdog(configuration, node)
+            else None,
             audit=audit,
             metrics=metrics,
             tokens=tokens,
         )
         if configuration.api.peer_key_file is not None:
-            parts.keys = PeerKeyFile(configuration.api.peer_key_file, clock)
-            parts.peers = peers_of(configuration, node, parts.keys, clock)
+            parts.peer_keys = PeerKeyFile(configuration.api.peer_key_file, clock)
+            parts.peers = peers_of(configuration, node, parts.peer_keys, clock)
         for name, group in configuration.groups.items():
             spec = group_spec_of(configuration, name)
-            if node in spec.nodes and group.is_led_elsewhere:
+            if node in spec.nodes and group.has_external_failover:
                 parts.sentinel_groups[name] = self._build_sentinel_group(parts, spec)
             elif node in spec.nodes:
                 parts.groups[name] = self._build_group(parts, spec, incarnation)
-        host = await whereabouts(other.address for name, other in configuration.nodes.items() if name != node) if parts.groups else ""
+        host = await describe_host(other.address for name, other in configuration.nodes.items() if name != node) if parts.groups else ""
         for loop in parts.groups.values():
-            loop.tools.knowledge.host = host
+            loop.context.runtime_state.host = host
         return parts
 
     def _build_sentinel_group(self, parts: Parts, spec: GroupSpec) -> SentinelLoop:
@@ -218,11 +220,11 @@ class App:
         name = spec.name
         node = parts.node
         group = parts.configuration.groups[spec.name]
-        routes = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
-        remembered = PersistentGroupState(parts.folder, name)
-        loop = follow_sentinel(parts.configuration, name, node, parts.clock, parts.audit, remembered, hooks_of(group), routes)
+        vips = build_vips(name, group, node, spec.site_of(node)) if node in group.members else ()
+        persistent_state = PersistentGroupState(parts.state_dir, name)
+        loop = build_sentinel_loop(parts.configuration, name, node, parts.clock, parts.audit, persistent_state, hooks_of(group), vips)
         reporter = SentinelReporter(name, node, parts.clock, parts.audit, parts.metrics, parts.coordinator)
-        loop.judged = reporter.judged
+        loop.on_verdict = reporter.on_verdict
         loop.drill_note = reporter.drill_note = partial(parts.drill_note, name)
         return loop
 
@@ -230,52 +232,52 @@ class App:
         from agent.engines.parts import parts_of  # noqa: PLC0415 - an engine's client library only when there is a group
 
         engine = parts_of(parts.configuration, spec.name)
-        remembered = PersistentGroupState(parts.folder, spec.name)
-        highest = remembered.state.highest
-        knowledge = GroupRuntimeState(parts.node, incarnation, spec, highest)
-        knowledge.own_timelines = remembered.own_timelines
-        knowledge.took_writes = remembered.state.took_writes
-        recall(knowledge, remembered.state, parts.clock.now())
-        active_site = knowledge.group.active_site
+        persistent_state = PersistentGroupState(parts.state_dir, spec.name)
+        highest = persistent_state.state.highest
+        runtime_state = GroupRuntimeState(parts.node, incarnation, spec, highest)
+        runtime_state.own_timelines = persistent_state.own_timelines
+        runtime_state.took_writes = persistent_state.state.took_writes
+        restore_saved_state(runtime_state, persistent_state.state, parts.clock.now())
+        active_site = runtime_state.group.active_site
         coordinator = parts.coordinator if active_site is None else ActiveSiteCoordinator(parts.coordinators, active_site)
         is_member = parts.node in spec.members
         group = parts.configuration.groups[spec.name]
         kernel = None
-        absence = ""
+        kernel_unavailable_reason = ""
         if is_member:
-            on_cut = partial(parts.metrics.service_fenced, spec.name, FenceLayer.KERNEL)
-            kernel, absence = kernel_lease_of(parts.configuration, spec, parts.node, parts.clock, on_cut)
+            on_kernel_fence = partial(parts.metrics.service_fenced, spec.name, FenceLayer.KERNEL)
+            kernel, kernel_unavailable_reason = build_kernel_lease(parts.configuration, spec, parts.node, parts.clock, on_kernel_fence)
             if kernel is None:
-                take_away(parts.configuration, spec, parts.node)
-        tools = ExecutorContext(
+                remove_stale_rules(parts.configuration, spec, parts.node)
+        context = ExecutorContext(
             clock=parts.clock,
             coordinator=coordinator,
-            knowledge=knowledge,
-            remembered=remembered,
+            runtime_state=runtime_state,
+            persistent_state=persistent_state,
             journal=parts.journal,
             service=engine.service(parts.configuration, spec.name, parts.node) if is_member else None,
             watchdog=parts.watchdog if is_member and group.fence != () else None,
-            crash_point=CrashPoint(self._environment, parts.folder.path),
+            crash_point=CrashPoint(self._environment, parts.state_dir.path),
             kernel=kernel,
-            kernel_absence=absence,
+            kernel_unavailable_reason=kernel_unavailable_reason,
             hooks=hooks_of(group) if is_member else (),
             peers=parts.peers,
         )
-        parts.desks[spec.name] = FailsafeVoter(knowledge, remembered, parts.clock)
-        knowledge.told = remembered.state.told
-        reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, parts.folder.last_seen(spec.name))
+        parts.failsafe_voters[spec.name] = FailsafeVoter(runtime_state, persistent_state, parts.clock)
+        runtime_state.last_hook_run = persistent_state.state.told
+        reporter = GroupReporter(parts.audit, parts.metrics, parts.clock, coordinator, parts.state_dir.last_seen(spec.name))
         reporter.drill_note = partial(parts.drill_note, spec.name)
         parts.watches[spec.name] = reporter.watch
-        recorder = Recorder(parts.records, parts.clock)
+        recorder = Recorder(parts.decision_records, parts.clock)
         loop = GroupLoop(
-            tools,
+            context,
             engine.probe(parts.configuration, spec.name),
-            Reports(decided=(reporter.decided, recorder.decided), finished=(reporter.finished,)),
+            LoopCallbacks(on_decision=(reporter.on_decision, recorder.on_decision), on_finished=(reporter.on_finished,)),
         )
         if is_member and group.remote_fence is not None:
-            tools.remote_fence = build_remote_fencer(parts.configuration, group.remote_fence)
-        if is_member and (routes := build_vips(spec.name, group, parts.node, spec.site_of(parts.node))):
-            tools.vips = Vips(routes, parts.clock, loop.vips_changed)
+            context.remote_fence = build_remote_fencer(parts.configuration, group.remote_fence)
+        if is_member and (vips := build_vips(spec.name, group, parts.node, spec.site_of(parts.node))):
+            context.vips = Vips(vips, parts.clock, loop.on_vips_changed)
         return loop
 
     # ------------------------------------------------------------------ running
@@ -283,91 +285,95 @@ class App:
     async def _start_groups(self, parts: Parts) -> None:
         """Start the control loops, and wait until they have renewed the leases that this node held before the restart."""
         parts.audit.note(EventKind.AGENT_STARTED, None, None, f"quorate {agent.__version__} started on {parts.node}", pid=os.getpid())
-        cut_short = parts.journal.unfinished()
+        interrupted = parts.journal.unfinished()
         if parts.watchdog is not None:
-            parts.watchdog.on_death = lambda: self._watchdog_died(parts)
-            for _ in range(CONNECTS):
+            parts.watchdog.on_death = lambda: self._on_watchdog_death(parts)
+            for _ in range(WATCHDOG_CONNECT_ATTEMPTS):
                 with contextlib.suppress(WatchdogError):
                     await parts.watchdog.connect(spawn=may_start_watchdog(self._environment))
                     break
         # No group waits for another's service.
-        inherited = await asyncio.gather(*(self._start_group(loop) for loop in parts.groups.values()))
+        inherited_deadlines = await asyncio.gather(*(self._start_group(loop) for loop in parts.groups.values()))
         with contextlib.suppress(StorageError):  # if the disk is full, they are dropped at a later start
-            await self._drop(parts, cut_short)
+            await self._drop_interrupted(parts, interrupted)
         for sentinel in parts.sentinel_groups.values():
             await sentinel.start()
-        await asyncio.gather(*map(self._await_first_renewal, parts.groups.values(), inherited))
+        await asyncio.gather(*map(self._await_first_renewal, parts.groups.values(), inherited_deadlines))
 
     async def _start_group(self, loop: GroupLoop) -> Instant | None:
         """Start a group's control loop, and return the deadline that the watchdog is counting down to, if any."""
-        knowledge = loop.tools.knowledge
-        before = await loop.tools.remembered.note_shared(knowledge.group.shared)
-        knowledge.shared_before = (before,) if before else ()
+        runtime_state = loop.context.runtime_state
+        previous = await loop.context.persistent_state.note_shared_settings(runtime_state.group.shared_settings)
+        runtime_state.previous_shared_settings = (previous,) if previous else ()
         await loop.start()
-        return None if knowledge.fences.suspended else knowledge.fences.armed_deadline
+        return None if runtime_state.fences.suspended else runtime_state.fences.armed_deadline
 
-    async def _await_first_renewal(self, loop: GroupLoop, inherited: Instant | None) -> None:
+    async def _await_first_renewal(self, loop: GroupLoop, inherited_deadline: Instant | None) -> None:
         """Wait until the watchdog, the kernel fence and the VIPs have a deadline that replaces the inherited one."""
-        knowledge = loop.tools.knowledge
-        clock = loop.tools.clock
-        if inherited is None:
+        runtime_state = loop.context.runtime_state
+        clock = loop.context.clock
+        if inherited_deadline is None:
             return
-        limit = inherited.earlier(clock.now().after(FIRST_RENEWAL_S))
+        limit = inherited_deadline.earlier(clock.now().after(FIRST_RENEWAL_TIMEOUT_S))
         while not has_passed(limit, clock.now()):
-            is_writing = any(flight.command.resource is Resource.LEASE for flight in knowledge.in_flight.values())
-            if knowledge.fences.armed_deadline != inherited and not is_writing:
-                if knowledge.tenure is not None:
-                    log.info("lease.first_renewal", group=knowledge.group.name, margin_s=round(remaining_s(inherited, clock.now()), 2))
+            is_writing = any(flight.command.resource is Resource.LEASE for flight in runtime_state.in_flight.values())
+            if runtime_state.fences.armed_deadline != inherited_deadline and not is_writing:
+                if runtime_state.held_lease is not None:
+                    log.info(
+                        "lease.first_renewal",
+                        group=runtime_state.group.name,
+                        margin_s=round(remaining_s(inherited_deadline, clock.now()), 2),
+                    )
                 return
             await asyncio.sleep(FIRST_RENEWAL_POLL_S)
 
-    async def _drop(self, parts: Parts, cut_short: tuple[JournalEntry, ...]) -> None:
+    async def _drop_interrupted(self, parts: Parts, interrupted: tuple[JournalEntry, ...]) -> None:
         """Close the journal entries of the commands that a previous agent process left unfinished.
 
         They are not resumed. The decision core evaluates the current state, which either completes or undoes their work.
         """
-        for entry in cut_short:
+        for entry in interrupted:
             begun = entry.begun
-            last = entry.steps[-1] if entry.steps else "begin"
+            last_step = entry.steps[-1] if entry.steps else "begin"
             sentence = (
-                f"{begun.command} in epoch {begun.epoch} was interrupted at step {last} and is not resumed; the agent re-evaluates the "
+                f"{begun.command} in epoch {begun.epoch} was interrupted at step {last_step} and is not resumed; the agent re-evaluates the "
                 "state"
             )
             await parts.journal.end(begun.entry, JournalOutcome.DROPPED, sentence)
             parts.audit.note(EventKind.COMMAND_FAILED, begun.group, begun.epoch, sentence)
 
-    async def _stay(self, parts: Parts, services: Services) -> int:
+    async def _run_until_stopped(self, parts: Parts, services: Services) -> int:
         """Run until a stop is requested or a control loop fails, and return the exit code.
 
         A loop fails only because of a bug. The service manager then restarts the agent.
         """
-        reloading = asyncio.create_task(self._reload_loop(services), name="reload")
+        reload_task = asyncio.create_task(self._reload_loop(services), name="reload")
         try:
-            return await self._supervise(parts, reloading)
+            return await self._supervise(parts, reload_task)
         finally:
-            reloading.cancel()
+            reload_task.cancel()
 
-    async def _supervise(self, parts: Parts, reloading: asyncio.Task[None]) -> int:
+    async def _supervise(self, parts: Parts, reload_task: asyncio.Task[None]) -> int:
         while not self._stopping.is_set():
             stop = asyncio.create_task(self._stopping.wait())
-            await asyncio.wait({stop, reloading}, timeout=SUPERVISION_S, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({stop, reload_task}, timeout=SUPERVISION_INTERVAL_S, return_when=asyncio.FIRST_COMPLETED)
             stop.cancel()
-            if reloading.done():
-                reloading.result()
-            failures = {name: loop.failed for name, loop in parts.groups.items()} | {
-                n: loop.failed for n, loop in parts.sentinel_groups.items()
+            if reload_task.done():
+                reload_task.result()
+            failures = {name: loop.task_error for name, loop in parts.groups.items()} | {
+                name: loop.failed for name, loop in parts.sentinel_groups.items()
             }
             for name, failure in failures.items():
                 if failure is not None:
                     log.error("agent.failed", group=name, reason=repr(failure))
                     return 70
             if parts.jobs is not None:
-                parts.jobs.look()
+                parts.jobs.poll_markers()
             if parts.watchdog is not None and not parts.watchdog.alive:
-                await self._find_watchdog(parts)
+                await self._reconnect_watchdog(parts)
         return 0
 
-    async def _find_watchdog(self, parts: Parts) -> None:
+    async def _reconnect_watchdog(self, parts: Parts) -> None:
         """Reconnect to the watchdog, or start one. The deadlines that a previous watchdog held are no longer valid."""
         assert parts.watchdog is not None
         try:
@@ -378,9 +384,9 @@ class App:
             return
         parts.audit.note(EventKind.WATCHDOG_FOUND, None, None, "connected to the watchdog")
         for loop in parts.groups.values():
-            await loop.watchdog_came_back()
+            await loop.on_watchdog_restart()
 
-    def _watchdog_died(self, parts: Parts) -> None:
+    def _on_watchdog_death(self, parts: Parts) -> None:
         parts.audit.note(
             EventKind.WATCHDOG_LOST, None, None, "lost the connection to the watchdog; no service on this node may accept writes without it"
         )
@@ -392,10 +398,10 @@ class App:
         reader = services.file_reader(self._path, self._environment)
         try:
             while True:
-                await self._reload_wanted.wait()
-                self._reload_wanted.clear()
+                await self._reload_requested.wait()
+                self._reload_requested.clear()
                 if await services.reload(reader, self._stopping):
-                    self._begins_anew = True
+                    self._must_restart = True
                     self._stopping.set()
         finally:
             reader.close()
@@ -404,27 +410,31 @@ class App:
         """Stop all components, keeping each held lease and its session, and log what will happen if the agent is not restarted."""
         if self._services is not None:
             await self._services.stop()
-        for leads in (False, True):  # leaders stop last, because their leases must last until the next agent renews them
-            loops = [loop for loop in parts.groups.values() if (loop.tools.knowledge.tenure is not None) is leads]
-            await asyncio.gather(*(loop.stop(STOP_COMMANDS_S) for loop in loops))
+        for is_leader in (False, True):  # leaders stop last, because their leases must last until the next agent renews them
+            loops = [loop for loop in parts.groups.values() if (loop.context.runtime_state.held_lease is not None) is is_leader]
+            await asyncio.gather(*(loop.stop(COMMAND_STOP_TIMEOUT_S) for loop in loops))
         for sentinel in parts.sentinel_groups.values():
             await sentinel.stop()
-        last_words = {name: farewell(loop.tools) for name, loop in parts.groups.items()}
+        stop_messages = {name: shutdown_warning(loop.context) for name, loop in parts.groups.items()}
         if parts.watchdog is not None:
             parts.watchdog.on_death = None
             await parts.watchdog.close()
-        idle = [(loop.tools.coordinator, loop.tools.knowledge.session) for name, loop in parts.groups.items() if last_words[name] is None]
+        idle_sessions = [
+            (loop.context.coordinator, loop.context.runtime_state.session)
+            for name, loop in parts.groups.items()
+            if stop_messages[name] is None
+        ]
         with contextlib.suppress(TimeoutError):  # the sessions also expire by themselves
-            async with asyncio.timeout(CLOSE_SESSIONS_S):
-                closing = [coordinator.close_session(session) for coordinator, session in idle if session is not None]
+            async with asyncio.timeout(SESSION_CLOSE_TIMEOUT_S):
+                closing = [coordinator.close_session(session) for coordinator, session in idle_sessions if session is not None]
                 await asyncio.gather(*closing, return_exceptions=True)
-        await asyncio.gather(*(each.close() for each in {parts.coordinator, *parts.coordinators.values()}))
+        await asyncio.gather(*(coordinator.close() for coordinator in {parts.coordinator, *parts.coordinators.values()}))
         if parts.peers is not None:
             await parts.peers.close()
         await parts.journal.close()
-        await parts.records.close()
-        parts.folder.close()
-        for name, sentence in last_words.items():
+        await parts.decision_records.close()
+        parts.state_dir.close()
+        for name, sentence in stop_messages.items():
             if sentence is not None:
                 parts.audit.note(EventKind.AGENT_STOPPED, name, None, sentence)
         parts.audit.note(EventKind.AGENT_STOPPED, None, None, "the agent stopped")

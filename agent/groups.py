@@ -13,7 +13,7 @@ from agent.coordination import orders
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.history import HistoryEntry, read_history
 from agent.coordination.intents import StoredIntent, submit
-from agent.coordination.job_marker import JobMarker, marker_in
+from agent.coordination.job_marker import JobMarker, find_marker
 from agent.coordination.values import decode
 from agent.decision import sites
 from agent.decision.command import IntentOutcome
@@ -21,16 +21,16 @@ from agent.decision.event_kind import EventKind
 from agent.decision.lease import intent_key
 from agent.decision.order import Order, OrderKind, OrderRequest, Refusal, slot_of
 from agent.decision.order_advice import best_in_site
-from agent.decision.order_plan import OrderPlan, for_order, plan
+from agent.decision.order_plan import OrderPlan, context_for_order, plan
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.loop import GroupLoop
-from agent.reporting.client_access import VERIFY_S, client_problem
+from agent.reporting.client_access import VERIFY_TIMEOUT_S, client_problem
 from agent.reporting.events import EventLog
 from agent.reporting.group_status import build_group_status
 from agent.reporting.orders import plan_status
 from agent.reporting.status import WritesStatus
-from agent.reporting.writes import sighting
+from agent.reporting.writes import observe_writes
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 
@@ -39,9 +39,9 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 5.0
 POLL_S = 0.2
-INTENT_S = 120.0
+INTENT_TIMEOUT_S = 120.0
 """How long to wait for the outcome of an operator request. It is longer than the rules let a request stay pending."""
-CHANGING = frozenset(
+UNSTABLE_SITUATIONS = frozenset(
     {
         *(Situation.PAUSED, Situation.PROMOTING, Situation.CRASHED, Situation.HUNG, Situation.UNFENCED, Situation.STEPPING_DOWN),
         *(Situation.SILENT, Situation.CALLED_UNUSABLE, Situation.FORCE_HELD, Situation.VACANT, Situation.EXPIRED),
@@ -68,7 +68,7 @@ class Groups:
         self._loops = loops
         self._sentinel_groups = sentinel_groups
 
-    def busy(self, node: str) -> str:
+    def busy_reason(self, node: str) -> str:
         """Return why one of the node's groups must not be disturbed now, or an empty string if there is no such reason."""
         for name, loop in self._loops.items():
             decision = loop.decision
@@ -76,22 +76,22 @@ class Groups:
             job = self.open_job(name)
             if view is not None and node in view.group.members and job is not None and job.is_disruptive:
                 return f"group {name}: the {job.kind} {job.identity} is running"
-            if decision is not None and view is not None and node in view.group.members and decision.situation in CHANGING:
+            if decision is not None and view is not None and node in view.group.members and decision.situation in UNSTABLE_SITUATIONS:
                 return f"group {name}: {decision.situation.sentence}"
-        changing = (name for name, loop in self._sentinel_groups.items() if loop.is_restless and loop.has(node))
+        changing = (name for name, loop in self._sentinel_groups.items() if loop.is_failing_over and loop.has_member(node))
         return next((f"Sentinel is failing over group {name}" for name in changing), "")
 
-    def has(self, group: str) -> bool:
+    def has_group(self, group: str) -> bool:
         """Return whether this node is a member or a witness of the group."""
         return group in self._loops or group in self._sentinel_groups
 
     def coordinator_of(self, group: str) -> Coordinator:
         """Return the coordinator that has the group's keys. It changes when the group moves to another site."""
-        return self._loops[group].tools.coordinator if group in self._loops else self._coordinator
+        return self._loops[group].context.coordinator if group in self._loops else self._coordinator
 
     def active_site(self, group: str) -> str | None:
         """Return the group's active site, or None unless the group has two sites with a coordinator each."""
-        return self._loops[group].tools.knowledge.group.active_site if group in self._loops else None
+        return self._loops[group].context.runtime_state.group.active_site if group in self._loops else None
 
     async def history(self, group: str) -> tuple[HistoryEntry, ...]:
         """Return the group's leadership history, oldest first.
@@ -99,30 +99,30 @@ class Groups:
         With two sites, each coordinator has the epochs in which its site was active. An unreachable coordinator is left out.
         """
         coordinators = self._reachable_coordinators(group)
-        found = await asyncio.gather(*(read_history(each, group, TIMEOUT_S) for each in coordinators))
-        return tuple(sorted(chain(*found), key=lambda entry: (entry.epoch, entry.ended_wall_s)))
+        histories = await asyncio.gather(*(read_history(coordinator, group, TIMEOUT_S) for coordinator in coordinators))
+        return tuple(sorted(chain(*histories), key=lambda entry: (entry.epoch, entry.ended_wall_s)))
 
     def _reachable_coordinators(self, group: str) -> tuple[Coordinator, ...]:
         """Return the group's reachable coordinators. If there is none, return the active one, so that its error is reported."""
         loop = self._loops.get(group)
-        if loop is None or not sites.is_reachable(view := loop.fresh_view(), now := self._clock.now()):
+        if loop is None or not sites.is_standby_site_reachable(view := loop.fresh_view(), now := self._clock.now()):
             return (self.coordinator_of(group),)
-        return loop.tools.coordinators[0 if sites.has_answered(view.coordination, view.group, now) else 1 :]
+        return loop.context.coordinators[0 if sites.has_recent_read(view.coordination, view.group, now) else 1 :]
 
     def open_job(self, group: str) -> JobMarker | None:
         """Return the marker of the group's open job, if any. A job stays in the site where it began, which may now be the standby site."""
-        knowledge = self._loops[group].tools.knowledge
+        runtime_state = self._loops[group].context.runtime_state
         view = self._loops[group].view
-        readings = [knowledge.reading]
-        if knowledge.standby_site is not None and view is not None and sites.is_reachable(view, self._clock.now()):
-            readings.append(knowledge.standby_site.reading)
-        return next(filter(None, (marker_in(group, reading.entries) for reading in readings if reading is not None)), None)
+        readings = [runtime_state.reading]
+        if runtime_state.standby_site is not None and view is not None and sites.is_standby_site_reachable(view, self._clock.now()):
+            readings.append(runtime_state.standby_site.reading)
+        return next(filter(None, (find_marker(group, reading.entries) for reading in readings if reading is not None)), None)
 
     def is_primary_here(self, group: str, *, or_unresponsive: bool = False) -> bool:
         """Return whether this node holds the group's lease and runs its primary."""
         view = self._loops[group].view if group in self._loops else None
         states = (ServiceState.PRIMARY, *((ServiceState.HUNG, ServiceState.UNKNOWN) if or_unresponsive else ()))
-        return view is not None and view.tenure is not None and view.service.state in states
+        return view is not None and view.held_lease is not None and view.service.state in states
 
     def led_by(self, node: str) -> tuple[str, ...]:
         """Return the groups that the node leads, according to this node's view."""
@@ -131,19 +131,19 @@ class Groups:
     def _led_by(self, node: str) -> Iterator[str]:
         for name, loop in self._loops.items():
             record = None if loop.view is None else loop.view.lease.record
-            if record is not None and record.holder == node and not record.is_vacant:
+            if record is not None and record.holder == node and not record.is_cleanly_released:
                 yield name
         yield from (name for name, loop in self._sentinel_groups.items() if loop.verdict.leader == node)
 
     async def switch_over(self, group: str, node: str) -> str:
         """Switch over if `node` is the leader, and return the verified result. Raise CoordinationRefused if any group fails."""
-        led = self.led_by(node)
-        wanted = led if group == ALL else (group,)
-        if not wanted:
+        led_groups = self.led_by(node)
+        targets = led_groups if group == ALL else (group,)
+        if not targets:
             return f"{node} is not the leader of any group"
-        if group != ALL and group not in led and self._is_seen(group):
+        if group != ALL and group not in led_groups and self._is_leader_known(group):
             return f"{node} is not the leader of {group}"
-        results = await asyncio.gather(*(self._switch_over(name, node) for name in wanted))
+        results = await asyncio.gather(*(self._switch_over(name, node) for name in targets))
         summary = "; ".join(sentence for _, sentence in results)
         if not all(is_done for is_done, _ in results):
             raise CoordinationRefused(summary)
@@ -152,7 +152,7 @@ class Groups:
     async def _switch_over(self, group: str, node: str) -> tuple[bool, str]:
         try:
             identity = await self.submit(IntentKind.SWITCHOVER, group, None, "a remediation", f"an alert about {node}")
-            intent = await self.outcome_of(group, identity)
+            intent = await self.wait_for_intent(group, identity)
         except CoordinationError as error:
             return False, f"the switchover of {group} failed: {error}"
         if intent.outcome is not IntentOutcome.DONE:
@@ -168,7 +168,7 @@ class Groups:
         """
         if group in self._sentinel_groups:
             return ""
-        for _ in range(round(VERIFY_S / POLL_S)):
+        for _ in range(round(VERIFY_TIMEOUT_S / POLL_S)):
             if not (problem := self._client_problem(self._loops[group], former_leader)):
                 break
             await asyncio.sleep(POLL_S)
@@ -177,11 +177,13 @@ class Groups:
     def _client_problem(self, loop: GroupLoop, former_leader: str | None) -> str:
         view = loop.fresh_view()
         now = self._clock.now()
-        seen = sighting(view, None if loop.decision is None else loop.decision.sync_wait, now)
+        observation = observe_writes(view, None if loop.decision is None else loop.decision.sync_wait, now)
         status = build_group_status(view, "", "", "", (), now)
-        return client_problem(replace(status, writes=WritesStatus(seen.taken, seen.node, 0.0, seen.sentence)), former_leader)
+        return client_problem(
+            replace(status, writes=WritesStatus(observation.accepts_writes, observation.node, 0.0, observation.sentence)), former_leader
+        )
 
-    def _is_seen(self, group: str) -> bool:
+    def _is_leader_known(self, group: str) -> bool:
         loop = self._loops.get(group)
         return group in self._sentinel_groups or (loop is not None and loop.view is not None and loop.view.lease.record is not None)
 
@@ -205,9 +207,9 @@ class Groups:
         entry = snapshot.entries.get(key)
         return None if entry is None else decode(StoredIntent, entry.value)
 
-    async def outcome_of(self, group: str, identity: str, waiting: Callable[[], None] = lambda: None) -> StoredIntent:
+    async def wait_for_intent(self, group: str, identity: str, on_poll: Callable[[], None] = lambda: None) -> StoredIntent:
         """Poll until a request has finished, calling `on_poll` each time. Raise CoordinationRefused if it is lost or takes too long."""
-        for _ in range(round(INTENT_S / POLL_S)):
+        for _ in range(round(INTENT_TIMEOUT_S / POLL_S)):
             try:
                 intent = await self.intent(group, identity)
             except CoordinationError:
@@ -217,28 +219,28 @@ class Groups:
                     break
                 if intent.outcome is not None:
                     return intent
-            waiting()
+            on_poll()
             await asyncio.sleep(POLL_S)
         raise CoordinationRefused(f"the outcome of request {identity} is unknown. See: quorate status {group}")
 
-    def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
+    def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
         """Forward a Sentinel event about `master` (empty if it is about the Sentinel itself), and return the groups that now poll again."""
-        concerned = {name: loop for name, loop in self._sentinel_groups.items() if master in ("", loop.settings.master)}
-        for loop in concerned.values():
-            loop.hear_of(sentence)
-        return tuple(sorted(concerned))
+        affected = {name: loop for name, loop in self._sentinel_groups.items() if master in ("", loop.settings.master)}
+        for loop in affected.values():
+            loop.on_script_event(sentence)
+        return tuple(sorted(affected))
 
     def restart(self, group: str, who: str, why: str) -> None:
         """Ask the control loop to restart this node's standby. Raise CoordinationRefused if that is not possible."""
         loop = self._loops.get(group)
         view = None if loop is None else loop.view
-        if loop is None or view is None or view.lease.record is None or loop.tools.knowledge.node not in view.group.members:
+        if loop is None or view is None or view.lease.record is None or loop.context.runtime_state.node not in view.group.members:
             raise CoordinationRefused(f"this node is not a member of group {group}, or cannot read its lease")
         if view.lease.record.paused:
             raise CoordinationRefused(f"group {group} is paused. Restart the service manually; it keeps its role")
-        if view.service.state is not ServiceState.STANDBY or view.tenure is not None:
+        if view.service.state is not ServiceState.STANDBY or view.held_lease is not None:
             raise CoordinationRefused("only a standby can be restarted, and the service on this node is not one")
-        loop.tools.knowledge.restart_wanted = f"{who} requested a restart"
+        loop.context.runtime_state.restart_reason = f"{who} requested a restart"
         self._audit.note(EventKind.INTENT_SUBMITTED, group, view.lease.record.epoch, f"restart of {view.node} requested by {who}: {why}")
         loop.wake()
 
@@ -255,8 +257,8 @@ class Groups:
             if (best := best_in_site(decision.context, site)) is None:
                 return OrderPlan(request, refusal=Refusal(f"site {site} has no member of {group} that is reachable and can be promoted"))
             request = replace(request, node=best)
-        ctx = for_order(decision.context, request)
-        for other in (each.order for each in sites.current_orders(ctx.view, ctx.now) if not ctx.is_blind):
+        ctx = context_for_order(decision.context, request)
+        for other in (stored.order for stored in sites.current_orders(ctx.view, ctx.now) if not ctx.is_coordinator_unreachable):
             if slot_of(other.request) == slot_of(request):
                 return OrderPlan(request, refusal=Refusal(f"{other.who} is already running `{other.request.command_line(group)}`"))
         return plan(decision.context, request, self._clock.wall_s())
@@ -279,7 +281,7 @@ class Groups:
         order = replace(planned.order, identity=self._clock.nonce(), who=who, why=why)
         if loss and order.loss is not None:
             order = replace(order, loss=replace(order.loss, sentence=loss))
-        await orders.submit(self._loops[group].tools.coordinator_for(request), group, order, TIMEOUT_S)
+        await orders.submit(self._loops[group].context.coordinator_for(request), group, order, TIMEOUT_S)
         sentence = f"{request.command_line(group)}: {order.summary}"
         self._audit.note(EventKind.INTENT_SUBMITTED, group, order.epoch, sentence, identity=order.identity)
         return order
@@ -287,11 +289,11 @@ class Groups:
     async def order(self, group: str, identity: str) -> Order | None:
         return (await self._find_order(group, identity))[1]
 
-    async def outcome_of_order(self, group: str, order: Order, waiting: Callable[[], None] = lambda: None) -> Order:
+    async def wait_for_order(self, group: str, order: Order, on_poll: Callable[[], None] = lambda: None) -> Order:
         """Poll until the order is closed, calling `on_poll` each time. The caller enforces the deadline, since a rebuild may take hours."""
         while order.outcome is None:
             await asyncio.sleep(POLL_S)
-            waiting()
+            on_poll()
             try:
                 stored = await self.order(group, order.identity)
             except CoordinationError:
@@ -307,10 +309,10 @@ class Groups:
 
     async def withdraw_order(self, group: str, identity: str, who: str) -> Order | None:
         """Withdraw an open order and return it. A rebuild cannot be withdrawn, because it would continue after its order was closed."""
-        coordinator, before = await self._find_order(group, identity)
-        if before is None or before.outcome is not None:
-            return before
-        if before.request.kind is OrderKind.REINIT:
+        coordinator, current = await self._find_order(group, identity)
+        if current is None or current.outcome is not None:
+            return current
+        if current.request.kind is OrderKind.REINIT:
             raise CoordinationRefused("a rebuild cannot be withdrawn")
         order = await orders.withdraw(coordinator, group, identity, who, TIMEOUT_S)
         if order is not None and order.outcome is IntentOutcome.REFUSED:

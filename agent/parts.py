@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.peers.keys import KnownKeys
+from agent.coordination.peers.keys import AcceptedKeys
 from agent.group.disk.decision_record import RecordRing
 from agent.group.disk.journal import Journal
-from agent.group.disk.state_folder import StateFolder
+from agent.group.disk.state_folder import StateDirectory
 from agent.group.failsafe_voter import FailsafeVoter
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
@@ -35,9 +35,9 @@ class Parts:
     node: str
     incarnation: str
     clock: Clock
-    folder: StateFolder
+    state_dir: StateDirectory
     journal: Journal
-    records: RecordRing
+    decision_records: RecordRing
     coordinator: Coordinator
     """The coordinator of this node's own site."""
     coordinators: Mapping[str, Coordinator]
@@ -46,9 +46,9 @@ class Parts:
     audit: EventLog
     metrics: Metrics
     tokens: TokenFile | None = None
-    keys: KnownKeys | None = None
+    peer_keys: AcceptedKeys | None = None
     peers: PeerClient | None = None
-    desks: dict[str, FailsafeVoter] = field(default_factory=dict)
+    failsafe_voters: dict[str, FailsafeVoter] = field(default_factory=dict)
     groups: dict[str, GroupLoop] = field(default_factory=dict)
     sentinel_groups: dict[str, SentinelLoop] = field(default_factory=dict)
     """Groups that Sentinel fails over."""

@@ -17,8 +17,8 @@ from agent.toolkit.files import StorageError, is_locked, replace_file
 from agent.toolkit.threads import in_thread
 
 FILE_NAME = "reload.json"
-WRITE_S = 2.0
-WAIT_S = 75.0
+WRITE_TIMEOUT_S = 2.0
+WAIT_TIMEOUT_S = 75.0
 """How long to wait for the result. It is longer than the agent may take to read its file, and shorter than systemd's reload timeout."""
 POLL_S = 0.1
 
@@ -31,31 +31,31 @@ class ReloadResult:
     problems: tuple[str, ...] = ()
 
 
-async def write_result(folder: Path, result: ReloadResult) -> None:
+async def write_result(state_dir: Path, result: ReloadResult) -> None:
     """Write the result, ignoring disk errors. The waiting command then reports that the outcome is unknown."""
     with contextlib.suppress(StorageError, TimeoutError):
-        async with asyncio.timeout(WRITE_S):
-            await in_thread(lambda: replace_file(folder / FILE_NAME, to_json(result), durable=False), "reload result")
+        async with asyncio.timeout(WRITE_TIMEOUT_S):
+            await in_thread(lambda: replace_file(state_dir / FILE_NAME, to_json(result), durable=False), "reload result")
 
 
-async def request_reload(folder: Path, now_wall_s: float) -> ReloadResult | None:
+async def request_reload(state_dir: Path, now_wall_s: float) -> ReloadResult | None:
     """Signal the agent that uses `state_dir` to reload, and return its result, or None if it reports none in time.
 
     Raise QuorateError if the agent cannot be signalled.
     """
-    before = _read_result(folder)
-    _signal_agent(folder / "agent.lock")
-    for _ in range(round(WAIT_S / POLL_S)):
+    previous = _read_result(state_dir)
+    _signal_agent(state_dir / "agent.lock")
+    for _ in range(round(WAIT_TIMEOUT_S / POLL_S)):
         await asyncio.sleep(POLL_S)
-        result = _read_result(folder)
-        if result is not None and result != before and result.began_wall_s >= now_wall_s:
+        result = _read_result(state_dir)
+        if result is not None and result != previous and result.began_wall_s >= now_wall_s:
             return result
     return None
 
 
-def _read_result(folder: Path) -> ReloadResult | None:
+def _read_result(state_dir: Path) -> ReloadResult | None:
     try:
-        return TypeAdapter(ReloadResult).validate_json((folder / FILE_NAME).read_bytes())
+        return TypeAdapter(ReloadResult).validate_json((state_dir / FILE_NAME).read_bytes())
     except (OSError, ValueError):
         return None
 

@@ -14,28 +14,28 @@ from agent.configuration.group_spec import group_spec_of, is_in_a_group
 from agent.configuration.loader import load
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import RestartNeeded, refuse_restart_only
-from agent.configuration.this_host import lacking
+from agent.configuration.this_host import missing_users_and_files
 from agent.decision.group import GroupSpec
 from agent.group.loop import GroupLoop
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.scheduler import ScheduledCheck
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.threads import LateAnswer, Ticket, Worker
+from agent.toolkit.threads import JobTimeout, Ticket, Worker
 from checks.loading import is_plugin
 
 if TYPE_CHECKING:
     from agent.monitoring.worker.pool import WorkerPool
 
 log = structlog.get_logger()
-READ_S = 60.0
-TOLD = 3
+READ_TIMEOUT_S = 60.0
+MAX_SHOWN_PROBLEMS = 3
 """How many problems of a rejected file `quorate status` shows. The log has all of them."""
-BACK_WITHIN_S = 4.0
+MIN_TTL_FOR_RESTART_S = 4.0
 """The minimum lease ttl with which a leader may restart its agent. A restart takes about a second, or three on a busy host."""
 
 
 @dataclass(frozen=True, slots=True)
-class Fresh:
+class ReloadedConfiguration:
     """The parts of a reloaded configuration that a running agent applies."""
 
     configuration: Configuration
@@ -43,34 +43,38 @@ class Fresh:
     catalogue: tuple[ScheduledCheck, ...]
 
 
-def begins_anew(error: ConfigurationError, groups: Mapping[str, GroupLoop], refused: list[str]) -> bool:
+def should_restart(error: ConfigurationError, groups: Mapping[str, GroupLoop], reload_errors: list[str]) -> bool:
     """Return whether the agent should restart itself, keeping its leases, to apply the file.
 
     If not, the problems are logged and stored in `reload_errors`, which the status shows until a file is accepted, because an operator who
     reloads a systemd unit does not see the log.
     """
-    leases = {name: loop.tools.knowledge.tenure for name, loop in groups.items()}
-    short = [name for name, tenure in leases.items() if tenure is not None and tenure.record.terms.ttl_s < BACK_WITHIN_S]
-    if isinstance(error, RestartNeeded) and not error.is_a_move and not short:
-        log.info("configuration.restarts", sentence=f"restarting the agent to apply changes to {error.what}")
+    leases = {name: loop.context.runtime_state.held_lease for name, loop in groups.items()}
+    short_ttl_groups = [
+        name for name, held_lease in leases.items() if held_lease is not None and held_lease.record.terms.ttl_s < MIN_TTL_FOR_RESTART_S
+    ]
+    if isinstance(error, RestartNeeded) and not error.moves_state and not short_ttl_groups:
+        log.info("configuration.restarts", sentence=f"restarting the agent to apply changes to {error.changed_keys}")
         return True
     problems = list(error.problems)
-    if isinstance(error, RestartNeeded) and short and not error.is_a_move:
-        why = f"this node is the leader of {', '.join(short)}, whose lease would expire during a restart of the agent"
-        problems = [f"{why}. Run `quorate switchover`, then reload again", *problems]
+    if isinstance(error, RestartNeeded) and short_ttl_groups and not error.moves_state:
+        reason = f"this node is the leader of {', '.join(short_ttl_groups)}, whose lease would expire during a restart of the agent"
+        problems = [f"{reason}. Run `quorate switchover`, then reload again", *problems]
     for problem in problems:
         log.error("configuration.refused", problem=problem)
-    refused[:] = [f"reload failed, so the previous configuration remains in effect: {problem}" for problem in problems[:TOLD]]
+    reload_errors[:] = [
+        f"reload failed, so the previous configuration remains in effect: {problem}" for problem in problems[:MAX_SHOWN_PROBLEMS]
+    ]
     return False
 
 
-def _needs_plugin_validation(running: Configuration, fresh: Configuration, node: str) -> bool:
+def _needs_plugin_validation(running: Configuration, reloaded: Configuration, node: str) -> bool:
     """Return whether plugin checks must be validated.
 
     Unchanged checks are skipped, so that a faulty plugin does not block other changes, unless the agent is about to import them.
     """
-    plugins = {name: entry for name, entry in fresh.checks.items() if is_plugin(entry.type)}
-    return any(entry != running.checks.get(name) or not is_in_a_group(fresh, node) for name, entry in plugins.items())
+    plugins = {name: entry for name, entry in reloaded.checks.items() if is_plugin(entry.type)}
+    return any(entry != running.checks.get(name) or not is_in_a_group(reloaded, node) for name, entry in plugins.items())
 
 
 class FileReader:
@@ -83,10 +87,10 @@ class FileReader:
         self._node = node
         self._worker = Worker("quorate-reload")
 
-    async def read(self, running: Configuration) -> Fresh:
+    async def read(self, running: Configuration) -> ReloadedConfiguration:
         """Read the file again. Raise ConfigurationError if it is invalid, or has changes that the running agent cannot apply."""
 
-        def fresh(_: Ticket) -> Fresh:
+        def load_and_validate(_: Ticket) -> ReloadedConfiguration:
             configuration = seen_from(load(self.path, self._environment, skip_plugins=self._pool is not None), self._node)
             if self._pool is not None and _needs_plugin_validation(running, configuration, self._node):
                 from agent.monitoring.worker.validation import validate_in_child  # noqa: PLC0415 - not before the first renewal
@@ -95,16 +99,16 @@ class FileReader:
             try:
                 refuse_restart_only(running, configuration)
             except RestartNeeded:
-                if missing := lacking(configuration, self._node):  # an agent that fails to restart would lose its leases
+                if missing := missing_users_and_files(configuration, self._node):  # an agent that fails to restart would lose its leases
                     raise ConfigurationError(missing) from None
                 raise
             groups = {name: group_spec_of(configuration, name) for name in configuration.groups}
-            return Fresh(configuration, groups, catalogue_of(configuration, self._node, pool=self._pool))
+            return ReloadedConfiguration(configuration, groups, catalogue_of(configuration, self._node, pool=self._pool))
 
         try:
-            return await self._worker.run(fresh, READ_S)
-        except LateAnswer:
-            raise ConfigurationError((f"timed out after {READ_S:g} s reading {self.path}",)) from None
+            return await self._worker.run(load_and_validate, READ_TIMEOUT_S)
+        except JobTimeout:
+            raise ConfigurationError((f"timed out after {READ_TIMEOUT_S:g} s reading {self.path}",)) from None
 
     def close(self) -> None:
         self._worker.stop()

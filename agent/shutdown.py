@@ -39,7 +39,7 @@ async def shut_down(groups: Mapping[str, GroupLoop], scope: Scope) -> None:
         log.info("shutdown.started", group=name, sentence=f"leaving {name} because the {scope.name.lower()} is about to stop")
         loop.begin_shutdown()
     for _ in range(round(TIMEOUT_S / POLL_S)):
-        affected = {name: loop for name, loop in affected.items() if not loop.has_shut_down and loop.failed is None}
+        affected = {name: loop for name, loop in affected.items() if not loop.has_shut_down and loop.task_error is None}
         if not affected:
             return
         sd_notify.notify(f"EXTEND_TIMEOUT_USEC={SYSTEMD_EXTENSION_S * 1_000_000}")
@@ -48,5 +48,5 @@ async def shut_down(groups: Mapping[str, GroupLoop], scope: Scope) -> None:
 
 
 def _needs_its_watchdog(loop: GroupLoop) -> bool:
-    tenure = loop.tools.knowledge.tenure
-    return tenure is not None and not tenure.stays_paused
+    held_lease = loop.context.runtime_state.held_lease
+    return held_lease is not None and not held_lease.stays_paused

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 import agent
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.reading import LONG_AGO_S
-from agent.decision.context import BLIND_PERIODS
+from agent.decision.context import UNREACHABLE_AFTER_PERIODS
 from agent.decision.order_advice import advice
 from agent.decision.view import CoordinationView, View
-from agent.group.disk.state_folder import StateFolder
+from agent.group.disk.state_folder import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.group.loop import GroupLoop
 from agent.monitoring.check_history import CheckHistory, day_of
@@ -31,7 +31,7 @@ from agent.reporting.group_status import build_group_status, reason_statuses, sy
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.job_status import JobsStatus
 from agent.reporting.other_nodes import with_hosts
-from agent.reporting.serving import ServesAs, serves_as
+from agent.reporting.serving import UsableRoles, usable_roles
 from agent.reporting.state_report import state_report
 from agent.reporting.status import (
     CheckStatus,
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from agent.traffic.service import Traffic
     from agent.traffic.split import TrafficSplit
 
-HEARD_WITHIN_S = 10.0
+COORDINATOR_TIMEOUT_S = 10.0
 """An agent is not ready if the coordinator has not responded for this long, or for three renew periods if that is longer."""
 
 
@@ -70,8 +70,8 @@ class StatusService:
         audit: EventLog,
         watchdog: WatchdogClient | None = None,
         sentinel_groups: Mapping[str, SentinelLoop] | None = None,
-        folder: StateFolder | None = None,
-        refused: Sequence[str] = (),
+        state_dir: StateDirectory | None = None,
+        reload_errors: Sequence[str] = (),
         gates: GateKeeper | None = None,
         watches: dict[str, GroupWatch] | None = None,
         remediations: Remediations | None = None,
@@ -86,8 +86,8 @@ class StatusService:
         self._audit = audit
         self._watchdog = watchdog
         self._sentinel_groups = sentinel_groups or {}
-        self._folder = folder
-        self._refused = refused
+        self._state_dir = state_dir
+        self._reload_errors = reload_errors
         self._gates = gates
         self._watches = {} if watches is None else watches
         self._remediations = remediations
@@ -96,35 +96,35 @@ class StatusService:
             notifications.status = self.status
         self._history = history or CheckHistory()
         if gates is not None:
-            gates.overviews.own = self._own_overview
-        self._began = clock.now()
+            gates.overviews.build_local_overview = self._local_overview
+        self._started_at = clock.now()
         self.job_service: Jobs | None = None
         self.traffic: Traffic | None = None
 
     def status(self) -> StatusDocument:
         """Return this node's complete status document, as of now."""
         now = self._clock.now()
-        age_s = self._answered_age_s(now)
+        age_s = self._response_age_s(now)
         gates = self.gates()
-        is_cut_off = any(each is not None and each.is_cut_off for each in (self._gates, self.traffic))
+        is_disconnected = any(component is not None and component.is_disconnected for component in (self._gates, self.traffic))
         document = StatusDocument(
             version=agent.__version__,
             node=self._node,
             wall_s=self._clock.wall_s(),
-            coordination=CoordinationStatus(self._coordinator.description, self._is_up(age_s) and not is_cut_off, age_s),
+            coordination=CoordinationStatus(self._coordinator.description, self._is_up(age_s) and not is_disconnected, age_s),
             checks=tuple(self._check(state, now) for _, state in sorted(self._scheduler.states().items())),
             groups=tuple(
                 status for name in sorted({*self._groups, *self._sentinel_groups}) if (status := self._group(name, now)) is not None
             ),
             watchdog=None if self._watchdog is None else _watchdog_status(self._watchdog),
             state_problems=(
-                *(() if self._folder is None else self._folder.problems),
-                *self._refused,
+                *(() if self._state_dir is None else self._state_dir.problems),
+                *self._reload_errors,
                 *(() if self._notifications is None else self._notifications.problems),
             ),
             gates=gates,
             ha=None if self._gates is None else self._gates.ha(gates),
-            others=() if self._gates is None else self._gates.others(),
+            others=() if self._gates is None else self._gates.other_nodes(),
             remediations=None if self._remediations is None else self._remediations.status,
             measurements=descriptions_of(self._scheduler.states().values()),
             jobs=JobsStatus() if self.job_service is None else self.job_service.status,
@@ -136,10 +136,10 @@ class StatusService:
 
     async def overview(self) -> Overview:
         if self._gates is None:
-            return Overview((await self._own_overview(),))
-        return await self._gates.overviews.read(node.name for node in self._gates.others() if node.configured_checks)
+            return Overview((await self._local_overview(),))
+        return await self._gates.overviews.read(node.name for node in self._gates.other_nodes() if node.configured_checks)
 
-    async def _own_overview(self) -> NodeOverview:
+    async def _local_overview(self) -> NodeOverview:
         states = sorted(self._scheduler.states().items())
         now = self._clock.now()
         records = [(self._check(state, now), state.recent, self._history.ring(name)) for name, state in states]
@@ -163,12 +163,12 @@ class StatusService:
 
         A node without groups sends it no requests. An idle group receives a response once per renew period.
         """
-        periods_s = (BLIND_PERIODS * loop.view.group.renew_s for loop in self._groups.values() if loop.view is not None)
-        return not self._groups or (age_s is not None and age_s <= max([HEARD_WITHIN_S, *periods_s]))
+        periods_s = (UNREACHABLE_AFTER_PERIODS * loop.view.group.renew_s for loop in self._groups.values() if loop.view is not None)
+        return not self._groups or (age_s is not None and age_s <= max([COORDINATOR_TIMEOUT_S, *periods_s]))
 
-    def _answered_age_s(self, now: Instant) -> float | None:
-        answered = [_own_coordinator(loop.view).answered for loop in self._groups.values() if loop.view is not None]
-        ages = [observer_elapsed_s(moment, now) for moment in answered if moment is not None]
+    def _response_age_s(self, now: Instant) -> float | None:
+        response_times = [_local_coordination(loop.view).last_read_at for loop in self._groups.values() if loop.view is not None]
+        ages = [observer_elapsed_s(moment, now) for moment in response_times if moment is not None]
         return min(ages, default=None)
 
     def _group(self, name: str, now: Instant) -> GroupStatus | None:
@@ -181,22 +181,22 @@ class StatusService:
         rule = "" if decision.acting_rule is None else decision.acting_rule.name
         view = loop.fresh_view()
         report = state_report(loop.view, decision)
-        status = build_group_status(view, decision.situation.value, report, rule, decision.outlook.blocking, now)
-        blockers = tuple(dict.fromkeys(reason.blocker.value for reason in decision.outlook.reasons))
-        reasons = reason_statuses(decision.outlook.reasons)
-        members = tuple(self._as_heard(member, now) for member in status.members)
-        waits = sync_wait_status(decision.sync_wait, now)
-        restart = loop.tools.knowledge.restart_wanted
-        whole = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=waits, restart_wanted=restart)
+        status = build_group_status(view, decision.situation.value, report, rule, decision.forecast.blocking, now)
+        blockers = tuple(dict.fromkeys(reason.blocker.value for reason in decision.forecast.reasons))
+        reasons = reason_statuses(decision.forecast.reasons)
+        members = tuple(self._with_known_heartbeat_age(member, now) for member in status.members)
+        sync_wait = sync_wait_status(decision.sync_wait, now)
+        restart = loop.context.runtime_state.restart_reason
+        full_status = replace(status, members=members, blockers=blockers, reasons=reasons, sync_wait=sync_wait, restart_wanted=restart)
         watch = self._watches.setdefault(name, GroupWatch())
-        watch.look(view, decision.sync_wait, now, self._clock.wall_s())
-        return watch.judge(whole, view, decision.outlook.heirs, now, advice(decision.context, self._clock.wall_s()))
+        watch.observe(view, decision.sync_wait, now, self._clock.wall_s())
+        return watch.complete_status(full_status, view, decision.forecast.candidates, now, advice(decision.context, self._clock.wall_s()))
 
-    def _as_heard(self, member: MemberStatus, now: Instant) -> MemberStatus:
+    def _with_known_heartbeat_age(self, member: MemberStatus, now: Instant) -> MemberStatus:
         """Clear the heartbeat age of a member that has not reported since this agent started, because its true age is unknown."""
-        longest_s = observer_elapsed_s(self._began, now) + LONG_AGO_S / 2
-        was_heard = member.heartbeat_age_s is not None and member.heartbeat_age_s <= longest_s
-        return member if was_heard else replace(member, heartbeat_age_s=None)
+        max_age_s = observer_elapsed_s(self._started_at, now) + LONG_AGO_S / 2
+        has_reported = member.heartbeat_age_s is not None and member.heartbeat_age_s <= max_age_s
+        return member if has_reported else replace(member, heartbeat_age_s=None)
 
     def check(self, name: str) -> CheckReport | None:
         state = self._scheduler.states().get(name)
@@ -227,23 +227,23 @@ class StatusService:
     def readiness(self) -> tuple[bool, str]:
         """Return whether the agent is running and can reach the coordinator, with a message."""
         for name, loop in self._groups.items():
-            if loop.failed is not None:
+            if loop.task_error is not None:
                 return False, f"the control loop of group {name} has stopped"
             if loop.decision is None:
                 return False, f"group {name} has not been evaluated yet"
-        ended = [name for name, sentinel in self._sentinel_groups.items() if sentinel.failed is not None]
-        if ended:
-            return False, f"the control loop of group {ended[0]} has stopped"
-        age_s = self._answered_age_s(self._clock.now())
+        failed_groups = [name for name, sentinel in self._sentinel_groups.items() if sentinel.failed is not None]
+        if failed_groups:
+            return False, f"the control loop of group {failed_groups[0]} has stopped"
+        age_s = self._response_age_s(self._clock.now())
         if not self._is_up(age_s):
             return False, "the coordinator is unreachable"
         return True, "running"
 
-    def serves(self, group: str) -> ServesAs | None:
+    def usable_roles(self, group: str) -> UsableRoles | None:
         if group in self._sentinel_groups:
             return self._sentinel_groups[group].serves()
         loop = self._groups.get(group)
-        return None if loop is None or loop.view is None else serves_as(loop.fresh_view(), self._clock.now())
+        return None if loop is None or loop.view is None else usable_roles(loop.fresh_view(), self._clock.now())
 
     def explain(self, group: str) -> Explanation | None:
         if group in self._sentinel_groups:
@@ -252,7 +252,7 @@ class StatusService:
         status = self.group(group)
         if loop is None or loop.decision is None or status is None:
             return None
-        explanation = build_explanation(group, self._node, loop.decision, loop.tools.knowledge.namesakes(self._clock.now()))
+        explanation = build_explanation(group, self._node, loop.decision, loop.context.runtime_state.duplicate_names(self._clock.now()))
         errors = tuple((member.name, member.last_error) for member in status.members if member.last_error)
         writes = status.writes
         refused = f"{writes.node}: {writes.sentence}" if writes is not None and writes.cause else ""
@@ -266,21 +266,21 @@ class StatusService:
         return await self.job_service.control()
 
 
-def _own_coordinator(view: View) -> CoordinationView:
+def _local_coordination(view: View) -> CoordinationView:
     """Return the view of the coordinator in this node's own site. Each group's status shows whether the other one is reachable."""
     return view.coordination if view.standby_site is None or view.node in view.group.voters else view.standby_site.coordination
 
 
 def _watchdog_status(watchdog: WatchdogClient) -> WatchdogStatus:
     """Return the status from the watchdog's greeting. Only the state of its device changes while the watchdog runs."""
-    said = watchdog.greeting
-    if said is None:
+    greeting = watchdog.greeting
+    if greeting is None:
         return WatchdogStatus(alive=False)
     return WatchdogStatus(
         alive=True,
-        pid=said.pid,
-        memory_locked=said.memory_locked,
-        real_time=said.real_time,
-        oom_protected=said.oom_protected,
-        device=said.device,
+        pid=greeting.pid,
+        memory_locked=greeting.memory_locked,
+        real_time=greeting.real_time,
+        oom_protected=greeting.oom_protected,
+        device=greeting.device,
     )

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from agent.configuration.followers import commands_of
 from agent.configuration.model import Configuration, Group, RemoteFence
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.peers.keys import KnownKeys
+from agent.coordination.peers.keys import AcceptedKeys
 from agent.group.tools import RemoteFence as Means
 from agent.routing.hooks import HookSpec
 from agent.toolkit.clock import Clock
@@ -25,13 +25,13 @@ def tokens_of(configuration: Configuration) -> TokenFile | None:
     return None if file is None else TokenFile(file)
 
 
-def peers_of(configuration: Configuration, node: str, keys: KnownKeys, clock: Clock) -> PeerClient:
+def peers_of(configuration: Configuration, node: str, keys: AcceptedKeys, clock: Clock) -> PeerClient:
     """Build the client for requests to the other agents."""
-    from agent.coordination.peers.client import PeerClient, tls_to_peers  # noqa: PLC0415 - imports its client library only when it is used
+    from agent.coordination.peers.client import PeerClient, peer_tls_context  # noqa: PLC0415 - imports its client library only when it is used
 
     tls = configuration.api.tls
     addresses = {name: other.api for name, other in configuration.nodes.items()}
-    return PeerClient(node, addresses, keys, clock, None if tls is None else tls_to_peers(tls))
+    return PeerClient(node, addresses, keys, clock, None if tls is None else peer_tls_context(tls))
 
 
 def build_remote_fencer(configuration: Configuration, fence: RemoteFence) -> Means:
@@ -43,28 +43,28 @@ def build_remote_fencer(configuration: Configuration, fence: RemoteFence) -> Mea
 
 def hooks_of(group: Group) -> tuple[HookSpec, ...]:
     """Return the group's hook commands, in the order of the configuration file."""
-    hooks = [follower.hook for follower in group.follows_leader if follower.hook is not None]
+    hooks = [entry.hook for entry in group.follows_leader if entry.hook is not None]
     return tuple(HookSpec(role, command, hook.timeout) for hook in hooks for role, command in commands_of(hook))
 
 
 async def open_coordinator(configuration: Configuration, clock: Clock, site: str | None = None) -> Coordinator:
     """Return the configured coordinator, for this site if each has its own. Consul is not contacted, so an agent can start without it."""
-    given = configuration.coordination
-    if given.local is not None:
+    settings = configuration.coordination
+    if settings.local is not None:
         from agent.coordination.local.coordinator import LocalCoordinator  # noqa: PLC0415 - imports SQLite only when it is used
 
-        return await LocalCoordinator.open(given.local.path, clock)
-    assert given.consul is not None
+        return await LocalCoordinator.open(settings.local.path, clock)
+    assert settings.consul is not None
     from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - imports its client library only when it is used
 
-    consul = given.consul.in_site(site)
+    consul = settings.consul.in_site(site)
     token = consul.token
-    place = ConsulConfig(
+    consul_config = ConsulConfig(
         urls=consul.urls,
         prefix=consul.prefix,
         token=None if token is None else token.get_secret_value(),
         token_file=consul.token_file,
         tls=consul.client_tls,
     )
-    return ConsulCoordinator(place, Access(place), clock)
+    return ConsulCoordinator(consul_config, Access(consul_config), clock)

@@ -18,16 +18,16 @@ from typing import Annotated
 from pydantic import Field
 
 from agent.toolkit.words import clean
-from checks.network import OURS, ProbeFailed, Progress, Reason
+from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
 
 OUTPUT_LIMIT_BYTES = 1 << 20
 ERRORS_LIMIT_BYTES = 16 << 20
 _ERRORS_KEPT_BYTES = 64 << 10
 """Only the end of standard error is kept."""
-KEPT_ENVIRONMENT = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
+INHERITED_ENVIRONMENT = ("PATH", "HOME", "LANG", "LC_ALL", "TZ")
 """The variables that a command inherits from the agent's environment."""
 
-ENDS_S = 1.0
+KILL_WAIT_S = 1.0
 """How long to wait for a killed command to exit."""
 
 Command = Annotated[tuple[str, ...], Field(min_length=1, max_length=256)]
@@ -35,7 +35,7 @@ Command = Annotated[tuple[str, ...], Field(min_length=1, max_length=256)]
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class CommandResult:
     """The outcome of a command. A negative `code` is the signal that killed it."""
 
     code: int
@@ -43,31 +43,31 @@ class Ended:
     errors: bytes
 
     @property
-    def last_words(self) -> str:
+    def last_error_line(self) -> str:
         """The last line of standard error."""
         return clean((self.errors.decode("utf-8", "replace").strip().splitlines() or [""])[-1], 120)
 
 
 async def output_of(
-    known_as: str, command: tuple[str, ...], environment: Mapping[str, str], progress: Progress, *, fault: Reason = Reason.LOCAL
+    description: str, command: tuple[str, ...], environment: Mapping[str, str], progress: Progress, *, failure_reason: Reason = Reason.LOCAL
 ) -> bytes:
     """Run a command and return its standard output. Raises ProbeFailed unless it exits with 0. The caller enforces the deadline.
 
     `description` names the command in messages, and `failure_reason` is the reason to report if it fails or times out.
     """
-    ended = await run_command(known_as, command, environment, progress, fault=fault)
-    if ended.code != 0:
-        last = ended.last_words
-        raise ProbeFailed(fault, f"{known_as} exited with code {ended.code}{f': {last}' if last else ''}")
-    return ended.output
+    result = await run_command(description, command, environment, progress, failure_reason=failure_reason)
+    if result.code != 0:
+        last_line = result.last_error_line
+        raise ProbeFailed(failure_reason, f"{description} exited with code {result.code}{f': {last_line}' if last_line else ''}")
+    return result.output
 
 
 async def run_command(
-    known_as: str, command: tuple[str, ...], environment: Mapping[str, str], progress: Progress, *, fault: Reason = Reason.LOCAL
-) -> Ended:
+    description: str, command: tuple[str, ...], environment: Mapping[str, str], progress: Progress, *, failure_reason: Reason = Reason.LOCAL
+) -> CommandResult:
     """Run a command to completion. Raises ProbeFailed if it cannot be run or prints too much. The caller enforces the deadline."""
-    progress.enter(f"running {known_as}", ours=fault if fault in OURS else None)
-    kept = {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ}
+    progress.enter(f"running {description}", local_reason=failure_reason if failure_reason in INCONCLUSIVE else None)
+    inherited = {name: os.environ[name] for name in INHERITED_ENVIRONMENT if name in os.environ}
     pipe = asyncio.subprocess.PIPE
     try:
         transport, collector = await asyncio.get_running_loop().subprocess_exec(
@@ -76,28 +76,28 @@ async def run_command(
             stdin=asyncio.subprocess.DEVNULL,
             stdout=pipe,
             stderr=pipe,
-            env={**kept, **environment},
+            env={**inherited, **environment},
             start_new_session=True,
         )
     except (OSError, ValueError) as error:
-        why = getattr(error, "strerror", None) or "invalid command"
-        raise ProbeFailed(Reason.LOCAL, f"cannot run {known_as}: {why}") from None
+        reason = getattr(error, "strerror", None) or "invalid command"
+        raise ProbeFailed(Reason.LOCAL, f"cannot run {description}: {reason}") from None
     try:
         await collector.done.wait()
     finally:
         with suppress(ProcessLookupError):
             os.killpg(transport.get_pid(), signal.SIGKILL)
         for descriptor in (1, 2):
-            if (reading := transport.get_pipe_transport(descriptor)) is not None:
-                reading.close()
+            if (pipe_transport := transport.get_pipe_transport(descriptor)) is not None:
+                pipe_transport.close()
         with suppress(TimeoutError):  # a process that hangs in the kernel, as on a dead NFS mount, cannot exit yet
-            async with asyncio.timeout(ENDS_S):
-                await collector.ended.wait()
-    if collector.excess:
-        raise ProbeFailed(Reason.LOCAL, f"{known_as} printed more than {collector.excess}")
+            async with asyncio.timeout(KILL_WAIT_S):
+                await collector.exited.wait()
+    if collector.exceeded_limit:
+        raise ProbeFailed(Reason.LOCAL, f"{description} printed more than {collector.exceeded_limit}")
     code = transport.get_returncode()
     assert code is not None
-    return Ended(code, bytes(collector.output), bytes(collector.errors))
+    return CommandResult(code, bytes(collector.output), bytes(collector.errors))
 
 
 class _Collector(asyncio.SubprocessProtocol):
@@ -106,9 +106,9 @@ class _Collector(asyncio.SubprocessProtocol):
     def __init__(self) -> None:
         self.output = bytearray()
         self.errors = bytearray()
-        self.excess = ""
+        self.exceeded_limit = ""
         """The limit that the command has exceeded, if any."""
-        self.ended = asyncio.Event()
+        self.exited = asyncio.Event()
         """Set when the command has exited and both pipes are closed."""
         self.done = asyncio.Event()
         """Set when it has ended or exceeded a limit."""
@@ -118,7 +118,7 @@ class _Collector(asyncio.SubprocessProtocol):
         self._transport = transport
 
     def pipe_data_received(self, fd: int, data: bytes) -> None:
-        if self.excess:
+        if self.exceeded_limit:
             return
         if fd == 1:
             self.output += data
@@ -126,13 +126,13 @@ class _Collector(asyncio.SubprocessProtocol):
             self._errors_bytes += len(data)
             self.errors = (self.errors + data)[-_ERRORS_KEPT_BYTES:]
         if len(self.output) > OUTPUT_LIMIT_BYTES:
-            self.excess = f"{OUTPUT_LIMIT_BYTES >> 20} MiB"
+            self.exceeded_limit = f"{OUTPUT_LIMIT_BYTES >> 20} MiB"
         elif self._errors_bytes > ERRORS_LIMIT_BYTES:
-            self.excess = f"{ERRORS_LIMIT_BYTES >> 20} MiB to standard error"
-        if self.excess:
+            self.exceeded_limit = f"{ERRORS_LIMIT_BYTES >> 20} MiB to standard error"
+        if self.exceeded_limit:
             self.done.set()
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - the exit code tells what happened
         self._transport.close()
-        self.ended.set()
+        self.exited.set()
         self.done.set()

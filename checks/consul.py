@@ -52,7 +52,7 @@ class ConsulOptions(TlsCheckOptions):
     """Accept a raft_multiplier of 5 (Consul's default) or more without reporting degraded."""
 
     @model_validator(mode="after")
-    def _fits_together(self) -> ConsulOptions:
+    def _validate_combination(self) -> ConsulOptions:
         at_most_one("token", self.token, self.token_file)
         return self
 
@@ -87,7 +87,7 @@ class _AgentKind:
 
 
 @parsed(frozen=True)
-class _Self:
+class _AgentSelf:
     kind: _AgentKind = Field(alias="Config")
     timing: _RaftTiming = Field(alias="DebugConfig")
 
@@ -107,7 +107,7 @@ class ConsulFacts(Facts):
 _TEXT = TypeAdapter(str)
 _TEXTS = TypeAdapter(tuple[str, ...])
 _AUTOPILOT = TypeAdapter(Autopilot)
-_SELF = TypeAdapter(_Self)
+_SELF = TypeAdapter(_AgentSelf)
 
 
 MEASUREMENTS: tuple[Measurement[ConsulFacts], ...] = (
@@ -157,7 +157,7 @@ consul:
         super().__init__(level, options, f"Consul at {options.url}")
         self._client = HttpClient(self._target_name, options.url, options.client_tls)
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         token = secret_of("token_file", self.options.token, self.options.token_file)
         headers = {} if token is None else {"X-Consul-Token": token.get_secret_value()}
         async with self._client.open(progress, headers) as session:
@@ -169,20 +169,20 @@ consul:
                 return unhealthy(Cause.NO_LEADER, f"{session.name} has no leader and cannot accept writes").result(facts)
             peers = _parse(_TEXTS, await session.get("/v1/status/peers"), session.name)
             if self.level is Level.READINESS:
-                return self._judge(ConsulFacts(leader, peers))
-            latency_s = await self._read(session)
-            autopilot = _parse(_AUTOPILOT, await session.get("/v1/operator/autopilot/health"), session.name, also=429)
-            return self._judge(ConsulFacts(leader, peers, autopilot, latency_s, await _raft_multiplier(session)))
+                return self._evaluate(ConsulFacts(leader, peers))
+            latency_s = await self._time_consistent_read(session)
+            autopilot = _parse(_AUTOPILOT, await session.get("/v1/operator/autopilot/health"), session.name, also_accepted=429)
+            return self._evaluate(ConsulFacts(leader, peers, autopilot, latency_s, await _raft_multiplier(session)))
 
-    async def _read(self, session: HttpSession) -> float:
+    async def _time_consistent_read(self, session: HttpSession) -> float:
         """Return the duration of a consistent read, which the leader confirms with a majority."""
-        answer = await session.get(f"/v1/kv/{quote(self.options.read_key)}?consistent")
-        _judge_code(answer, session.name, also=404)
-        return answer.took_s
+        response = await session.get(f"/v1/kv/{quote(self.options.read_key)}?consistent")
+        _require_status(response, session.name, also_accepted=404)
+        return response.took_s
 
-    def _judge(self, facts: ConsulFacts) -> Result:
-        seen = f"{self._client.name} reports leader {clean(facts.leader, 80)} and {len(facts.peers)} server(s)"
-        findings = (healthy(seen), *self._findings(facts))
+    def _evaluate(self, facts: ConsulFacts) -> Result:
+        summary = f"{self._client.name} reports leader {clean(facts.leader, 80)} and {len(facts.peers)} server(s)"
+        findings = (healthy(summary), *self._findings(facts))
         return conclude(findings, joined(findings), facts)
 
     def _findings(self, facts: ConsulFacts) -> Iterator[Finding]:
@@ -211,36 +211,36 @@ consul:
 
 async def _leader(session: HttpSession) -> str:
     """Return the leader's address, or "" if there is none. A server without a leader may also report that with HTTP 500."""
-    answer = await session.get("/v1/status/leader")
-    if answer.code == 500 and "leader" in answer.text.lower():
+    response = await session.get("/v1/status/leader")
+    if response.code == 500 and "leader" in response.text.lower():
         return ""
-    return _parse(_TEXT, answer, session.name)
+    return _parse(_TEXT, response, session.name)
 
 
 async def _raft_multiplier(session: HttpSession) -> float | None:
     """Return raft_multiplier from the agent's configuration, or None if that may not be read or the agent is not a server."""
-    answer = await session.get("/v1/agent/self")
-    if answer.code != 200:
+    response = await session.get("/v1/agent/self")
+    if response.code != 200:
         return None
-    own = parse_json(_SELF, answer, session.name)
-    if not own.kind.is_server or own.timing.heartbeat is None:
+    agent = parse_json(_SELF, response, session.name)
+    if not agent.kind.is_server or agent.timing.heartbeat is None:
         return None
     try:
-        return parse_duration_s(own.timing.heartbeat) / _HEARTBEAT_S
+        return parse_duration_s(agent.timing.heartbeat) / _HEARTBEAT_S
     except ValueError:
         return None
 
 
-def _parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str, also: int = 200) -> T:
-    _judge_code(answer, name, also)
-    return parse_json(adapter, answer, name)
+def _parse(adapter: TypeAdapter[T], response: HttpResponse, name: str, also_accepted: int = 200) -> T:
+    _require_status(response, name, also_accepted)
+    return parse_json(adapter, response, name)
 
 
-def _judge_code(answer: HttpResponse, name: str, also: int = 200) -> None:
+def _require_status(response: HttpResponse, name: str, also_accepted: int = 200) -> None:
     """Raise ProbeFailed unless the status is 200 or `also_accepted`."""
-    if answer.code in {200, also}:
+    if response.code in {200, also_accepted}:
         return
-    words = clean(answer.text, 120)
-    if answer.code in {401, 403}:
-        raise ProbeFailed(Reason.LOGIN, f"{name} denied access to this token: {words}")
-    raise ProbeFailed(Reason.FAILED, f"{name} returned HTTP {answer.code}: {words}")
+    body = clean(response.text, 120)
+    if response.code in {401, 403}:
+        raise ProbeFailed(Reason.LOGIN, f"{name} denied access to this token: {body}")
+    raise ProbeFailed(Reason.FAILED, f"{name} returned HTTP {response.code}: {body}")

@@ -11,7 +11,7 @@ from pydantic import PrivateAttr
 
 from checks.base import CheckOptions, Level, Result, RunLog, Status
 from checks.findings import Cause
-from checks.network import ProbeFailed, Progress, TargetCheck, within
+from checks.network import ProbeFailed, Progress, TargetCheck, run_probe
 
 RETRY_AFTER_S = 60.0
 """A rejected query is not repeated for this long, because the server may log each one."""
@@ -44,24 +44,24 @@ class FallbackCheck(TargetCheck[DefaultLevelOptionsT]):
     _retry_at_s = 0.0
 
     @abstractmethod
-    async def _ask_liveness(self, progress: Progress) -> Result:
+    async def _probe_liveness(self, progress: Progress) -> Result:
         """Probe at the level liveness. Raises ProbeFailed."""
 
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
         if not self.options.has_default_level:
             return await super().probe(timeout_s, log)
         progress = Progress(log, timeout_s=timeout_s)
-        return await within(self._target_name, timeout_s, progress, self._ask_or_fall_back(progress))
+        return await run_probe(self._target_name, timeout_s, progress, self._probe_or_fall_back(progress))
 
-    async def _ask_or_fall_back(self, progress: Progress) -> Result:
+    async def _probe_or_fall_back(self, progress: Progress) -> Result:
         if time.monotonic() >= self._retry_at_s:
             try:
-                return await self._ask(progress)
-            except ProbeFailed as failed:
-                if failed.failure.finding.cause not in _REJECTIONS:
+                return await self._probe_target(progress)
+            except ProbeFailed as error:
+                if error.failure.finding.cause not in _REJECTIONS:
                     raise
-                self._rejection = failed.failure.sentence
-        result = await self._ask_liveness(progress)
+                self._rejection = error.failure.sentence
+        result = await self._probe_liveness(progress)
         if result.status is not Status.HEALTHY:
             return result
         if time.monotonic() >= self._retry_at_s:

@@ -26,16 +26,16 @@ from agent.toolkit.option_types import Duration
 from agent.toolkit.words import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, conclude, degraded, healthy, joined, unhealthy
-from checks.network import Failure, ProbeFailed, Progress, Reason, TargetCheck, as_written, explain_os_error, split_address
+from checks.network import Failure, ProbeFailed, Progress, Reason, TargetCheck, explain_os_error, split_address, validated_by
 
 PORT = 53
-SHARE = 0.9
+TIMEOUT_SHARE = 0.9
 """The queries get this share of the timeout, so that the message can name the servers that did not respond."""
 ATTEMPTS = 3
-LONGEST_RESEND_DELAY_S = 1.0
+MAX_RESEND_DELAY_S = 1.0
 
 
-def _name(value: str) -> str:
+def _validate_name(value: str) -> str:
     try:
         dns.name.from_text(value)
     except dns.exception.DNSException:
@@ -43,7 +43,7 @@ def _name(value: str) -> str:
     return value
 
 
-def _place(server: str) -> tuple[str, int]:
+def _parse_server(server: str) -> tuple[str, int]:
     """Parse ADDRESS, ADDRESS:PORT or [IPV6]:PORT. A name is rejected, because a server that must be looked up first proves nothing."""
     host, port = (server, PORT) if server.count(":") != 1 and not server.startswith("[") else split_address(server)
     try:
@@ -52,7 +52,7 @@ def _place(server: str) -> tuple[str, int]:
         raise ValueError("expected the server's address, such as 192.0.2.53 or 192.0.2.53:5353") from None
 
 
-def _address(value: str) -> str:
+def _validate_address(value: str) -> str:
     try:
         return ip_address(value).compressed
     except ValueError:
@@ -62,11 +62,11 @@ def _address(value: str) -> str:
 class DnsOptions(CheckOptions):
     """Options of `type: dns`."""
 
-    name: Annotated[str, AfterValidator(_name)]
+    name: Annotated[str, AfterValidator(_validate_name)]
     """The name to resolve."""
-    expect: tuple[Annotated[str, AfterValidator(_address)], ...] = ()
+    expect: tuple[Annotated[str, AfterValidator(_validate_address)], ...] = ()
     """The expected addresses. By default, any address is accepted."""
-    server: Annotated[str, as_written(_place)] | None = None
+    server: Annotated[str, validated_by(_parse_server)] | None = None
     """The IP address of the name server, with a port if it is not 53. Defaults to the servers in resolv.conf."""
     slow_after: Duration = 0.5
     """Report degraded if the response takes longer than this."""
@@ -116,7 +116,7 @@ db-name:
     def __init__(self, level: Level, options: DnsOptions) -> None:
         super().__init__(level, options, f"the name {options.name}")
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
         servers = await self._servers()
         expected_kinds = {dns.rdatatype.AAAA if ":" in address else dns.rdatatype.A for address in options.expect}
@@ -124,30 +124,30 @@ db-name:
         failures: list[Failure] = []
         for index, (host, port) in enumerate(servers):
             progress.enter(f"querying {host} port {port} for {' and '.join(kind.name for kind in kinds)} records")
-            began_s = progress.elapsed_s
-            timeout_s = (SHARE * progress.timeout_s - began_s) / (len(servers) - index)
+            started_s = progress.elapsed_s
+            timeout_s = (TIMEOUT_SHARE * progress.timeout_s - started_s) / (len(servers) - index)
             answers = await asyncio.gather(*(_query(options.name, kind, host, port, timeout_s) for kind in kinds))
-            found = tuple(sorted(address for answer in answers for address in answer.addresses))
+            addresses = tuple(sorted(address for answer in answers for address in answer.addresses))
             failed = [(kind, answer.failure) for kind, answer in zip(kinds, answers, strict=True) if answer.failure is not None]
-            if not failed or (found and not options.expect):
-                troubles = [f"{each.sentence}, which delays every lookup" for each in failures]
-                troubles += [f"the {kind.name} query failed because {failure.sentence}" for kind, failure in failed]
-                return judge(options, DnsFacts(host, found, progress.elapsed_s - began_s), troubles)
+            if not failed or (addresses and not options.expect):
+                problems = [f"{earlier.sentence}, which delays every lookup" for earlier in failures]
+                problems += [f"the {kind.name} query failed because {failure.sentence}" for kind, failure in failed]
+                return evaluate(options, DnsFacts(host, addresses, progress.elapsed_s - started_s), problems)
             if any(answer.is_nxdomain for answer in answers):
                 raise ProbeFailed(Reason.FAILED, _nxdomain(options.name, host), Cause.NOT_FOUND)
             failures.append(failed[0][1])
-        silent = " and ".join(host for host, _ in servers)
-        timeout = Failure(Reason.TIMEOUT, f"{silent} did not respond to the query for {options.name} within {progress.timeout_s:g} s")
-        raise next((each for each in failures if each.reason is not Reason.TIMEOUT), timeout).error
+        hosts = " and ".join(host for host, _ in servers)
+        timeout = Failure(Reason.TIMEOUT, f"{hosts} did not respond to the query for {options.name} within {progress.timeout_s:g} s")
+        raise next((earlier for earlier in failures if earlier.reason is not Reason.TIMEOUT), timeout).error
 
     async def _servers(self) -> tuple[tuple[str, int], ...]:
         if self.options.server is not None:
-            return (_place(self.options.server),)
+            return (_parse_server(self.options.server),)
         try:
-            known = await asyncio.to_thread(dns.resolver.Resolver)
+            resolver = await asyncio.to_thread(dns.resolver.Resolver)
         except dns.resolver.NoResolverConfiguration:
             raise ProbeFailed(Reason.LOCAL, "this host has no name server in its resolv.conf") from None
-        return tuple((str(server), PORT) for server in known.nameservers)
+        return tuple((str(server), PORT) for server in resolver.nameservers)
 
 
 async def _query(name: str, kind: dns.rdatatype.RdataType, host: str, port: int, timeout_s: float) -> _Answer:
@@ -174,7 +174,7 @@ async def _exchange(query: dns.message.Message, host: str, port: int, timeout_s:
     """Return the first response to any attempt. Earlier attempts keep waiting, because the server may only be slow."""
 
     async def send(attempt: int) -> dns.message.Message:
-        await asyncio.sleep(attempt * min(timeout_s / ATTEMPTS, LONGEST_RESEND_DELAY_S))
+        await asyncio.sleep(attempt * min(timeout_s / ATTEMPTS, MAX_RESEND_DELAY_S))
         response, _ = await dns.asyncquery.udp_with_fallback(query, host, port=port)
         return response
 
@@ -182,8 +182,8 @@ async def _exchange(query: dns.message.Message, host: str, port: int, timeout_s:
     try:
         done, _ = await asyncio.wait(attempts, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for each in attempts:
-            each.cancel()
+        for task in attempts:
+            task.cancel()
         await asyncio.gather(*attempts, return_exceptions=True)
     if not done:
         raise TimeoutError
@@ -194,19 +194,19 @@ def _nxdomain(name: str, host: str) -> str:
     return f"{name} does not exist according to {host} (NXDOMAIN)"
 
 
-def judge(options: DnsOptions, facts: DnsFacts, failures: Iterable[str]) -> Result:
+def evaluate(options: DnsOptions, facts: DnsFacts, failures: Iterable[str]) -> Result:
     """Return the result for the addresses that were found despite `failures`. Pure."""
-    found = facts.addresses
-    has = f"{options.name} resolves to {', '.join(found) or 'no address'}"
-    if not found:
-        return unhealthy(Cause.NOT_FOUND, has).result(facts)
-    if lacking := [address for address in options.expect if address not in found]:
-        return unhealthy(Cause.UNEXPECTED_ADDRESS, f"{has}, but not to {', '.join(lacking)}").result(facts)
-    findings = [healthy(has)]
-    if surplus := [address for address in found if options.expect and address not in options.expect]:
-        findings.append(degraded(Cause.UNEXPECTED_ADDRESS, f"unexpected address {', '.join(surplus)}"))
+    addresses = facts.addresses
+    summary = f"{options.name} resolves to {', '.join(addresses) or 'no address'}"
+    if not addresses:
+        return unhealthy(Cause.NOT_FOUND, summary).result(facts)
+    if missing := [address for address in options.expect if address not in addresses]:
+        return unhealthy(Cause.UNEXPECTED_ADDRESS, f"{summary}, but not to {', '.join(missing)}").result(facts)
+    findings = [healthy(summary)]
+    if unexpected := [address for address in addresses if options.expect and address not in options.expect]:
+        findings.append(degraded(Cause.UNEXPECTED_ADDRESS, f"unexpected address {', '.join(unexpected)}"))
     findings += (degraded(Cause.NAME_SERVER_FAILING, failure) for failure in failures)
     if facts.took_s > options.slow_after:
-        words = f"the lookup took {facts.took_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"
-        findings.append(degraded(Cause.SLOW_RESPONSE, words))
+        message = f"the lookup took {facts.took_s * 1000:.0f} ms (slow_after: {options.slow_after * 1000:g} ms)"
+        findings.append(degraded(Cause.SLOW_RESPONSE, message))
     return conclude(findings, joined(findings), facts)

@@ -27,7 +27,7 @@ TIMEOUT_SHARE = 0.95
 """The request ends before the run does, so that the check can say what the timeout means."""
 
 
-def _engine(value: str) -> str:
+def _validate_host(value: str) -> str:
     if not value.startswith(("unix:///", "tcp://")):
         raise ValueError("expected unix:///var/run/docker.sock or tcp://HOST:PORT")
     return value
@@ -38,7 +38,7 @@ class DockerOptions(TlsCheckOptions):
 
     container: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]*$")]
     """The name of the container."""
-    host: Annotated[str, AfterValidator(_engine)] = "unix:///var/run/docker.sock"
+    host: Annotated[str, AfterValidator(_validate_host)] = "unix:///var/run/docker.sock"
     """The address of the Docker Engine."""
     image: str | None = None
     """deep: the expected image, as `docker ps` shows it."""
@@ -81,21 +81,21 @@ shop-container:
         super().__init__(level, options, "the Docker Engine")
         self._restarts: int | None = None
 
-    async def _ask(self, progress: Progress) -> Result:
-        progress.enter(f"querying {self.options.host}", ours=Reason.LOCAL)
+    async def _probe_target(self, progress: Progress) -> Result:
+        progress.enter(f"querying {self.options.host}", local_reason=Reason.LOCAL)
         engine = DockerEngine(self.options.host, progress.timeout_s, self.options.client_tls)
         try:
             async with asyncio.timeout(TIMEOUT_SHARE * progress.timeout_s):
-                found = await engine.look(self.options.container)
+                container = await engine.inspect(self.options.container)
         except TimeoutError:
             return alert_only(Cause.TIMEOUT, f"Docker did not respond within {progress.timeout_s:g} s").result()
         except ActionError as error:
             return _engine_failure(error).result()
-        before = found.restarts if self._restarts is None else self._restarts
-        if found.state is ContainerState.RUNNING:  # restarts are reported only while it is running
-            self._restarts = found.restarts
-        finding = judge(self.options, self.level, found, found.restarts - before)
-        return finding.result(DockerFacts(found.state.value, found.health, found.restarts, found.image))
+        previous_restarts = container.restarts if self._restarts is None else self._restarts
+        if container.state is ContainerState.RUNNING:  # restarts are reported only while it is running
+            self._restarts = container.restarts
+        finding = evaluate(self.options, self.level, container, container.restarts - previous_restarts)
+        return finding.result(DockerFacts(container.state.value, container.health, container.restarts, container.image))
 
 
 def _engine_failure(error: ActionError) -> Finding:
@@ -108,33 +108,33 @@ def _engine_failure(error: ActionError) -> Finding:
     return unknown(Cause.PROBE_FAILED, sentence)
 
 
-def judge(options: DockerOptions, level: Level, found: Container, restarted: int) -> Finding:
+def evaluate(options: DockerOptions, level: Level, container: Container, new_restarts: int) -> Finding:
     """Return the finding for a container's state. `new_restarts` is the number of restarts since the last run. Pure."""
     name = options.container
-    if found.state is ContainerState.PAUSED:
+    if container.state is ContainerState.PAUSED:
         return alert_only(Cause.PAUSED, f"{name} is paused. To resume it, run: docker unpause {name}")
-    if found.state is ContainerState.MISSING:
+    if container.state is ContainerState.MISSING:
         return unhealthy(Cause.NOT_FOUND, f"container {name} does not exist")
-    if found.state is not ContainerState.RUNNING:
-        cause = Cause.OUT_OF_MEMORY if found.is_out_of_memory else Cause.NOT_RUNNING
-        return unhealthy(cause, f"{name} is {found.state.value}{_how_it_ended(found)}")
-    if level is not Level.LIVENESS and found.health == "unhealthy":
+    if container.state is not ContainerState.RUNNING:
+        cause = Cause.OUT_OF_MEMORY if container.is_out_of_memory else Cause.NOT_RUNNING
+        return unhealthy(cause, f"{name} is {container.state.value}{_exit_detail(container)}")
+    if level is not Level.LIVENESS and container.health == "unhealthy":
         return unhealthy(Cause.HEALTH_CHECK_FAILED, f"{name} is running, but its Docker health check is failing")
-    if level is not Level.LIVENESS and found.health == "starting":
+    if level is not Level.LIVENESS and container.health == "starting":
         return degraded(Cause.STARTING_UP, f"{name} is running, but its Docker health check has not passed yet")
-    findings = tuple(_deep(options, found, restarted)) if level is Level.DEEP else ()
+    findings = tuple(_deep_findings(options, container, new_restarts)) if level is Level.DEEP else ()
     return findings[0]._replace(sentence=joined(findings)) if findings else healthy(f"{name} is running")
 
 
-def _how_it_ended(found: Container) -> str:
-    if found.is_out_of_memory:
+def _exit_detail(container: Container) -> str:
+    if container.is_out_of_memory:
         return " (killed, out of memory)"
-    return f" (exit code {found.exit_code})" if found.exit_code else ""
+    return f" (exit code {container.exit_code})" if container.exit_code else ""
 
 
-def _deep(options: DockerOptions, found: Container, restarted: int) -> Iterator[Finding]:
-    if restarted > 0:
-        often = "once" if restarted == 1 else f"{restarted} times"
-        yield degraded(Cause.RESTARTED, f"{options.container} restarted {often} since the last check{_how_it_ended(found)}")
-    if options.image is not None and found.image != options.image:
-        yield degraded(Cause.WRONG_IMAGE, f"{options.container} uses image {found.image} (expected: {options.image})")
+def _deep_findings(options: DockerOptions, container: Container, new_restarts: int) -> Iterator[Finding]:
+    if new_restarts > 0:
+        count_text = "once" if new_restarts == 1 else f"{new_restarts} times"
+        yield degraded(Cause.RESTARTED, f"{options.container} restarted {count_text} since the last check{_exit_detail(container)}")
+    if options.image is not None and container.image != options.image:
+        yield degraded(Cause.WRONG_IMAGE, f"{options.container} uses image {container.image} (expected: {options.image})")

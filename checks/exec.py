@@ -19,11 +19,11 @@ from typing import ClassVar
 
 from agent.toolkit.words import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
-from checks.command import Command, Ended, run_command
+from checks.command import Command, CommandResult, run_command
 from checks.findings import Cause, degraded, healthy, unhealthy, unknown
 from checks.network import Progress, Reason, TargetCheck
 
-MOST = 100
+MAX_MEASURES = 100
 """The number of performance data items that are kept from one run."""
 _MEASURE = re.compile(
     # The lookbehinds and possessive quantifiers keep the search linear: a label is only tried from its first character.
@@ -43,13 +43,13 @@ class Measure:
     crit: str = ""
 
 
-def measures_in(text: str) -> tuple[Measure, ...]:
+def parse_performance_data(text: str) -> tuple[Measure, ...]:
     """Return the first MAX_MEASURES items of performance data in the text, in order."""
-    return tuple(measure for measure, _ in zip(_found(text), range(MOST), strict=False))
+    return tuple(measure for measure, _ in zip(_parse_measures(text), range(MAX_MEASURES), strict=False))
 
 
-def _found(text: str) -> Iterator[Measure]:
-    for match in islice(_MEASURE.finditer(text), 10 * MOST):
+def _parse_measures(text: str) -> Iterator[Measure]:
+    for match in islice(_MEASURE.finditer(text), 10 * MAX_MEASURES):
         quoted, plain, value, unit, limits = match.groups()
         number = float(value.replace(",", "."))
         if math.isfinite(number):
@@ -89,8 +89,10 @@ class ExecFacts(Facts):
 
 def _performance_data(name: str, unit: Unit, summary: str, *, is_counter: bool = False) -> Measurement[ExecFacts]:
     def read(facts: ExecFacts) -> Mapping[str, float]:
-        converted = ((each, *_UNITS.get(each.unit, (Unit.NONE, 1.0))) for each in facts.measures if (each.unit == _COUNTER) == is_counter)
-        return {each.label: each.value * factor for each, base, factor in converted if base is unit}
+        converted = (
+            (measure, *_UNITS.get(measure.unit, (Unit.NONE, 1.0))) for measure in facts.measures if (measure.unit == _COUNTER) == is_counter
+        )
+        return {measure.label: measure.value * factor for measure, base, factor in converted if base is unit}
 
     return Measurement(name, unit, summary, read, labels=("label",), is_counter=is_counter)
 
@@ -124,22 +126,22 @@ disk:
     def __init__(self, level: Level, options: ExecOptions) -> None:
         super().__init__(level, options, Path(options.command[0]).name)
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         name = self._target_name
-        ended = await run_command(name, self.options.command, self.options.env, progress, fault=Reason.TIMEOUT)
-        first_line, _, long_text = ended.output.decode("utf-8", "replace").strip().partition("\n")
+        result = await run_command(name, self.options.command, self.options.env, progress, failure_reason=Reason.TIMEOUT)
+        first_line, _, long_text = result.output.decode("utf-8", "replace").strip().partition("\n")
         message, _, data = first_line.partition("|")
         more_data = long_text.partition("|")[2]
-        facts = ExecFacts(ended.code, measures_in(f"{data}\n{more_data}"))
-        sentence = clean(message) or ended.last_words
-        if ended.code != 0 and ended.code not in _PROBLEMS:
-            return unknown(Cause.PROBE_FAILED, f"{_unexpected_exit(name, ended)}{f': {sentence}' if sentence else ''}").result(facts)
-        sentence = sentence or f"{name} exited with code {ended.code} and no output"
-        return (_PROBLEMS[ended.code](Cause.COMMAND_REPORTS_PROBLEM, sentence) if ended.code else healthy(sentence)).result(facts)
+        facts = ExecFacts(result.code, parse_performance_data(f"{data}\n{more_data}"))
+        sentence = clean(message) or result.last_error_line
+        if result.code != 0 and result.code not in _PROBLEMS:
+            return unknown(Cause.PROBE_FAILED, f"{_unexpected_exit(name, result)}{f': {sentence}' if sentence else ''}").result(facts)
+        sentence = sentence or f"{name} exited with code {result.code} and no output"
+        return (_PROBLEMS[result.code](Cause.COMMAND_REPORTS_PROBLEM, sentence) if result.code else healthy(sentence)).result(facts)
 
 
-def _unexpected_exit(name: str, ended: Ended) -> str:
-    if ended.code < 0:
-        signal_name = next((each.name for each in signal.Signals if each == -ended.code), f"signal {-ended.code}")
+def _unexpected_exit(name: str, result: CommandResult) -> str:
+    if result.code < 0:
+        signal_name = next((known_signal.name for known_signal in signal.Signals if known_signal == -result.code), f"signal {-result.code}")
         return f"{name} was killed by {signal_name}"
-    return f"{name} exited with code {ended.code}, expected 0, 1, 2 or 3"
+    return f"{name} exited with code {result.code}, expected 0, 1, 2 or 3"

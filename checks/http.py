@@ -25,7 +25,7 @@ BODY_LIMIT_BYTES = 1 << 20
 """How much of a response is searched for `expect_text`. The rest is not read."""
 
 
-def _header_names(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
+def _validate_headers(value: Mapping[str, SecretStr]) -> Mapping[str, SecretStr]:
     for name, content in value.items():
         if not HEADER_NAME.fullmatch(name) or not content.get_secret_value().isprintable():
             raise ValueError("expected headers as `Name: text` on one line each")
@@ -42,7 +42,7 @@ class HttpOptions(TlsCheckOptions, DefaultLevelOptions):
     """The HTTP status codes or classes that count as healthy."""
     expect_text: str | None = None
     """Text that must occur in the first MiB of the body."""
-    headers: Annotated[dict[str, SecretStr], AfterValidator(_header_names)] = Field(default_factory=dict)
+    headers: Annotated[dict[str, SecretStr], AfterValidator(_validate_headers)] = Field(default_factory=dict)
     """Request headers. Their values are treated as secrets."""
     slow_after: Duration | None = None
     """Report degraded if the response takes longer than this. Default: half of `timeout` at deep or without `level`, otherwise no limit."""
@@ -101,18 +101,18 @@ web:
         headers = {name: content.get_secret_value() for name, content in options.headers.items()}
         self._request = HttpRequest(HttpClient(options.url, options.url, options.client_tls), options.method, options.url, headers)
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
         # Without `expect_text` the body does not matter, so it is not waited for.
         limit_bytes = 0 if options.expect_text is None else BODY_LIMIT_BYTES
-        answer = await self._request.send(progress, limit_bytes)
-        facts = HttpFacts(answer.code, len(answer.body), answer.took_s, answer.certificate_expires_wall_s)
-        answered = f"{options.url} returned HTTP {answer.code}"
-        if not answer.is_one_of(options.expect_status):
-            return unhealthy(Cause.UNEXPECTED_STATUS, f"{answered}, expected {' or '.join(options.expect_status)}").result(facts)
-        if options.expect_text is not None and options.expect_text.encode() not in answer.body:
-            return unhealthy(Cause.UNEXPECTED_CONTENT, f"{answered}, but the body does not contain expect_text").result(facts)
-        findings = (healthy(answered), *self._findings(facts, progress.timeout_s))
+        response = await self._request.send(progress, limit_bytes)
+        facts = HttpFacts(response.code, len(response.body), response.took_s, response.certificate_expires_wall_s)
+        summary = f"{options.url} returned HTTP {response.code}"
+        if not response.is_one_of(options.expect_status):
+            return unhealthy(Cause.UNEXPECTED_STATUS, f"{summary}, expected {' or '.join(options.expect_status)}").result(facts)
+        if options.expect_text is not None and options.expect_text.encode() not in response.body:
+            return unhealthy(Cause.UNEXPECTED_CONTENT, f"{summary}, but the body does not contain expect_text").result(facts)
+        findings = (healthy(summary), *self._findings(facts, progress.timeout_s))
         return conclude(findings, joined(findings), facts)
 
     def _findings(self, facts: HttpFacts, timeout_s: float) -> Iterator[Finding]:
@@ -122,8 +122,8 @@ web:
         if slow_after_s is not None and facts.took_s > slow_after_s:
             yield degraded(Cause.SLOW_RESPONSE, f"the response took {facts.took_s * 1000:.0f} ms (slow_after: {slow_after_s * 1000:g} ms)")
         if is_deep and options.verify and facts.certificate_expires_wall_s is not None:
-            left_s = facts.certificate_expires_wall_s - time()
+            remaining_s = facts.certificate_expires_wall_s - time()
             limit_s = options.degraded_before_expiry
-            if left_s < limit_s:
-                words = f"its certificate expires in {time_left(left_s)} (degraded_before_expiry: {time_left(limit_s)})"
-                yield degraded(Cause.CERTIFICATE_EXPIRES_SOON, words)
+            if remaining_s < limit_s:
+                message = f"its certificate expires in {time_left(remaining_s)} (degraded_before_expiry: {time_left(limit_s)})"
+                yield degraded(Cause.CERTIFICATE_EXPIRES_SOON, message)

@@ -33,7 +33,7 @@ _STATUS = re.compile(r"[1-5](xx|[0-9]{2})")
 T = TypeVar("T")
 
 
-def _url(value: str) -> str:
+def _validate_url(value: str) -> str:
     url = URL(value)
     if url.scheme not in {"http", "https"} or not url.host:
         raise ValueError("expected a URL such as http://127.0.0.1:8080/health")
@@ -42,29 +42,29 @@ def _url(value: str) -> str:
     return value
 
 
-def _base_url(value: str) -> str:
-    url = URL(_url(value))
+def _validate_base_url(value: str) -> str:
+    url = URL(_validate_url(value))
     if url.query_string or url.fragment:
         raise ValueError("expected a URL without a query or fragment, such as http://127.0.0.1:8080")
     return value.rstrip("/")
 
 
-def _statuses(value: object) -> object:
-    listed = value if isinstance(value, list | tuple) else (value,)
-    return tuple(str(status).lower() for status in listed)
+def _normalise_statuses(value: object) -> object:
+    statuses = value if isinstance(value, list | tuple) else (value,)
+    return tuple(str(status).lower() for status in statuses)
 
 
-def _known_statuses(value: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_statuses(value: tuple[str, ...]) -> tuple[str, ...]:
     if not value or not all(_STATUS.fullmatch(status) for status in value):
         raise ValueError("expected status codes or classes of them, such as 200 or 2xx")
     return value
 
 
-HttpUrl = Annotated[str, AfterValidator(_url)]
+HttpUrl = Annotated[str, AfterValidator(_validate_url)]
 """A URL without credentials that is requested as it is."""
-BaseUrl = Annotated[str, AfterValidator(_base_url)]
+BaseUrl = Annotated[str, AfterValidator(_validate_base_url)]
 """The base URL of a server's API."""
-StatusCodes = Annotated[tuple[str, ...], BeforeValidator(_statuses), AfterValidator(_known_statuses)]
+StatusCodes = Annotated[tuple[str, ...], BeforeValidator(_normalise_statuses), AfterValidator(_validate_statuses)]
 """Status codes or classes, such as 200 or 2xx. A single one may be written without a list."""
 HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
@@ -87,17 +87,17 @@ class HttpResponse:
 
     def is_one_of(self, expected: StatusCodes) -> bool:
         """Return whether the status code matches one of the expected codes or classes."""
-        return any(str(self.code) == each or (each.endswith("xx") and str(self.code)[0] == each[0]) for each in expected)
+        return any(str(self.code) == pattern or (pattern.endswith("xx") and str(self.code)[0] == pattern[0]) for pattern in expected)
 
 
 class HttpClient:
     """Opens sessions to one server. `name` identifies it in messages, and `connect_to` overrides the host that a URL names."""
 
-    def __init__(self, name: str, url: str, tls: Tls, at: str | None = None) -> None:
+    def __init__(self, name: str, url: str, tls: Tls, connect_to: str | None = None) -> None:
         self.name = name
-        self._url = url
+        self._validate_url = url
         self._tls = tls
-        self.at = at
+        self.connect_to = connect_to
         self._context: ssl.SSLContext | None = None
 
     @property
@@ -109,13 +109,13 @@ class HttpClient:
     @asynccontextmanager
     async def open(self, progress: Progress, headers: Mapping[str, str] | None = None) -> AsyncIterator[HttpSession]:
         """Open the session of one run. Client errors inside it are raised as ProbeFailed."""
-        context = self.context if self._url.lower().startswith("https") else None
-        resolve = partial(resolve_as_step, progress, RESOLVER, at=self.at)
+        context = self.context if self._validate_url.lower().startswith("https") else None
+        resolve = partial(resolve_as_step, progress, RESOLVER, connect_to=self.connect_to)
         progress.enter(CONNECTING)
-        trace = _tells_when_connected(progress)
+        trace = _connection_trace(progress)
         async with open_session(context, resolve=resolve, headers=headers, trace=trace) as session:
             try:
-                yield HttpSession(self.name, self._url, session, progress)
+                yield HttpSession(self.name, self._validate_url, session, progress)
             except aiohttp.ClientError as error:
                 raise explain_client_error(error, self.name) from None
 
@@ -129,53 +129,53 @@ class HttpSession:
     session: aiohttp.ClientSession
     progress: Progress
 
-    async def ask(
+    async def request(
         self, method: str, url: str, *, limit_bytes: int = BODY_LIMIT_BYTES, form: Mapping[str, str] | None = None
     ) -> HttpResponse:
         """Send one request, with the fields of `form` if given. At most `limit_bytes` of the body are read; with 0 it is not waited for."""
-        began_s = self.progress.elapsed_s
+        started_s = self.progress.elapsed_s
         async with self.session.request(method, url, allow_redirects=False, data=form) as response:
-            self.progress.awaits = ""
+            self.progress.awaited_protocol = ""
             self.progress.enter(f"status {response.status}, reading the body")
             body = await read_body(response, limit_bytes)
             headers = dict(response.headers)
             if not response.content.at_eof():
                 response.close()
-        return HttpResponse(response.status, body, headers, self.progress.elapsed_s - began_s)
+        return HttpResponse(response.status, body, headers, self.progress.elapsed_s - started_s)
 
     async def get(self, path: str) -> HttpResponse:
         """Request a path below the server's base URL."""
         self.progress.enter(f"requesting {path}")
-        return await self.ask("GET", f"{self.url}{path}")
+        return await self.request("GET", f"{self.url}{path}")
 
-    async def get_lines(self, path: str, *beginnings: bytes) -> HttpResponse:
+    async def get_lines(self, path: str, *prefixes: bytes) -> HttpResponse:
         """Request a long page, and keep only the lines that start with one of `prefixes`. Raises ProbeFailed(LOCAL) if it is too large."""
         self.progress.enter(f"requesting {path or self.url}")
-        began_s = self.progress.elapsed_s
-        kept = bytearray()
-        rest = b""
+        started_s = self.progress.elapsed_s
+        matching = bytearray()
+        partial_line = b""
         read_bytes = 0
         async with self.session.get(f"{self.url}{path}", allow_redirects=False) as response:
-            self.progress.awaits = ""
+            self.progress.awaited_protocol = ""
             async for block in response.content.iter_chunked(_LINE_LIMIT_BYTES):
                 read_bytes += len(block)
-                *lines, rest = (rest + block).split(b"\n")
-                kept += b"".join(line + b"\n" for line in lines if line.startswith(beginnings))
-                if len(rest) > _LINE_LIMIT_BYTES or len(kept) > BODY_LIMIT_BYTES or read_bytes > PAGE_LIMIT_BYTES:
+                *lines, partial_line = (partial_line + block).split(b"\n")
+                matching += b"".join(line + b"\n" for line in lines if line.startswith(prefixes))
+                if len(partial_line) > _LINE_LIMIT_BYTES or len(matching) > BODY_LIMIT_BYTES or read_bytes > PAGE_LIMIT_BYTES:
                     response.close()
                     raise ProbeFailed(Reason.LOCAL, f"the response of {self.name} is too large to read")
-        kept += rest if rest.startswith(beginnings) else b""
-        return HttpResponse(response.status, bytes(kept), dict(response.headers), self.progress.elapsed_s - began_s)
+        matching += partial_line if partial_line.startswith(prefixes) else b""
+        return HttpResponse(response.status, bytes(matching), dict(response.headers), self.progress.elapsed_s - started_s)
 
 
 def note_connected(progress: Progress) -> None:
     """Record that the server accepted the connection, so that a later failure is reported accordingly."""
-    progress.awaits = "HTTP"
+    progress.awaited_protocol = "HTTP"
     if progress.step == CONNECTING:
         progress.enter("waiting for the response")
 
 
-def _tells_when_connected(progress: Progress) -> aiohttp.TraceConfig:
+def _connection_trace(progress: Progress) -> aiohttp.TraceConfig:
     async def connected(*_: object) -> None:
         note_connected(progress)
 
@@ -184,19 +184,19 @@ def _tells_when_connected(progress: Progress) -> aiohttp.TraceConfig:
     return trace
 
 
-def parse_json(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
+def parse_json(adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:
     """Return the body as a typed value. Raises ProbeFailed(GARBAGE) if it does not match."""
     try:
-        return adapter.validate_json(answer.body)
+        return adapter.validate_json(response.body)
     except ValidationError:
-        cut = f" (it exceeds the limit of {BODY_LIMIT_BYTES >> 20} MiB)" if len(answer.body) >= BODY_LIMIT_BYTES else ""
-        raise ProbeFailed(Reason.GARBAGE, f"{name} sent an invalid response{cut}") from None
+        size_note = f" (it exceeds the limit of {BODY_LIMIT_BYTES >> 20} MiB)" if len(response.body) >= BODY_LIMIT_BYTES else ""
+        raise ProbeFailed(Reason.GARBAGE, f"{name} sent an invalid response{size_note}") from None
 
 
-def time_of(answer: HttpResponse, name: str) -> float:
+def server_time_of(response: HttpResponse, name: str) -> float:
     """Return the time of the response by the server's own clock, as a Unix time."""
     try:
-        return parsedate_to_datetime(answer.headers["Date"]).timestamp()
+        return parsedate_to_datetime(response.headers["Date"]).timestamp()
     except (KeyError, ValueError):
         raise ProbeFailed(Reason.GARBAGE, f"{name} sent no valid Date header") from None
 
@@ -221,9 +221,9 @@ def explain_client_error(error: aiohttp.ClientError, name: str) -> ProbeFailed:
     return failure.error
 
 
-async def resolve_as_step(progress: Progress, resolver: Resolver, host: str, at: str | None = None) -> list[str]:
+async def resolve_as_step(progress: Progress, resolver: Resolver, host: str, connect_to: str | None = None) -> list[str]:
     """Resolve `connect_to`, or else `host`, so that a deadline that passes meanwhile counts as a local failure."""
-    progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
-    addresses = await resolver.resolve(at or host)
+    progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
+    addresses = await resolver.resolve(connect_to or host)
     progress.enter(CONNECTING)
     return addresses

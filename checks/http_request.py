@@ -24,7 +24,7 @@ from checks.http_client import CONNECTING, HttpClient, HttpResponse, explain_cli
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, explain_os_error
 from checks.tls_trust import explain_certificate, explain_handshake
 
-NEXT_ADDRESS_S = 0.25
+HAPPY_EYEBALLS_DELAY_S = 0.25
 """The delay after which a host's next address is tried in parallel (RFC 8305)."""
 
 
@@ -40,7 +40,7 @@ class HttpRequest:
         self._port = parsed.port or 0
         self._is_tls = parsed.scheme == "https"
         self._is_address = is_address(self._host)
-        self._bytes = _encode(method, parsed, headers)
+        self._request_bytes = _encode(method, parsed, headers)
 
     async def send(self, progress: Progress, limit_bytes: int) -> HttpResponse:
         """Send the request, and return the response with the first `limit_bytes` of its body. Raises ProbeFailed.
@@ -49,34 +49,34 @@ class HttpRequest:
         """
         context = self._client.context if self._is_tls else None
         progress.enter(CONNECTING)
-        began_s = progress.elapsed_s
+        started_s = progress.elapsed_s
         try:
             try:
-                return await self._exchange(context, progress, limit_bytes, began_s)
+                return await self._exchange(context, progress, limit_bytes, started_s)
             except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError):
-                if self._method == "POST" or not progress.awaits:
+                if self._method == "POST" or not progress.awaited_protocol:
                     raise
-            return await self._exchange(context, progress, limit_bytes, began_s)  # closed without a response, and safe to repeat
+            return await self._exchange(context, progress, limit_bytes, started_s)  # closed without a response, and safe to repeat
         except aiohttp.ClientError as error:
             raise explain_client_error(error, self._name) from None
 
-    async def _exchange(self, context: ssl.SSLContext | None, progress: Progress, limit_bytes: int, began_s: float) -> HttpResponse:
+    async def _exchange(self, context: ssl.SSLContext | None, progress: Progress, limit_bytes: int, started_s: float) -> HttpResponse:
         transport, responses = await self._connect(context, progress)
         try:
             note_connected(progress)
             expires_wall_s = _certificate_expiry(transport)
             responses.set_response_params(skip_payload=self._method == "HEAD", read_until_eof=True, auto_decompress=False)
-            transport.write(self._bytes)
+            transport.write(self._request_bytes)
             try:
                 head, content = await responses.read()
                 while 100 <= head.code < 200 and head.code != 101:  # informational
                     head, content = await responses.read()
             except HttpProcessingError:
                 raise ProbeFailed(Reason.GARBAGE, f"{self._name} did not send a valid HTTP response") from None
-            progress.awaits = ""
+            progress.awaited_protocol = ""
             progress.enter(f"status {head.code}, reading the body")
             body = await read_stream(content, limit_bytes)
-            return HttpResponse(head.code, body, head.headers, progress.elapsed_s - began_s, expires_wall_s)
+            return HttpResponse(head.code, body, head.headers, progress.elapsed_s - started_s, expires_wall_s)
         finally:
             responses.abort()
 
@@ -87,7 +87,7 @@ class HttpRequest:
         remaining = [_address_info(address, self._port) for address in await self._addresses(progress)]
         while True:
             try:
-                connected = await aiohappyeyeballs.start_connection(remaining, happy_eyeballs_delay=NEXT_ADDRESS_S, loop=loop)
+                connected = await aiohappyeyeballs.start_connection(remaining, happy_eyeballs_delay=HAPPY_EYEBALLS_DELAY_S, loop=loop)
                 return await loop.create_connection(lambda: ResponseHandler(loop), sock=connected, ssl=context, server_hostname=server_name)
             except OSError as error:
                 aiohappyeyeballs.pop_addr_infos_interleave(remaining)

@@ -19,7 +19,7 @@ from checks.base import AnyCheck, Check
 ENTRY_POINTS = "quorate.checks"
 _EXTRAS = {"dns": ("dnspython", "dns")}
 """For each optional module, its package and the extra that installs it."""
-_NAMES_ITSELF = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
+_KIND_DECLARATION = re.compile(r'^    kind: ClassVar\[str\] = "(\w+)"$', re.MULTILINE)
 
 
 class UnknownKind(LookupError):
@@ -33,7 +33,7 @@ class KindUnavailable(LookupError):
 @functools.cache
 def known_kinds() -> tuple[str, ...]:
     """Return the sorted names of all check types, without importing any of them."""
-    return tuple(sorted(_own_kinds().keys() | {point.name for point in entry_points(group=ENTRY_POINTS)}))
+    return tuple(sorted(_builtin_kinds().keys() | {point.name for point in entry_points(group=ENTRY_POINTS)}))
 
 
 @functools.cache
@@ -43,28 +43,28 @@ def is_plugin(kind: str) -> bool:
 
 
 @functools.cache
-def _own_kinds() -> Mapping[str, str]:
+def _builtin_kinds() -> Mapping[str, str]:
     """Return the module of each built-in check type."""
-    here = Path(__file__).parent
-    files = {path: f"checks.{path.stem}" for path in here.glob("*.py")} | {
-        path: f"checks.{path.parent.name}.check" for path in here.glob("*/check.py")
+    directory = Path(__file__).parent
+    files = {path: f"checks.{path.stem}" for path in directory.glob("*.py")} | {
+        path: f"checks.{path.parent.name}.check" for path in directory.glob("*/check.py")
     }
-    return {kind: module for path, module in files.items() for kind in _NAMES_ITSELF.findall(path.read_text(encoding="utf-8"))}
+    return {kind: module for path, module in files.items() for kind in _KIND_DECLARATION.findall(path.read_text(encoding="utf-8"))}
 
 
 def load_kind(kind: str) -> type[AnyCheck]:
     """Import one check type and return its class. Raises UnknownKind or KindUnavailable."""
     if kind not in known_kinds():
-        near = difflib.get_close_matches(kind, known_kinds(), n=1)
-        hint = f"; did you mean {near[0]}?" if near else ""
+        similar = difflib.get_close_matches(kind, known_kinds(), n=1)
+        hint = f"; did you mean {similar[0]}?" if similar else ""
         raise UnknownKind(f"unknown check type {kind!r} (known types: {', '.join(known_kinds())}){hint}")
     points = [point for point in entry_points(group=ENTRY_POINTS) if point.name == kind]
-    return _load_plugin(points[0]) if points else _load_own(kind)
+    return _load_plugin(points[0]) if points else _load_builtin(kind)
 
 
-def _load_own(kind: str) -> type[AnyCheck]:
+def _load_builtin(kind: str) -> type[AnyCheck]:
     try:
-        module = importlib.import_module(_own_kinds()[kind])
+        module = importlib.import_module(_builtin_kinds()[kind])
     except ImportError as error:
         raise _unavailable(kind, error) from error
     for value in vars(module).values():

@@ -68,18 +68,20 @@ HEADROOM = Measurement(
 def describe(kind: str, measurement: Measurement[Any]) -> Description:
     """Return the description of a measurement of the check type `kind`."""
     prefix = "" if measurement is HEADROOM else re.sub(r"[^a-z0-9]+", "_", kind.lower())
-    words = ("quorate", prefix, measurement.name, measurement.unit.value, "total" if measurement.is_counter else "")
+    parts = ("quorate", prefix, measurement.name, measurement.unit.value, "total" if measurement.is_counter else "")
     title = _text(measurement.title or measurement.name.replace("_", " "), MAX_LABEL)
     summary = _text(" ".join(measurement.help.split()), MAX_HELP)
-    return Description("_".join(filter(None, words)), title, measurement.unit, summary, measurement.is_counter, measurement.is_key)
+    return Description("_".join(filter(None, parts)), title, measurement.unit, summary, measurement.is_counter, measurement.is_key)
 
 
 @cache
 def _declared(kind: type[AnyCheck]) -> tuple[tuple[Description, Measurement[Any]], ...]:
     """Return the type's measurements with their descriptions. Other values are ignored: a plugin may use the attribute differently."""
-    own: Sequence[object] = kind.measurements if isinstance(kind.measurements, tuple | list) else ()
-    described = ((describe(kind.kind, each), each) for each in (HEADROOM, *own) if isinstance(each, Measurement))
-    return tuple({description.metric: (description, each) for description, each in described}.values())
+    declared: Sequence[object] = kind.measurements if isinstance(kind.measurements, tuple | list) else ()
+    described = (
+        (describe(kind.kind, measurement), measurement) for measurement in (HEADROOM, *declared) if isinstance(measurement, Measurement)
+    )
+    return tuple({description.metric: (description, measurement) for description, measurement in described}.values())
 
 
 def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
@@ -90,15 +92,15 @@ def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
     samples: list[Sample] = []
     omitted = 0
     for description, measurement in _declared(kind):
-        read = measurement.read(facts)
-        if read is None:
+        reading = measurement.read(facts)
+        if reading is None:
             continue
-        if isinstance(read, (int, float)) and not measurement.labels and len(samples) < MAX_SAMPLES:  # most are one number
-            if math.isfinite(read):
+        if isinstance(reading, (int, float)) and not measurement.labels and len(samples) < MAX_SAMPLES:  # most are one number
+            if math.isfinite(reading):
                 descriptions.append(description)
-                samples.append(Sample(description.metric, float(read), {}))
+                samples.append(Sample(description.metric, float(reading), {}))
             continue
-        values = dict(_values(read))
+        values = dict(_values(reading))
         kept = tuple(islice(values.items(), min(MAX_SERIES, MAX_SAMPLES - len(samples))))
         omitted += len(values) - len(kept)
         descriptions += [description] if kept else []
@@ -106,8 +108,8 @@ def measure(kind: type[AnyCheck], facts: Facts | None) -> Measured:
     return Measured(tuple(descriptions), tuple(samples), omitted)
 
 
-def _values(read: float | Mapping[Any, float | None]) -> Iterator[tuple[tuple[str, ...], float]]:
-    for key, value in read.items() if isinstance(read, Mapping) else (((), read),):
+def _values(reading: float | Mapping[Any, float | None]) -> Iterator[tuple[tuple[str, ...], float]]:
+    for key, value in reading.items() if isinstance(reading, Mapping) else (((), reading),):
         if value is not None and math.isfinite(value):
             yield tuple(_text(label, MAX_LABEL) for label in (key if isinstance(key, tuple) else (key,))), float(value)
 

@@ -62,8 +62,8 @@ ALERT_ONLY = frozenset({Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.TLS, Reason.N
 Every failed lookup counts. Docker forwards the name of a dead container to the host's name servers, so the result may be NXDOMAIN,
 SERVFAIL or a timeout.
 """
-OURS = ALERT_ONLY | {Reason.LOGIN, Reason.TLS_CLIENT, Reason.LOCAL}
-MAY_SERVE = (OURS - {Reason.NO_ROUTE}) | {Reason.FULL}
+INCONCLUSIVE = ALERT_ONLY | {Reason.LOGIN, Reason.TLS_CLIENT, Reason.LOCAL}
+MAY_STILL_SERVE = (INCONCLUSIVE - {Reason.NO_ROUTE}) | {Reason.FULL}
 """A server that fails a probe for one of these reasons may still serve its clients, so the result is unknown.
 
 A missing route counts as no response. If that were this host's own fault, its vote would not commit either.
@@ -105,7 +105,7 @@ class Failure:
     @property
     def is_conclusive(self) -> bool:
         """Whether the fault is certainly the target's."""
-        return self.reason not in OURS
+        return self.reason not in INCONCLUSIVE
 
     @property
     def finding(self) -> Finding:
@@ -148,7 +148,7 @@ _BY_ERRNO = {
 }
 
 
-_BY_KIND = ((TimeoutError, errno.ETIMEDOUT), (ConnectionError, errno.ECONNRESET))
+_ERRNO_BY_TYPE = ((TimeoutError, errno.ETIMEDOUT), (ConnectionError, errno.ECONNRESET))
 """The errno to assume for an error without one. asyncio raises some itself, as when a connection ends during the TLS handshake."""
 
 
@@ -158,8 +158,10 @@ def explain_os_error(error: OSError, target: str) -> Failure:
         return Failure(Reason.UNRESOLVED, str(error))
     if isinstance(error, socket.gaierror):
         return Failure(Reason.UNRESOLVED, f"the name of {target} cannot be resolved: {error.strerror}")
-    number = error.errno if error.errno is not None else next((known for kind, known in _BY_KIND if isinstance(error, kind)), 0)
-    reason, template = _BY_ERRNO.get(number, (Reason.LOCAL, "cannot connect to {target}: " + clean(error.strerror or type(error).__name__)))
+    error_number = error.errno if error.errno is not None else next((code for kind, code in _ERRNO_BY_TYPE if isinstance(error, kind)), 0)
+    reason, template = _BY_ERRNO.get(
+        error_number, (Reason.LOCAL, "cannot connect to {target}: " + clean(error.strerror or type(error).__name__))
+    )
     return Failure(reason, template.format(target=target))
 
 
@@ -169,17 +171,17 @@ class Progress:
 
     log: RunLog
     step: str = "start"
-    ours: Reason | None = None
-    awaits: str = ""
+    local_reason: Reason | None = None
+    awaited_protocol: str = ""
     """The protocol whose first response is awaited: the connection is established, but nothing has been received yet."""
     started: float = field(default_factory=time.monotonic)
     timeout_s: float = math.inf
     """The timeout of the whole probe, for code that passes it on."""
 
-    def enter(self, step: str, *, ours: Reason | None = None) -> None:
+    def enter(self, step: str, *, local_reason: Reason | None = None) -> None:
         """Begin a new step. With `local_reason`, a deadline that passes during it is a local failure with that reason."""
         self.step = step
-        self.ours = ours
+        self.local_reason = local_reason
         self.log.add(f"{self.elapsed_s:.3f} s: {step}")
 
     @property
@@ -193,26 +195,26 @@ def abort(transport: asyncio.WriteTransport) -> None:
         transport.abort()
 
 
-async def within(target: str, timeout_s: float, progress: Progress, question: Awaitable[Result]) -> Result:
+async def run_probe(target: str, timeout_s: float, progress: Progress, probe: Awaitable[Result]) -> Result:
     """Await `probe` and return its result. A failure or a timeout becomes a result too; only cancellation is raised."""
-    answer = await attempt(target, timeout_s, progress, question)
-    result = answer.finding.result() if isinstance(answer, Failure) else answer
+    outcome = await attempt(target, timeout_s, progress, probe)
+    result = outcome.finding.result() if isinstance(outcome, Failure) else outcome
     latency_s = progress.elapsed_s
     progress.log.add(f"{latency_s:.3f} s: {result.status}: {result.sentence}")
     return replace(result, latency_s=latency_s, log=tuple(progress.log.lines))
 
 
-async def attempt(target: str, timeout_s: float, progress: Progress, question: Awaitable[T]) -> T | Failure:
+async def attempt(target: str, timeout_s: float, progress: Progress, probe: Awaitable[T]) -> T | Failure:
     """Await `probe`, which may be one of several, and return its value or its failure. Only cancellation is raised."""
     try:
         async with asyncio.timeout(timeout_s) as deadline:
-            return await question
-    except ProbeFailed as failed:
-        return _wordless(failed.failure, target, progress)
+            return await probe
+    except ProbeFailed as probe_error:
+        return _clarify_early_close(probe_error.failure, target, progress)
     except OSError as error:
-        cut_short = isinstance(error, TimeoutError) and deadline.expired()
-        failure = late(target, timeout_s, progress) if cut_short else explain_os_error(error, target)
-        return _wordless(failure, target, progress)
+        is_past_deadline = isinstance(error, TimeoutError) and deadline.expired()
+        failure = timeout_failure(target, timeout_s, progress) if is_past_deadline else explain_os_error(error, target)
+        return _clarify_early_close(failure, target, progress)
     except Exception as error:  # noqa: BLE001 - a check never raises; an unexpected error is reported as internal
         progress.log.error = error
         return Failure(Reason.LOCAL, f"the check of {target} failed with an internal error ({type(error).__name__})", Cause.INTERNAL_ERROR)
@@ -227,30 +229,30 @@ class TargetCheck(Check[OptionsT]):
 
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
         progress = Progress(log, timeout_s=timeout_s)
-        return await within(self._target_name, timeout_s, progress, self._ask(progress))
+        return await run_probe(self._target_name, timeout_s, progress, self._probe_target(progress))
 
     @abstractmethod
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         """Probe the target once. Raises ProbeFailed. This base class enforces the deadline."""
 
 
-def _wordless(failure: Failure, target: str, progress: Progress) -> Failure:
+def _clarify_early_close(failure: Failure, target: str, progress: Progress) -> Failure:
     """Reword a closed connection if the target closed it before it sent any response."""
-    if failure.reason is not Reason.CLOSED or not progress.awaits:
+    if failure.reason is not Reason.CLOSED or not progress.awaited_protocol:
         return failure
-    return Failure(Reason.CLOSED, f"{target} closed the connection without sending any {progress.awaits} response")
+    return Failure(Reason.CLOSED, f"{target} closed the connection without sending any {progress.awaited_protocol} response")
 
 
-def late(target: str, timeout_s: float, progress: Progress) -> Failure:
+def timeout_failure(target: str, timeout_s: float, progress: Progress) -> Failure:
     """Return the failure for a deadline that passed during the current step of `progress`."""
-    if progress.ours is Reason.UNRESOLVED:
+    if progress.local_reason is Reason.UNRESOLVED:
         return Failure(
             Reason.UNRESOLVED, f"the name of {target} was not resolved within {timeout_s:g} s: the name service is not responding"
         )
-    if progress.ours is Reason.LOCAL:
+    if progress.local_reason is Reason.LOCAL:
         return Failure(Reason.LOCAL, f"{target} could not be probed: {progress.step} took longer than {timeout_s:g} s")
-    silence = "accepted the connection but did not respond" if progress.awaits else "did not respond"
-    return Failure(progress.ours or Reason.TIMEOUT, f"{target} {silence} within {timeout_s:g} s ({progress.step})")
+    symptom = "accepted the connection but did not respond" if progress.awaited_protocol else "did not respond"
+    return Failure(progress.local_reason or Reason.TIMEOUT, f"{target} {symptom} within {timeout_s:g} s ({progress.step})")
 
 
 def split_address(address: str) -> tuple[str, int]:
@@ -265,30 +267,30 @@ def split_address(address: str) -> tuple[str, int]:
     return host, int(port)
 
 
-def some(words: Iterable[str], between: str = ", ", most: int = 5) -> str:
+def join_some(items: Iterable[str], separator: str = ", ", limit: int = 5) -> str:
     """Join the first `limit` items that a target reported, and add how many more there are."""
-    said = tuple(clean(each) for each in words)
-    more = len(said) - most
-    return between.join(said[:most]) + (f"{between}and {more} more" if more > 0 else "")
+    cleaned = tuple(clean(item) for item in items)
+    more = len(cleaned) - limit
+    return separator.join(cleaned[:limit]) + (f"{separator}and {more} more" if more > 0 else "")
 
 
-def as_written(judge: Callable[[T], object]) -> AfterValidator:
+def validated_by(parse: Callable[[T], object]) -> AfterValidator:
     """Return a validator that checks an option with `parse`, which raises ValueError, and keeps the value as it was written."""
 
-    def keep(written: T) -> T:
-        judge(written)
-        return written
+    def keep(value: T) -> T:
+        parse(value)
+        return value
 
     return AfterValidator(keep)
 
 
-HostPort = Annotated[str, as_written(split_address)]
+HostPort = Annotated[str, validated_by(split_address)]
 """A HOST:PORT option. It is validated with split_address and kept as it was written."""
 
 
-def host_alone(written: str) -> str:
+def parse_host(value: str) -> str:
     """Return the host of `HOST` or `[IPV6]`. Raises ValueError with the expected format; a port belongs in its own key."""
-    host = written[1:-1] if written.startswith("[") and written.endswith("]") else written
+    host = value[1:-1] if value.startswith("[") and value.endswith("]") else value
     if is_host(host):
         return host
     if re.fullmatch(r"[0-9]+(\.[0-9]+){3}", host, re.ASCII):
@@ -311,7 +313,7 @@ class Resolver:
 
 
 RESOLVER = Resolver()
-LAST_KNOWN = names.LastKnown(patience_s=0.1)
+LAST_KNOWN = names.FallbackResolver(timeout_s=0.1)
 """The addresses of primaries, whose names may disappear when their hosts fail. It waits half as long as the shortest probe lasts."""
 
 
@@ -319,14 +321,14 @@ class LastKnownResolver(Resolver):
     """The resolver for one probe of a primary. If the name no longer resolves, it returns the last known addresses."""
 
     def __init__(self) -> None:
-        self._is_sure = True
+        self._is_current = True
 
     async def _addresses_of(self, host: str) -> list[str]:
-        addresses, self._is_sure = await LAST_KNOWN.find(host)
+        addresses, self._is_current = await LAST_KNOWN.resolve_with_status(host)
         return addresses
 
     def qualify(self, sentence: str) -> tuple[bool | None, str]:
         """Return the result for a server that accepts writes: True, or None if its last known address may now be another server's."""
-        if self._is_sure:
+        if self._is_current:
             return True, sentence
         return None, f"{sentence}, but its name no longer resolves, so its last known address may now belong to another server"

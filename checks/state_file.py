@@ -8,7 +8,7 @@ from typing import Self
 
 from pydantic import PrivateAttr
 
-from agent.toolkit.files import open_regular, private_folder, replace_file
+from agent.toolkit.files import make_private_dir, open_regular, replace_file
 from checks.base import CheckOptions
 
 MAX_BYTES = 8 << 20
@@ -29,7 +29,7 @@ class StateFile:
     def write(self, content: bytes) -> None:
         """Replace the file durably, unless it is read-only. Raises StorageError."""
         if not self.is_read_only:
-            private_folder(self.path.parent)
+            make_private_dir(self.path.parent)
             replace_file(self.path, content, durable=True)
 
 

@@ -52,7 +52,7 @@ print(json.dumps(result))
 """
 
 
-def _absolute(path: Path) -> Path:
+def _validate_absolute(path: Path) -> Path:
     if not path.is_absolute():
         raise ValueError("expected an absolute path")
     return path
@@ -64,7 +64,7 @@ Percent = Annotated[float, Field(ge=0, le=100)]
 class StorageOptions(DefaultLevelOptions):
     """Options of `type: storage`."""
 
-    path: Annotated[Path, AfterValidator(_absolute)]
+    path: Annotated[Path, AfterValidator(_validate_absolute)]
     """The mount point, or a directory on the file system."""
     mounted: bool = True
     """Require `path` to be a mount point."""
@@ -125,19 +125,19 @@ shared-files:
 
     def __init__(self, level: Level, options: StorageOptions) -> None:
         super().__init__(level, options, str(options.path))
-        self._hanging: asyncio.subprocess.Process | None = None
+        self._last_process: asyncio.subprocess.Process | None = None
         self._test_file = f".quorate-check-{os.uname().nodename}-{os.getpid()}-{next(_CHECK_NUMBERS)}"
         """Unique, because other nodes may check the same share. A run removes what an interrupted run has left."""
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         options = self.options
-        if self._hanging is not None and self._hanging.returncode is None:
+        if self._last_process is not None and self._last_process.returncode is None:
             raise ProbeFailed(Reason.TIMEOUT, f"{options.path} is hung: the previous probe is still blocked on it")
         # A write test needs a permission that the agent may lack, so the default level does not imply one.
         writes = options.writes and (not options.has_default_level or "writes" in options.model_fields_set)
         test_file = self._test_file if writes and self.level is not Level.LIVENESS else ""
         progress.enter("accessing the file system")
-        process = self._hanging = await asyncio.create_subprocess_exec(
+        process = self._last_process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-I", "-S", "-c", PROGRAM, str(options.path), test_file),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
@@ -146,53 +146,53 @@ shared-files:
         )
         assert process.stdout is not None
         try:
-            said = json.loads(await process.stdout.read(10_000) or b"{}")
+            output = json.loads(await process.stdout.read(10_000) or b"{}")
             await process.wait()
         finally:
             if process.returncode is None:
                 with suppress(ProcessLookupError):
                     os.kill(process.pid, signal.SIGKILL)  # it exits when the kernel lets it; do not wait
-        facts = _facts(said)
-        return self._judge(said, facts).result(facts)
+        facts = _parse_facts(output)
+        return self._evaluate(output, facts).result(facts)
 
-    def _judge(self, said: dict[str, object], facts: StorageFacts | None) -> Finding:
+    def _evaluate(self, output: dict[str, object], facts: StorageFacts | None) -> Finding:
         options = self.options
-        error = clean(str(said.get("error", "no response")))
+        error = clean(str(output.get("error", "no response")))
         if facts is None:
             return unhealthy(Cause.FILE_SYSTEM_ERROR, f"cannot access {options.path}: {error}")
-        if options.mounted and not said["mounted"]:
+        if options.mounted and not output["mounted"]:
             return unhealthy(Cause.NOT_MOUNTED, f"nothing is mounted at {options.path}; if it is an ordinary directory, set mounted: false")
-        least = min(facts.room_percent, facts.inodes_percent)
+        lowest_percent = min(facts.room_percent, facts.inodes_percent)
         full = Cause.DISK_FULL
         almost_full = Cause.DISK_ALMOST_FULL
         if facts.inodes_percent < facts.room_percent and facts.inodes_percent <= options.degraded_below_percent:
-            sentence = f"{options.path} has {least:.0f}% of its inodes free"
+            sentence = f"{options.path} has {lowest_percent:.0f}% of its inodes free"
             full = Cause.INODES_EXHAUSTED
             almost_full = Cause.INODES_ALMOST_EXHAUSTED
         elif facts.free_bytes == 0:
             sentence = f"{options.path} is full, with 0 B free"
         else:
             sentence = f"{options.path} has {size_text(facts.free_bytes)} free, {facts.room_percent:.0f}% of its space"
-        if "error" in said:
-            cause = full if said.get("errno") in {errno.ENOSPC, errno.EDQUOT} else Cause.FILE_SYSTEM_ERROR
+        if "error" in output:
+            cause = full if output.get("errno") in {errno.ENOSPC, errno.EDQUOT} else Cause.FILE_SYSTEM_ERROR
             return unhealthy(cause, f"cannot write to {options.path}: {error}")
-        if self.level is not Level.DEEP or least >= options.degraded_below_percent:
+        if self.level is not Level.DEEP or lowest_percent >= options.degraded_below_percent:
             return healthy(sentence)
-        if least < options.unhealthy_below_percent:
+        if lowest_percent < options.unhealthy_below_percent:
             return unhealthy(full, f"{sentence} (unhealthy_below_percent: {options.unhealthy_below_percent:g})")
         return degraded(almost_full, f"{sentence} (degraded_below_percent: {options.degraded_below_percent:g})")
 
 
-def _facts(said: dict[str, object]) -> StorageFacts | None:
+def _parse_facts(output: dict[str, object]) -> StorageFacts | None:
     """Return the facts in the helper process's output, or None if the file system could not be accessed."""
-    blocks = said.get("blocks")
-    inodes = said.get("inodes")
+    blocks = output.get("blocks")
+    inodes = output.get("inodes")
     if not isinstance(blocks, list) or not isinstance(inodes, list):
         return None
     free, total, block_bytes = blocks
     return StorageFacts(free * block_bytes, _percent(free, total), _percent(*inodes), total * block_bytes, inodes[0], inodes[1])
 
 
-def _percent(left: int, whole: int) -> float:
+def _percent(free: int, total: int) -> float:
     """Return the free share in percent. A file system that creates inodes on demand reports 0 of 0, which counts as 100."""
-    return 100.0 * left / whole if whole else 100.0
+    return 100.0 * free / total if total else 100.0

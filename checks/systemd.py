@@ -16,10 +16,10 @@ from pydantic import Field
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Status, Unit
 from checks.command import output_of
 from checks.findings import Cause, Finding, alert_only, degraded, healthy, unhealthy, unknown
-from checks.network import Progress, TargetCheck, some
+from checks.network import Progress, TargetCheck, join_some
 
-SHOWN = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts", "ConsistsOf")
-SAID_AT_MOST = 3
+PROPERTIES = ("LoadState", "ActiveState", "SubState", "Result", "NRestarts", "ConsistsOf")
+MAX_LISTED = 3
 
 
 class SystemdOptions(CheckOptions):
@@ -85,20 +85,20 @@ exporter:
         super().__init__(level, options, "systemd")
         self._restarts: int | None = None
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         unit = self.options.unit
         if unit is None:
             output = await _systemctl(progress, "list-units", "--failed", "--plain", "--no-legend", "--no-pager")
-            return _of_all(tuple(line.split()[0] for line in output.splitlines() if line.strip()))
-        found = (await _show(progress, SHOWN, unit))[0]
-        restarts = int(found.get("NRestarts") or 0)
-        before = self._restarts
+            return _host_result(tuple(line.split()[0] for line in output.splitlines() if line.strip()))
+        properties = (await _show(progress, PROPERTIES, unit))[0]
+        restarts = int(properties.get("NRestarts") or 0)
+        previous_restarts = self._restarts
         self._restarts = restarts
-        finding = judge(unit, self.level, found, 0 if before is None else restarts - before)
-        instances = [name for name in found.get("ConsistsOf", "").split() if name.startswith(f"{unit.removesuffix('.service')}@")]
-        if finding.status is Status.HEALTHY and found.get("SubState") == "exited" and instances:
-            finding = _of_instances(unit, await _show(progress, ("Id", "ActiveState"), *sorted(instances)))
-        return finding.result(SystemdFacts(found.get("ActiveState", ""), found.get("SubState", ""), restarts))
+        finding = evaluate(unit, self.level, properties, 0 if previous_restarts is None else restarts - previous_restarts)
+        instances = [name for name in properties.get("ConsistsOf", "").split() if name.startswith(f"{unit.removesuffix('.service')}@")]
+        if finding.status is Status.HEALTHY and properties.get("SubState") == "exited" and instances:
+            finding = _instances_finding(unit, await _show(progress, ("Id", "ActiveState"), *sorted(instances)))
+        return finding.result(SystemdFacts(properties.get("ActiveState", ""), properties.get("SubState", ""), restarts))
 
 
 async def _systemctl(progress: Progress, *arguments: str) -> str:
@@ -111,38 +111,40 @@ async def _show(progress: Progress, properties: tuple[str, ...], *units: str) ->
     return [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in output.split("\n\n")]
 
 
-def _of_instances(unit: str, instances: list[dict[str, str]]) -> Finding:
+def _instances_finding(unit: str, instances: list[dict[str, str]]) -> Finding:
     down = [
-        f"{each.get('Id')} is {each.get('ActiveState')}" for each in instances if each.get("ActiveState") not in {"active", "reloading"}
+        f"{instance.get('Id')} is {instance.get('ActiveState')}"
+        for instance in instances
+        if instance.get("ActiveState") not in {"active", "reloading"}
     ]
     if not down:
         return healthy(f"{unit} and all its instances are active")
     report = unhealthy if len(down) == len(instances) else degraded
-    return report(Cause.NOT_RUNNING, f"{unit} is active, but {some(down, most=SAID_AT_MOST)}")
+    return report(Cause.NOT_RUNNING, f"{unit} is active, but {join_some(down, most=MAX_LISTED)}")
 
 
-def judge(unit: str, level: Level, found: Mapping[str, str], restarted: int) -> Finding:
+def evaluate(unit: str, level: Level, properties: Mapping[str, str], new_restarts: int) -> Finding:
     """Return the finding for a unit's state. `new_restarts` is the number of restarts since the last run. Pure."""
-    load, active, sub = (found.get(key, "") for key in ("LoadState", "ActiveState", "SubState"))
+    load, active, sub = (properties.get(key, "") for key in ("LoadState", "ActiveState", "SubState"))
     if load != "loaded":
         report = alert_only if active in {"inactive", "failed"} else unknown
         return report(
             Cause.NOT_FOUND, f"unit {unit} does not exist on this host" if load == "not-found" else f"{unit} is {load or 'not known'}"
         )
     if sub == "auto-restart":
-        return unhealthy(Cause.NOT_RUNNING, f"{unit} exited ({found.get('Result')}), and systemd is about to restart it")
+        return unhealthy(Cause.NOT_RUNNING, f"{unit} exited ({properties.get('Result')}), and systemd is about to restart it")
     if active in {"activating", "reloading"}:
         return healthy(f"{unit} is {active}") if active == "reloading" else degraded(Cause.STARTING_UP, f"{unit} is {active}")
     if active != "active":
-        why = found.get("Result", "")
-        return unhealthy(Cause.NOT_RUNNING, f"{unit} is {active or 'not active'}{f': {why}' if why not in {'', 'success'} else ''}")
-    if level is Level.DEEP and restarted > 0:
-        often = "once" if restarted == 1 else f"{restarted} times"
-        return degraded(Cause.RESTARTED, f"{unit} is active, but restarted {often} since the last check")
+        result = properties.get("Result", "")
+        return unhealthy(Cause.NOT_RUNNING, f"{unit} is {active or 'not active'}{f': {result}' if result not in {'', 'success'} else ''}")
+    if level is Level.DEEP and new_restarts > 0:
+        count_text = "once" if new_restarts == 1 else f"{new_restarts} times"
+        return degraded(Cause.RESTARTED, f"{unit} is active, but restarted {count_text} since the last check")
     return healthy(f"{unit} is active ({sub})")
 
 
-def _of_all(failed: tuple[str, ...]) -> Result:
+def _host_result(failed: tuple[str, ...]) -> Result:
     if not failed:
         return Result(Status.HEALTHY, "no unit on this host has failed", facts=HostFacts(failed))
-    return unhealthy(Cause.NOT_RUNNING, f"failed units: {some(failed, most=SAID_AT_MOST)}").result(HostFacts(failed))
+    return unhealthy(Cause.NOT_RUNNING, f"failed units: {join_some(failed, most=MAX_LISTED)}").result(HostFacts(failed))

@@ -35,18 +35,18 @@ class TcpCheck(TargetCheck[TcpOptions]):
     def __init__(self, level: Level, options: TcpOptions) -> None:
         super().__init__(level, options, options.address)
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         """Connect once. If the host has several addresses, one that accepts the connection is enough."""
-        address = await reach(*split_address(self.options.address), progress.timeout_s, progress)
+        address = await try_connect(*split_address(self.options.address), progress.timeout_s, progress)
         return Result(Status.HEALTHY, f"{self.options.address} accepts connections", facts=TcpFacts(address=address))
 
 
-async def reach(host: str, port: int, timeout_s: float, progress: Progress, resolver: Resolver = RESOLVER) -> str:
+async def try_connect(host: str, port: int, timeout_s: float, progress: Progress, resolver: Resolver = RESOLVER) -> str:
     """Connect and disconnect, and return the host's address that accepted the connection. Each address gets a share of the time.
 
     Raises ProbeFailed if the name cannot be resolved, and otherwise the last address's OSError. The caller enforces the deadline.
     """
-    progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
+    progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
     *others, last = await resolver.resolve(host)
     for position, address in enumerate(others):
         progress.enter(f"connecting to {address} port {port}")

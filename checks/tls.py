@@ -20,9 +20,9 @@ from agent.toolkit.words import clean
 from checks.base import CheckOptions, Facts, Level, Measurement, Result, Unit
 from checks.findings import Cause, Finding, degraded, healthy, unhealthy
 from checks.network import RESOLVER, HostPort, ProbeFailed, Progress, Reason, TargetCheck, abort, split_address
-from checks.tls_trust import DAY_S, EXPIRED, OTHER_NAMES, TlsCheckOptions, context_for, time_left
+from checks.tls_trust import DAY_S, EXPIRED, HOSTNAME_MISMATCH, TlsCheckOptions, context_for, time_left
 
-WANTS_TLS = struct.pack("!ii", 8, 80877103)
+POSTGRES_SSL_REQUEST = struct.pack("!ii", 8, 80877103)
 """The SSLRequest message, which a Postgres client sends first."""
 
 
@@ -41,7 +41,7 @@ class TlsOptions(TlsCheckOptions):
     """Report unhealthy this long before a certificate expires."""
 
     @model_validator(mode="after")
-    def _verifies(self) -> Self:
+    def _require_verify(self) -> Self:
         if not self.verify:
             raise ValueError("this check requires verify: true; use `ca` to trust a private CA or a self-signed certificate")
         return self
@@ -100,16 +100,16 @@ certificate:
         self._host, self._port = split_address(options.address)
         self._context: ssl.SSLContext | None = None
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         """Make one handshake for each name, and report the first expiry."""
         if self._context is None:
-            progress.enter("loading the CA certificates", ours=Reason.LOCAL)
+            progress.enter("loading the CA certificates", local_reason=Reason.LOCAL)
             self._context = await asyncio.to_thread(context_for, replace(self.options.client_tls, server_name=None))
-        progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
+        progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
         address = (await RESOLVER.resolve(self._host))[0]
         names = self.options.names or (self.options.tls_server_name or self._host,)
-        first = min([await self._expiry_of(name, address, self._context, progress) for name in names], key=lambda each: each.wall_s)
-        return judge(self.options, first.name, first.wall_s - time(), first.ca).result(TlsFacts(first.name, first.wall_s))
+        first = min([await self._expiry_of(name, address, self._context, progress) for name in names], key=lambda expiry: expiry.wall_s)
+        return evaluate(self.options, first.name, first.wall_s - time(), first.ca).result(TlsFacts(first.name, first.wall_s))
 
     async def _expiry_of(self, name: str, address: str, context: ssl.SSLContext, progress: Progress) -> Expiry:
         """Return when the chain for this name stops being valid. Raises ProbeFailed if clients would reject it now."""
@@ -117,13 +117,13 @@ certificate:
         try:
             chain = await self._verified_chain(name, address, context)
         except ssl.SSLCertVerificationError as error:
-            known = {OTHER_NAMES: "is not valid for this name", EXPIRED: "has expired, or a CA certificate in its chain has"}
-            words = known.get(error.verify_code, f"is not trusted: {clean(error.verify_message)}")
+            problems = {HOSTNAME_MISMATCH: "is not valid for this name", EXPIRED: "has expired, or a CA certificate in its chain has"}
+            problem = problems.get(error.verify_code, f"is not trusted: {clean(error.verify_message)}")
             cause = Cause.CERTIFICATE_EXPIRED if error.verify_code == EXPIRED else Cause.CERTIFICATE_INVALID
-            raise ProbeFailed(Reason.FAILED, f"the certificate of {name} {words}", cause) from None
+            raise ProbeFailed(Reason.FAILED, f"the certificate of {name} {problem}", cause) from None
         except ssl.SSLError as error:
-            said = clean((error.reason or "").replace("_", " ").lower())
-            raise ProbeFailed(Reason.GARBAGE, f"{self.options.address} did not send a valid TLS response: {said}") from None
+            detail = clean((error.reason or "").replace("_", " ").lower())
+            raise ProbeFailed(Reason.GARBAGE, f"{self.options.address} did not send a valid TLS response: {detail}") from None
         first = min(chain, key=_not_after)
         subject = ", ".join(value for part in first["subject"] for _, value in part)
         return Expiry(name, _not_after(first), "" if first is chain[0] else f'"{clean(subject, 80)}"')
@@ -132,11 +132,11 @@ certificate:
         reader, writer = await asyncio.open_connection(address, self._port)
         try:
             if self.options.protocol == "postgres":
-                writer.write(WANTS_TLS)
-                said = await reader.read(1)
-                if said != b"S":
-                    what = "does not support TLS (ssl = off)" if said == b"N" else "did not send a valid Postgres response"
-                    raise ProbeFailed(Reason.FAILED, f"{self.options.address} {what}", Cause.TLS_ERROR)
+                writer.write(POSTGRES_SSL_REQUEST)
+                reply = await reader.read(1)
+                if reply != b"S":
+                    problem = "does not support TLS (ssl = off)" if reply == b"N" else "did not send a valid Postgres response"
+                    raise ProbeFailed(Reason.FAILED, f"{self.options.address} {problem}", Cause.TLS_ERROR)
             await writer.start_tls(context, server_hostname=name)
             chain = writer.get_extra_info("ssl_object")._sslobj.get_verified_chain()  # noqa: SLF001 - the public method (3.13) gives only DER
             return [certificate.get_info() for certificate in chain]
@@ -148,14 +148,14 @@ def _not_after(certificate: dict[str, Any]) -> float:
     return float(ssl.cert_time_to_seconds(certificate["notAfter"]))
 
 
-def judge(options: TlsOptions, name: str, left_s: float, ca: str = "") -> Finding:
+def evaluate(options: TlsOptions, name: str, remaining_s: float, ca: str = "") -> Finding:
     """Return the finding for a certificate that expires in `remaining_s`. Pure."""
     subject = f"the CA certificate {ca} in the chain of {name}" if ca else f"the certificate of {name}"
-    sentence = f"{subject} expires in {time_left(left_s)}"
-    if left_s < options.unhealthy_before_expiry:
+    sentence = f"{subject} expires in {time_left(remaining_s)}"
+    if remaining_s < options.unhealthy_before_expiry:
         return unhealthy(
             Cause.CERTIFICATE_EXPIRES_SOON, f"{sentence} (unhealthy_before_expiry: {time_left(options.unhealthy_before_expiry)})"
         )
-    if left_s < options.degraded_before_expiry:
+    if remaining_s < options.degraded_before_expiry:
         return degraded(Cause.CERTIFICATE_EXPIRES_SOON, f"{sentence} (degraded_before_expiry: {time_left(options.degraded_before_expiry)})")
     return healthy(sentence)

@@ -14,7 +14,7 @@ from checks.findings import Cause
 from checks.network import Failure, ProbeFailed, Reason
 
 EXPIRED = 10
-OTHER_NAMES = 62
+HOSTNAME_MISMATCH = 62
 """OpenSSL's verification codes for an expired certificate, and for one that is not valid for the requested name."""
 DAY_S = 86400.0
 _CLIENT_REJECTED = re.compile(r"ALERT_.*(CERTIFICATE|UNKNOWN_CA|ACCESS_DENIED)")
@@ -34,20 +34,20 @@ def context_for(tls: Tls) -> ssl.SSLContext:
         raise ProbeFailed(Reason.TLS_CLIENT, str(error)) from None
 
 
-def time_left(left_s: float) -> str:
+def time_left(remaining_s: float) -> str:
     """Format a certificate's remaining lifetime for a message."""
-    return f"{left_s / 3600:.0f} h" if left_s < 3 * DAY_S else f"{left_s / DAY_S:.0f} days"
+    return f"{remaining_s / 3600:.0f} h" if remaining_s < 3 * DAY_S else f"{remaining_s / DAY_S:.0f} days"
 
 
 def explain_certificate(error: Exception, name: str) -> Failure:
     """Classify a failed certificate verification."""
-    words = clean(getattr(error, "verify_message", "") or "it is not trusted")
+    detail = clean(getattr(error, "verify_message", "") or "it is not trusted")
     if getattr(error, "verify_code", None) == EXPIRED:
         return Failure(Reason.FAILED, f"the certificate of {name} has expired", Cause.CERTIFICATE_EXPIRED)
-    return Failure(Reason.TLS, f"the certificate of {name} failed verification: {words}", Cause.CERTIFICATE_INVALID)
+    return Failure(Reason.TLS, f"the certificate of {name} failed verification: {detail}", Cause.CERTIFICATE_INVALID)
 
 
 def explain_handshake(reason: str | None, name: str) -> Failure:
     """Classify a failed handshake. `reason` is OpenSSL's reason string."""
-    fault = Reason.TLS_CLIENT if _CLIENT_REJECTED.search(reason or "") else Reason.TLS
-    return Failure(fault, f"the TLS handshake with {name} failed: {clean((reason or '').replace('_', ' ').lower())}")
+    failure_reason = Reason.TLS_CLIENT if _CLIENT_REJECTED.search(reason or "") else Reason.TLS
+    return Failure(failure_reason, f"the TLS handshake with {name} failed: {clean((reason or '').replace('_', ' ').lower())}")

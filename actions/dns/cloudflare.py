@@ -14,7 +14,7 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError
 from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, grouped, normal
+from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, group_records, normalise_value
 from actions.proxies.options import BaseUrl
 from actions.secret_file import secret_of
 from agent.toolkit.option_types import AbsolutePath
@@ -44,7 +44,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
 
     kind: ClassVar[str] = "cloudflare"
     options_model: ClassVar[type[BaseModel]] = CloudflareOptions
-    leads_by: ClassVar[str] = "a DNS record at Cloudflare"
+    description: ClassVar[str] = "a DNS record at Cloudflare"
     example: ClassVar[str] = """\
 - dns:
     provider: cloudflare        # Cloudflare
@@ -61,7 +61,7 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
 
     def __init__(self, options: CloudflareOptions) -> None:
         super().__init__(options)
-        self._records = f"/zones/{options.zone_id}/dns_records"
+        self._records_path = f"/zones/{options.zone_id}/dns_records"
         self._api = HttpApi("Cloudflare", options.url, self._headers, options.client_tls)
 
     def _headers(self) -> Mapping[str, str]:
@@ -70,26 +70,26 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
             raise ActionError("Cloudflare requires an API token; set token_file or the variable CLOUDFLARE_API_TOKEN")
         return {"Authorization": f"Bearer {token}"}
 
-    async def read(self, places: tuple[Place, ...]) -> Found:
-        single = []
-        for name in dict.fromkeys(place.name for place in places):
-            said = await self._api.want("GET", self._records, query={"name": name, "per_page": "100"})
-            if not isinstance(said, dict) or not isinstance(said.get("result"), list):
+    async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:
+        rows = []
+        for name in dict.fromkeys(key.name for key in keys):
+            response = await self._api.request_json("GET", self._records_path, query={"name": name, "per_page": "100"})
+            if not isinstance(response, dict) or not isinstance(response.get("result"), list):
                 raise ActionError("Cloudflare sent an invalid response")
-            for record in said["result"]:
+            for record in response["result"]:
                 if record["type"] in set(RecordType):
-                    place = Place(record["name"].lower(), RecordType(record["type"]))
-                    ttl = self._ttl_meant(place, record)
-                    single.append((place, normal(place.type, record["content"]), ttl, str(record["id"])))
-        return {place: records for place, records in grouped(single).items() if place in places}
+                    key = RecordKey(record["name"].lower(), RecordType(record["type"]))
+                    ttl = self._effective_ttl(key, record)
+                    rows.append((key, normalise_value(key.type, record["content"]), ttl, str(record["id"])))
+        return {key: records for key, records in group_records(rows).items() if key in keys}
 
-    def _ttl_meant(self, place: Place, record: Mapping[str, object]) -> int:
+    def _effective_ttl(self, key: RecordKey, record: Mapping[str, object]) -> int:
         """Return the TTL to compare with the configured one.
 
         A proxied record has no TTL of its own, so it counts as having the configured one. A record with the wrong `proxied` flag gets 0, so
         that it is replaced.
         """
-        if place.type is RecordType.TXT:
+        if key.type is RecordType.TXT:
             return int(str(record["ttl"]))
         if bool(record.get("proxied")) is not self._options.proxied:
             return 0
@@ -97,15 +97,15 @@ class Cloudflare(DnsEndpoint[CloudflareOptions]):
 
     async def write(self, changes: tuple[Change, ...]) -> None:
         """Delete the old records and create the new ones in one batch, so that their numbers need not match."""
-        deletes = [{"id": identity} for change in changes if change.before is not None for identity in change.before.identities]
-        posts = [self._record(change.place, value, change.after) for change in changes if change.after for value in change.after.values]
-        await self._api.want("POST", f"{self._records}/batch", {"deletes": deletes, "posts": posts})
+        deletes = [{"id": record_id} for change in changes if change.before is not None for record_id in change.before.provider_ids]
+        posts = [self._record_body(change.key, value, change.after) for change in changes if change.after for value in change.after.values]
+        await self._api.request_json("POST", f"{self._records_path}/batch", {"deletes": deletes, "posts": posts})
 
-    def _record(self, place: Place, value: str, records: Records) -> dict[str, object]:
-        if place.type is RecordType.TXT:
-            return {"type": "TXT", "name": place.name, "content": f'"{value}"', "ttl": records.ttl}
+    def _record_body(self, key: RecordKey, value: str, records: Records) -> dict[str, object]:
+        if key.type is RecordType.TXT:
+            return {"type": "TXT", "name": key.name, "content": f'"{value}"', "ttl": records.ttl}
         ttl = AUTOMATIC_TTL if self._options.proxied else records.ttl
-        return {"type": place.type.value, "name": place.name, "content": value, "ttl": ttl, "proxied": self._options.proxied}
+        return {"type": key.type.value, "name": key.name, "content": value, "ttl": ttl, "proxied": self._options.proxied}
 
     async def close(self) -> None:
         await self._api.close()

@@ -16,8 +16,8 @@ from pydantic import BaseModel
 from actions.base import ActionError, Guard
 from actions.dns.http_api import HttpApi
 from actions.dns.options import DnsOptions
-from actions.dns.zone import addresses_of
-from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
+from actions.dns.zone import leader_addresses
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Superseded
 from actions.proxies.consul_client import token_header
 from actions.proxies.options import ConsulAccess
 
@@ -26,8 +26,8 @@ NODE_ADDRESS = "127.0.0.1"
 """A placeholder that clients never receive, because each service has its own address."""
 TAG = "quorate"
 """Distinguishes quorate's instances from others of the same service. The prepared query returns only instances with this tag."""
-EPOCH = "quorate-epoch"
-LEADER = "quorate-node"
+EPOCH_KEY = "quorate-epoch"
+LEADER_KEY = "quorate-node"
 """The keys in the service's metadata."""
 CONFLICT = 409
 
@@ -41,10 +41,10 @@ class ConsulOptions(DnsOptions, ConsulAccess):
 
 
 @dataclass(frozen=True, slots=True)
-class Instance:
+class ServiceInstance:
     """One address of a service. The first instance, whose ID is the service name, holds the epoch that an update compares."""
 
-    identity: str
+    service_id: str
     address: str
     port: int
     epoch: int | None
@@ -57,7 +57,7 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
 
     kind: ClassVar[str] = "consul"
     options_model: ClassVar[type[BaseModel]] = ConsulOptions
-    leads_by: ClassVar[str] = "a name in Consul's DNS: NAME.query.consul and NAME.service.consul"
+    description: ClassVar[str] = "a name in Consul's DNS: NAME.query.consul and NAME.service.consul"
     example: ClassVar[str] = """\
 - dns:
     provider: consul            # NAME.query.consul and NAME.service.consul
@@ -81,112 +81,119 @@ class ConsulName(LeaderEndpoint[ConsulOptions]):
 
     async def read_state(self, leader: Leader) -> EndpointState:
         epochs: list[int] = []
-        wrong = ""
-        queries = await self._queries()
+        problem = ""
+        queries = await self._read_queries()
         for name in self._options.names:
-            found = await self._instances(name)
-            epochs += [each.epoch for each in found if each.epoch is not None]
-            if _places(found) != _places(self._wanted(name, leader)):
-                wrong = wrong or f"{name} points to {', '.join(each.address for each in found) or 'nothing'} instead of {leader.node}"
-            elif not self._is_right(queries.get(name), name):
-                wrong = wrong or f"the prepared query {name} {'has a different definition' if name in queries else 'does not exist'}"
-        return EndpointState(not wrong, max(epochs, default=None), wrong or f"{self.name} points to {leader.node}")
+            current = await self._read_instances(name)
+            epochs += [instance.epoch for instance in current if instance.epoch is not None]
+            if _comparable(current) != _comparable(self._desired_instances(name, leader)):
+                problem = (
+                    problem
+                    or f"{name} points to {', '.join(instance.address for instance in current) or 'nothing'} instead of {leader.node}"
+                )
+            elif not self._is_query_correct(queries.get(name), name):
+                problem = problem or f"the prepared query {name} {'has a different definition' if name in queries else 'does not exist'}"
+        return EndpointState(not problem, max(epochs, default=None), problem or f"{self.name} points to {leader.node}")
 
     async def update(self, leader: Leader, guard: Guard) -> None:
-        found = {name: await self._instances(name) for name in self._options.names}
-        _refuse_older(self.name, leader, found)
-        operations = [operation for name, instances in found.items() for operation in self._moves(name, instances, leader)]
+        current = {name: await self._read_instances(name) for name in self._options.names}
+        _check_epoch(self.name, leader, current)
+        operations = [operation for name, instances in current.items() for operation in self._service_operations(name, instances, leader)]
         if operations:
             guard.permit()
             node = {"Node": {"Verb": "set", "Node": {"Node": NODE, "Address": NODE_ADDRESS, "Meta": {"external-node": "true"}}}}
-            said = await self._api.ask("PUT", "/v1/txn", [node, *operations])
-            if said.status == CONFLICT:
-                _refuse_older(self.name, leader, {name: await self._instances(name) for name in found})
+            response = await self._api.request("PUT", "/v1/txn", [node, *operations])
+            if response.status == CONFLICT:
+                _check_epoch(self.name, leader, {name: await self._read_instances(name) for name in current})
                 raise ActionError(f"cannot update {self.name}: another client changed it concurrently, or the token lacks write permission")
-            if not isinstance(said.body, dict) or said.body.get("Errors"):
-                raise ActionError(f"Consul rejected the update with HTTP {said.status}")
-        await self._mend_queries(guard)
+            if not isinstance(response.body, dict) or response.body.get("Errors"):
+                raise ActionError(f"Consul rejected the update with HTTP {response.status}")
+        await self._reconcile_queries(guard)
 
     async def close(self) -> None:
         await self._api.close()
 
     # ------------------------------------------------------------------ the service
 
-    async def _instances(self, name: str) -> tuple[Instance, ...]:
-        said = await self._api.want("GET", f"/v1/catalog/service/{name}", query={"consistent": ""})
-        if not isinstance(said, list):
+    async def _read_instances(self, name: str) -> tuple[ServiceInstance, ...]:
+        response = await self._api.request_json("GET", f"/v1/catalog/service/{name}", query={"consistent": ""})
+        if not isinstance(response, list):
             raise ActionError("Consul sent an invalid response")
-        return tuple(_instance(each) for each in said if each["Node"] == NODE)
+        return tuple(_parse_instance(entry) for entry in response if entry["Node"] == NODE)
 
-    def _wanted(self, name: str, leader: Leader) -> tuple[Instance, ...]:
-        addresses = sorted(address for values in addresses_of(self._options, leader).values() for address in values)
+    def _desired_instances(self, name: str, leader: Leader) -> tuple[ServiceInstance, ...]:
+        addresses = sorted(address for values in leader_addresses(self._options, leader).values() for address in values)
         return tuple(
-            Instance(f"{name}-{number}" if number else name, address, leader.port or 0, leader.epoch, leader.node)
+            ServiceInstance(f"{name}-{number}" if number else name, address, leader.port or 0, leader.epoch, leader.node)
             for number, address in enumerate(addresses)
         )
 
-    def _moves(self, name: str, found: tuple[Instance, ...], leader: Leader) -> list[dict[str, object]]:
+    def _service_operations(self, name: str, current: tuple[ServiceInstance, ...], leader: Leader) -> list[dict[str, object]]:
         """Return the transaction operations that reconcile the instances of one name; empty if they are already correct."""
-        wanted = self._wanted(name, leader)
-        if _places(found) == _places(wanted):
+        desired = self._desired_instances(name, leader)
+        if _comparable(current) == _comparable(desired):
             return []
-        kept = {each.identity for each in wanted}
-        index = next((each.index for each in found if each.identity == name), 0)
-        puts = [_operation("set" if each.identity != name else "cas", name, each, index) for each in wanted]
-        return puts + [_operation("delete", name, each, 0) for each in found if each.identity not in kept]
+        desired_ids = {instance.service_id for instance in desired}
+        index = next((instance.index for instance in current if instance.service_id == name), 0)
+        puts = [_operation("set" if instance.service_id != name else "cas", name, instance, index) for instance in desired]
+        return puts + [_operation("delete", name, instance, 0) for instance in current if instance.service_id not in desired_ids]
 
     # ------------------------------------------------------------------ the prepared query
 
-    async def _queries(self) -> dict[str, dict[str, Any]]:
-        said = await self._api.want("GET", "/v1/query")
-        return {each["Name"]: each for each in said or () if each.get("Name")}
+    async def _read_queries(self) -> dict[str, dict[str, Any]]:
+        response = await self._api.request_json("GET", "/v1/query")
+        return {query["Name"]: query for query in response or () if query.get("Name")}
 
-    def _query(self, name: str) -> dict[str, Any]:
+    def _desired_query(self, name: str) -> dict[str, Any]:
         return {"Name": name, "Service": {"Service": name, "Tags": [TAG], "OnlyPassing": True}, "DNS": {"TTL": f"{self._options.ttl}s"}}
 
-    def _is_right(self, found: Mapping[str, Any] | None, name: str) -> bool:
-        wanted = self._query(name)
-        if found is None or found["DNS"] != wanted["DNS"]:
+    def _is_query_correct(self, current: Mapping[str, Any] | None, name: str) -> bool:
+        desired = self._desired_query(name)
+        if current is None or current["DNS"] != desired["DNS"]:
             return False
-        return all(found["Service"].get(key) == value for key, value in wanted["Service"].items())
+        return all(current["Service"].get(key) == value for key, value in desired["Service"].items())
 
-    async def _mend_queries(self, guard: Guard) -> None:
-        queries = await self._queries()
+    async def _reconcile_queries(self, guard: Guard) -> None:
+        queries = await self._read_queries()
         for name in self._options.names:
-            there = queries.get(name)
-            if not self._is_right(there, name):
+            existing = queries.get(name)
+            if not self._is_query_correct(existing, name):
                 guard.permit()
-                where = ("POST", "/v1/query") if there is None else ("PUT", f"/v1/query/{there['ID']}")
-                await self._api.want(*where, self._query(name))
+                method_and_path = ("POST", "/v1/query") if existing is None else ("PUT", f"/v1/query/{existing['ID']}")
+                await self._api.request_json(*method_and_path, self._desired_query(name))
 
 
-def _places(instances: tuple[Instance, ...]) -> set[tuple[str, str, int, int | None, str]]:
-    return {(each.identity, each.address, each.port, each.epoch, each.node) for each in instances}
+def _comparable(instances: tuple[ServiceInstance, ...]) -> set[tuple[str, str, int, int | None, str]]:
+    return {(instance.service_id, instance.address, instance.port, instance.epoch, instance.node) for instance in instances}
 
 
-def _instance(said: Mapping[str, Any]) -> Instance:
-    meta = said.get("ServiceMeta") or {}
-    epoch = str(meta.get(EPOCH, ""))
+def _parse_instance(entry: Mapping[str, Any]) -> ServiceInstance:
+    meta = entry.get("ServiceMeta") or {}
+    epoch = str(meta.get(EPOCH_KEY, ""))
     number = int(epoch) if epoch.isascii() and epoch.isdigit() else None
-    return Instance(said["ServiceID"], said["ServiceAddress"], said["ServicePort"], number, str(meta.get(LEADER, "")), said["ModifyIndex"])
+    return ServiceInstance(
+        entry["ServiceID"], entry["ServiceAddress"], entry["ServicePort"], number, str(meta.get(LEADER_KEY, "")), entry["ModifyIndex"]
+    )
 
 
-def _operation(verb: str, name: str, instance: Instance, index: int) -> dict[str, object]:
+def _operation(verb: str, name: str, instance: ServiceInstance, index: int) -> dict[str, object]:
     service = {
-        "ID": instance.identity,
+        "ID": instance.service_id,
         "Service": name,
         "Address": instance.address,
         "Port": instance.port,
         "Tags": [TAG],
-        "Meta": {EPOCH: str(instance.epoch or 0), LEADER: instance.node},
+        "Meta": {EPOCH_KEY: str(instance.epoch or 0), LEADER_KEY: instance.node},
         "ModifyIndex": index,
     }
     return {"Service": {"Verb": verb, "Node": NODE, "Service": service}}
 
 
-def _refuse_older(signpost: str, leader: Leader, found: Mapping[str, tuple[Instance, ...]]) -> None:
-    newest = max((each for instances in found.values() for each in instances), key=lambda each: each.epoch or 0, default=None)
+def _check_epoch(endpoint: str, leader: Leader, current: Mapping[str, tuple[ServiceInstance, ...]]) -> None:
+    newest = max(
+        (instance for instances in current.values() for instance in instances), key=lambda instance: instance.epoch or 0, default=None
+    )
     if newest is not None and newest.epoch is not None and newest.epoch > leader.epoch:
-        raise Overtaken(
-            f"{signpost} was already updated by {newest.node} in epoch {newest.epoch}, which is newer than epoch {leader.epoch}"
+        raise Superseded(
+            f"{endpoint} was already updated by {newest.node} in epoch {newest.epoch}, which is newer than epoch {leader.epoch}"
         )

@@ -12,22 +12,22 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from actions.base import ActionError
-from actions.endpoint import AskedToWait
+from actions.endpoint import RateLimited
 from actions.url_rotation import UrlRotation
-from agent.toolkit.words import quoted
+from agent.toolkit.words import as_suffix
 
 if TYPE_CHECKING:
     import aiohttp
 
     from agent.toolkit.tls import Tls
 
-ASK_WITHIN_S = 10.0
+REQUEST_TIMEOUT_S = 10.0
 """An upper limit. The callers that poll or update a record have shorter deadlines."""
-WAIT_S = 30.0
+DEFAULT_RETRY_AFTER_S = 30.0
 """The delay after a rate limit response that has no usable Retry-After header."""
-GOOD = range(200, 300)
-DENIED = frozenset({401, 403})
-TOO_MANY = 429
+SUCCESS_STATUSES = range(200, 300)
+DENIED_STATUSES = frozenset({401, 403})
+TOO_MANY_REQUESTS = 429
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,36 +48,38 @@ class HttpApi:
         self._headers = headers
         self._session: aiohttp.ClientSession | None = None
 
-    async def ask(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> JsonResponse:
+    async def request(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> JsonResponse:
         """Send a request and return the response, whatever its status.
 
         Raises ActionError if there is no response or access is denied, and RateLimited on HTTP 429.
         """
-        from actions.http_exchange import Request, ask  # noqa: PLC0415 - validating a configuration must not import aiohttp
+        from actions.http_exchange import Request, exchange_in_session  # noqa: PLC0415 - validating a configuration must not import aiohttp
         from agent.toolkit.http_session import open_session  # noqa: PLC0415 - likewise
 
         headers = {**self._headers(), **({} if body is None else {"Content-Type": "application/json"})}
         target = f"{path}{'?' if query else ''}{urlencode(query or {})}"
         text = "" if body is None else json.dumps(body)
         session = self._session = self._session or open_session()
-        answer = await self._urls.send(
-            lambda url: ask(session, self.name, Request(method, f"{url}{target}", text, tls=self._tls), headers, ASK_WITHIN_S)
+        response = await self._urls.send(
+            lambda url: exchange_in_session(
+                session, self.name, Request(method, f"{url}{target}", text, tls=self._tls), headers, REQUEST_TIMEOUT_S
+            )
         )
-        status = answer.status
-        retry_after = answer.headers.get("Retry-After", "")
-        if status == TOO_MANY:
-            wait_s = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else WAIT_S
-            raise AskedToWait(f"{self.name} is rate limiting requests and asks for a delay of {wait_s:g} s", wait_s)
-        if status in DENIED:
+        status = response.status
+        retry_after = response.headers.get("Retry-After", "")
+        if status == TOO_MANY_REQUESTS:
+            wait_s = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else DEFAULT_RETRY_AFTER_S
+            raise RateLimited(f"{self.name} is rate limiting requests and asks for a delay of {wait_s:g} s", wait_s)
+        if status in DENIED_STATUSES:
             raise ActionError(f"{self.name} denied access (HTTP {status}): the key is invalid or lacks the permission")
-        return JsonResponse(status, _parsed(answer.text))
+        return JsonResponse(status, _parse_json(response.text))
 
-    async def want(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> Any:
+    async def request_json(self, method: str, path: str, body: object = None, query: Mapping[str, str] | None = None) -> Any:
         """Send a request and return the JSON body of a 2xx response. Raises ActionError for any other status."""
-        said = await self.ask(method, path, body, query)
-        if said.status not in GOOD:
-            raise ActionError(f"{self.name} returned HTTP {said.status}{first_words(said.body)}")
-        return said.body
+        response = await self.request(method, path, body, query)
+        if response.status not in SUCCESS_STATUSES:
+            raise ActionError(f"{self.name} returned HTTP {response.status}{error_detail(response.body)}")
+        return response.body
 
     async def close(self) -> None:
         """Close the connections."""
@@ -86,19 +88,19 @@ class HttpApi:
             self._session = None
 
 
-def _parsed(text: str) -> Any:
+def _parse_json(text: str) -> Any:
     try:
         return json.loads(text)
     except ValueError:
         return None
 
 
-def first_words(body: Any) -> str:
+def error_detail(body: Any) -> str:
     """Return the API's error message, truncated and printable, or an empty string if there is none.
 
     It is taken from `{"error": ...}` or `{"errors": [{"message": ...}]}`.
     """
-    said = body.get("error") or body.get("errors") if isinstance(body, dict) else None
-    if isinstance(said, list):
-        said = "; ".join(str(each.get("message", "")) for each in said if isinstance(each, dict))
-    return quoted(str(said or ""))
+    message = body.get("error") or body.get("errors") if isinstance(body, dict) else None
+    if isinstance(message, list):
+        message = "; ".join(str(error.get("message", "")) for error in message if isinstance(error, dict))
+    return as_suffix(str(message or ""))

@@ -13,73 +13,75 @@ from typing import Annotated, Self
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, model_validator
 
-from agent.toolkit.option_types import parsed
+from agent.toolkit.option_types import normalise
 
 LABEL = r"[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"
 APEX = "@"
 """The name of the zone itself, as in zone files."""
 
 
-def _domain(text: str) -> str:
+def _parse_domain(text: str) -> str:
     if re.fullmatch(rf"{LABEL}(\.{LABEL})*\.?", text, re.ASCII) is None or len(text) > 253:
         raise ValueError("expected a domain name: letters, digits, - and _ between single dots")
     return text.removesuffix(".").lower()
 
 
-def _host_name(text: str) -> str:
-    return text if text == APEX else _domain(text)
+def _parse_host_name(text: str) -> str:
+    return text if text == APEX else _parse_domain(text)
 
 
-def _address(text: str) -> str:
-    return parsed(ip_address, text, "expected an IP address, such as 192.0.2.11 or 2001:db8::11")
+def _parse_address(text: str) -> str:
+    return normalise(ip_address, text, "expected an IP address, such as 192.0.2.11 or 2001:db8::11")
 
 
 def is_alias(targets: tuple[str, ...]) -> bool:
     """Return whether the targets contain a host name, which requires a CNAME record. This relies on no top-level domain being numeric."""
-    return any(":" not in each and not each.rpartition(".")[2].isdigit() for each in targets)
+    return any(":" not in target and not target.rpartition(".")[2].isdigit() for target in targets)
 
 
-def _target(text: str) -> str:
+def _parse_target(text: str) -> str:
     with suppress(ValueError):
-        return _address(text)
+        return _parse_address(text)
     with suppress(ValueError):
-        if "." in (name := _domain(text)) and is_alias((name,)):
+        if "." in (name := _parse_domain(text)) and is_alias((name,)):
             return name
     raise ValueError("expected an IP address or a fully qualified host name, such as 192.0.2.11 or lb.example.test")
 
 
-def _one_alias(targets: tuple[str, ...]) -> tuple[str, ...]:
+def _check_single_alias(targets: tuple[str, ...]) -> tuple[str, ...]:
     if len(targets) > 1 and is_alias(targets):
         raise ValueError("expected either IP addresses or one host name, because a CNAME record cannot share its name with other records")
     return targets
 
 
-def _seconds(written: object) -> object:
+def _parse_seconds(value: object) -> object:
     """Convert a duration such as `5s` or `1m` to the number of seconds that DNS uses. Other values are returned unchanged."""
-    matched = re.fullmatch(r"([0-9]{1,6})([smh])", written, re.ASCII) if isinstance(written, str) else None
-    return written if matched is None else int(matched[1]) * {"s": 1, "m": 60, "h": 3600}[matched[2]]
+    match = re.fullmatch(r"([0-9]{1,6})([smh])", value, re.ASCII) if isinstance(value, str) else None
+    return value if match is None else int(match[1]) * {"s": 1, "m": 60, "h": 3600}[match[2]]
 
 
-def _server(text: str) -> str:
-    endpoint(text)
+def _validate_server(text: str) -> str:
+    parse_server(text)
     return text
 
 
-def endpoint(text: str, default_port: int = 53) -> tuple[str, int]:
+def parse_server(text: str, default_port: int = 53) -> tuple[str, int]:
     """Return the host and port of `HOST`, `HOST:PORT`, an IPv6 address or `[IPV6]:PORT`. Raises ValueError for anything else."""
-    bare = text.count(":") > 1 and not text.startswith("[")
-    matched = None if bare else re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([^\s:\[\]/@]+))(?::([0-9]{1,5}))?", text, re.ASCII)
-    if bare:
-        return _address(text), default_port
-    if matched is None or not 1 <= int(matched[3] or default_port) <= 65535:
+    is_bare_ipv6 = text.count(":") > 1 and not text.startswith("[")
+    match = None if is_bare_ipv6 else re.fullmatch(r"(?:\[([0-9A-Fa-f:.]+)\]|([^\s:\[\]/@]+))(?::([0-9]{1,5}))?", text, re.ASCII)
+    if is_bare_ipv6:
+        return _parse_address(text), default_port
+    if match is None or not 1 <= int(match[3] or default_port) <= 65535:
         raise ValueError("expected a server: HOST or HOST:PORT")
-    return matched[1] or matched[2], int(matched[3] or default_port)
+    return match[1] or match[2], int(match[3] or default_port)
 
 
-Domain = Annotated[str, AfterValidator(_domain)]
-HostName = Annotated[str, AfterValidator(_host_name)]
-Targets = Annotated[tuple[Annotated[str, AfterValidator(_target)], ...], Field(min_length=1, max_length=8), AfterValidator(_one_alias)]
-Server = Annotated[str, AfterValidator(_server)]
+Domain = Annotated[str, AfterValidator(_parse_domain)]
+HostName = Annotated[str, AfterValidator(_parse_host_name)]
+Targets = Annotated[
+    tuple[Annotated[str, AfterValidator(_parse_target)], ...], Field(min_length=1, max_length=8), AfterValidator(_check_single_alias)
+]
+Server = Annotated[str, AfterValidator(_validate_server)]
 
 
 class DnsOptions(BaseModel):
@@ -91,7 +93,7 @@ class DnsOptions(BaseModel):
     """The DNS provider."""
     name: HostName | Annotated[tuple[HostName, ...], Field(min_length=1, max_length=16)]
     """The record name relative to the zone, such as db, or a list of names. Use @ for the zone apex."""
-    ttl: Annotated[int, BeforeValidator(_seconds), Field(ge=1, le=86400)] = 5
+    ttl: Annotated[int, BeforeValidator(_parse_seconds), Field(ge=1, le=86400)] = 5
     """The TTL of the records in seconds. Clients may take this much longer to find a new leader."""
     addresses: Mapping[str, Targets] = {}
     """For each member or site, the IP addresses that clients use, or one host name for a CNAME. Default: the member's `address`."""
@@ -109,12 +111,12 @@ class ZonedOptions(DnsOptions):
     """The zone that contains the record."""
 
     @model_validator(mode="after")
-    def _names_below_the_zone(self) -> Self:
+    def _check_names_are_relative(self) -> Self:
         """Reject a fully qualified name. It would become db.example.test.example.test, and the real record would never be updated."""
         for name in self.names:
             if f".{name}".endswith(f".{self.zone}"):
-                below = name.removesuffix(self.zone).removesuffix(".") or APEX
-                raise ValueError(f"expected name: {below}, relative to the zone, instead of {name}")
+                relative_name = name.removesuffix(self.zone).removesuffix(".") or APEX
+                raise ValueError(f"expected name: {relative_name}, relative to the zone, instead of {name}")
         return self
 
     @property

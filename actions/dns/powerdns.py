@@ -14,16 +14,16 @@ from pydantic import BaseModel, Field
 from actions.base import ActionError
 from actions.dns.http_api import HttpApi
 from actions.dns.options import ZonedOptions
-from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, as_written, normal
+from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, normalise_value, zone_file_values
 from actions.proxies.options import BaseUrl
 from actions.secret_file import secret_of
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.tls_options import TlsOptions
 
 NOT_FOUND = 404
-PRIMARY = frozenset({"Master", "Primary"})
+PRIMARY_ZONE_KINDS = frozenset({"Master", "Primary"})
 """The kinds of zone that secondaries transfer."""
-BY_HAND = frozenset({None, "", "OFF"})
+MANUAL_SERIAL_MODES = frozenset({None, "", "OFF"})
 """The values of SOA-EDIT-API with which the server does not increment the serial."""
 
 
@@ -44,7 +44,7 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
 
     kind: ClassVar[str] = "powerdns"
     options_model: ClassVar[type[BaseModel]] = PowerDnsOptions
-    leads_by: ClassVar[str] = "a DNS record in PowerDNS, through its HTTP API"
+    description: ClassVar[str] = "a DNS record in PowerDNS, through its HTTP API"
     example: ClassVar[str] = """\
 - dns:
     provider: powerdns          # the HTTP API of PowerDNS
@@ -66,28 +66,28 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
         key = secret_of("api_key_file", self._options.api_key_file, "PDNS_API_KEY")
         return {} if key is None else {"X-API-Key": key}
 
-    async def read(self, places: tuple[Place, ...]) -> Found:
-        found: dict[Place, Records] = {}
-        for name in dict.fromkeys(place.name for place in places):
-            said = await self._api.ask("GET", f"/zones/{self._options.zone}.", query={"rrset_name": f"{name}."})
-            if said.status == NOT_FOUND:
+    async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:
+        record_sets: dict[RecordKey, Records] = {}
+        for name in dict.fromkeys(key.name for key in keys):
+            response = await self._api.request("GET", f"/zones/{self._options.zone}.", query={"rrset_name": f"{name}."})
+            if response.status == NOT_FOUND:
                 raise ActionError(f"PowerDNS has no zone {self._options.zone}")
-            if not isinstance(said.body, dict) or "rrsets" not in said.body:
-                raise ActionError(f"PowerDNS returned HTTP {said.status} without the zone's records")
-            for rrset in said.body["rrsets"]:
+            if not isinstance(response.body, dict) or "rrsets" not in response.body:
+                raise ActionError(f"PowerDNS returned HTTP {response.status} without the zone's records")
+            for rrset in response.body["rrsets"]:
                 values = [record["content"] for record in rrset["records"] if not record["disabled"]]
                 if rrset["type"] in set(RecordType) and values:
-                    place = Place(rrset["name"].rstrip(".").lower(), RecordType(rrset["type"]))
-                    found[place] = Records(frozenset(normal(place.type, value) for value in values), rrset["ttl"])
-        return {place: records for place, records in found.items() if place in places}
+                    key = RecordKey(rrset["name"].rstrip(".").lower(), RecordType(rrset["type"]))
+                    record_sets[key] = Records(frozenset(normalise_value(key.type, value) for value in values), rrset["ttl"])
+        return {key: records for key, records in record_sets.items() if key in keys}
 
     async def write(self, changes: tuple[Change, ...]) -> None:
         path = f"/zones/{self._options.zone}."
-        zone = await self._api.want("GET", path, query={"rrset_name": f"{self._options.zone}."})
-        await self._api.want("PATCH", path, {"rrsets": [*(_rrset(change) for change in changes), *_next_serial(zone)]})
-        if zone.get("kind") in PRIMARY:
+        zone = await self._api.request_json("GET", path, query={"rrset_name": f"{self._options.zone}."})
+        await self._api.request_json("PATCH", path, {"rrsets": [*(_rrset(change) for change in changes), *_next_serial(zone)]})
+        if zone.get("kind") in PRIMARY_ZONE_KINDS:
             # Otherwise the server checks for new serials only once a minute. Notifications may be disabled, so the status is ignored.
-            await self._api.ask("PUT", f"{path}/notify")
+            await self._api.request("PUT", f"{path}/notify")
 
     async def close(self) -> None:
         await self._api.close()
@@ -95,7 +95,7 @@ class PowerDns(DnsEndpoint[PowerDnsOptions]):
 
 def _next_serial(zone: Mapping[str, Any]) -> Iterator[dict[str, object]]:
     """Yield the SOA record with the next serial, unless the server increments it itself. Secondaries transfer only a newer zone."""
-    if zone.get("soa_edit_api") not in BY_HAND:
+    if zone.get("soa_edit_api") not in MANUAL_SERIAL_MODES:
         return
     for rrset in zone["rrsets"]:
         if rrset["type"] == "SOA":
@@ -106,8 +106,8 @@ def _next_serial(zone: Mapping[str, Any]) -> Iterator[dict[str, object]]:
 
 
 def _rrset(change: Change) -> dict[str, object]:
-    rrset: dict[str, object] = {"name": f"{change.place.name}.", "type": change.place.type.value}
+    rrset: dict[str, object] = {"name": f"{change.key.name}.", "type": change.key.type.value}
     if change.after is None:
         return {**rrset, "changetype": "DELETE"}
-    records = [{"content": content, "disabled": False} for content in as_written(change.place.type, change.after)]
+    records = [{"content": content, "disabled": False} for content in zone_file_values(change.key.type, change.after)]
     return {**rrset, "changetype": "REPLACE", "ttl": change.after.ttl, "records": records}

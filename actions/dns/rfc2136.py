@@ -11,7 +11,7 @@ from typing import ClassVar
 from pydantic import BaseModel
 
 from actions.dns.rfc2136_options import Rfc2136Options
-from actions.dns.zone import Change, DnsEndpoint, Found, Place, ServerRecords
+from actions.dns.zone import Change, DnsEndpoint, RecordKey, RecordSets, ServerRecords
 
 
 class Rfc2136(DnsEndpoint[Rfc2136Options]):
@@ -19,7 +19,7 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
 
     kind: ClassVar[str] = "rfc2136"
     options_model: ClassVar[type[BaseModel]] = Rfc2136Options
-    leads_by: ClassVar[str] = "a DNS record on your own server: BIND, Knot, PowerDNS or Windows (`pip install 'quorate[dns]'`)"
+    description: ClassVar[str] = "a DNS record on your own server: BIND, Knot, PowerDNS or Windows (`pip install 'quorate[dns]'`)"
     example: ClassVar[str] = """\
 - dns:                          # a DNS record for the leader; checked and corrected every 10 s, and never delays a failover
     provider: rfc2136           # dynamic updates on your own server: BIND, Knot, PowerDNS (pip install 'quorate[dns]')
@@ -39,11 +39,11 @@ class Rfc2136(DnsEndpoint[Rfc2136Options]):
         super().__init__(options)
         self._servers = ZoneServers(options)
 
-    async def read(self, places: tuple[Place, ...]) -> Found:
-        return await self._servers.read(places)
+    async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:
+        return await self._servers.read(keys)
 
-    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[ServerRecords, ...]:
-        return await self._servers.read_everywhere(places)
+    async def read_everywhere(self, keys: tuple[RecordKey, ...]) -> tuple[ServerRecords, ...]:
+        return await self._servers.read_everywhere(keys)
 
     async def write(self, changes: tuple[Change, ...]) -> None:
         await self._servers.write(changes)

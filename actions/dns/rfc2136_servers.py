@@ -17,24 +17,34 @@ import dns.tsigkeyring
 import dns.update
 
 from actions.base import ActionError
-from actions.dns.options import endpoint
+from actions.dns.options import parse_server
 from actions.dns.rfc2136_options import Rfc2136Options
-from actions.dns.zone import Change, Contested, Found, Place, Records, RecordType, ServerRecords, as_written, normal
+from actions.dns.zone import (
+    Change,
+    ConcurrentUpdate,
+    RecordKey,
+    Records,
+    RecordSets,
+    RecordType,
+    ServerRecords,
+    normalise_value,
+    zone_file_values,
+)
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.names import addresses_of
 from agent.toolkit.secrets import read_small_file
 from agent.toolkit.words import reason_of
 
-ASK_WITHIN_S = 3.0
-UPDATE_WITHIN_S = 5.0
+QUERY_TIMEOUT_S = 3.0
+UPDATE_TIMEOUT_S = 5.0
 KEY_LIMIT_BYTES = 64 << 10
-KEY_FILE = re.compile(r'key\s+"?([^\s"{]+)"?\s*\{(.*?)\}', re.DOTALL)
-LONG_NAMES = {"hmac-md5": "hmac-md5.sig-alg.reg.int"}
+KEY_PATTERN = re.compile(r'key\s+"?([^\s"{]+)"?\s*\{(.*?)\}', re.DOTALL)
+FULL_ALGORITHM_NAMES = {"hmac-md5": "hmac-md5.sig-alg.reg.int"}
 """The names that servers use for algorithms that have a shorter name in the key file."""
-CHANGED_MEANWHILE = frozenset({dns.rcode.NXRRSET, dns.rcode.YXRRSET, dns.rcode.NXDOMAIN, dns.rcode.YXDOMAIN})
-NOT_BESIDE_A_CNAME = ("TXT", "MX", "SRV", "CAA", "HTTPS", "SSHFP")
+PREREQUISITE_FAILED = frozenset({dns.rcode.NXRRSET, dns.rcode.YXRRSET, dns.rcode.NXDOMAIN, dns.rcode.YXDOMAIN})
+CNAME_CONFLICTING_TYPES = ("TXT", "MX", "SRV", "CAA", "HTTPS", "SSHFP")
 """If a name has one of these, a server ignores a new CNAME record, but still deletes the addresses. So their absence is a prerequisite."""
-REFUSALS = {
+RCODE_MESSAGES = {
     dns.rcode.REFUSED: "refused the update: the key may not change these names (BIND: update-policy)",
     dns.rcode.NOTAUTH: "is not authoritative for this zone, or rejected the key",
     dns.rcode.NOTIMP: "does not support dynamic updates",
@@ -47,69 +57,69 @@ class ZoneServers:
     def __init__(self, options: Rfc2136Options) -> None:
         self._options = options
         self._zone = dns.name.from_text(options.zone)
-        self._primary = endpoint(options.server)
+        self._primary = parse_server(options.server)
 
-    async def read(self, places: tuple[Place, ...]) -> Found:
+    async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:
         """Read the records from the primary."""
-        return await self._read_at(self._primary, places)
+        return await self._read_from(self._primary, keys)
 
-    async def read_everywhere(self, places: tuple[Place, ...]) -> tuple[ServerRecords, ...]:
+    async def read_everywhere(self, keys: tuple[RecordKey, ...]) -> tuple[ServerRecords, ...]:
         """Read the records from every server, the primary first.
 
         The primary must respond. An error of another server is returned in its `problem`.
         """
-        at_primary = ServerRecords(self._options.server, await self.read(places))
-        given = self._options.secondaries
-        asked = [self._ask_other(*endpoint(server), places) for server in given or ()]
-        if given is None:
-            asked = [self._ask_named(name, places) for name in await self._name_servers()]
-        answers = await asyncio.gather(*asked)
-        return (at_primary, *(answer for answer in answers if answer is not None))
+        primary_records = ServerRecords(self._options.server, await self.read(keys))
+        secondaries = self._options.secondaries
+        queries = [self._read_secondary(*parse_server(server), keys) for server in secondaries or ()]
+        if secondaries is None:
+            queries = [self._read_name_server(name, keys) for name in await self._name_servers()]
+        answers = await asyncio.gather(*queries)
+        return (primary_records, *(answer for answer in answers if answer is not None))
 
-    async def _ask_other(self, host: str, port: int, places: tuple[Place, ...]) -> ServerRecords | None:
+    async def _read_secondary(self, host: str, port: int, keys: tuple[RecordKey, ...]) -> ServerRecords | None:
         try:
-            return ServerRecords(host, await self._read_at((host, port), places))
+            return ServerRecords(host, await self._read_from((host, port), keys))
         except ActionError as error:
             return ServerRecords(host, {}, str(error))
 
-    async def _ask_named(self, name: str, places: tuple[Place, ...]) -> ServerRecords | None:
+    async def _read_name_server(self, name: str, keys: tuple[RecordKey, ...]) -> ServerRecords | None:
         """Read from a server named in the NS records, at the primary's port. Return None if it is the primary itself."""
         host, port = self._primary
         try:
-            address = await self._address_of(name)
-            return None if address == await _address_of_host(host) else await self._ask_other(address, port, places)
+            address = await self._resolve_name_server(name)
+            return None if address == await _resolve_host(host) else await self._read_secondary(address, port, keys)
         except ActionError as error:
             return ServerRecords(name, {}, str(error))
 
     async def _name_servers(self) -> list[str]:
-        answer = await self._ask(self._primary, self._zone, dns.rdatatype.NS)
+        answer = await self._query(self._primary, self._zone, dns.rdatatype.NS)
         return [str(record.target).rstrip(".") for records in answer.answer if records.rdtype == dns.rdatatype.NS for record in records]
 
-    async def _address_of(self, name: str) -> str:
+    async def _resolve_name_server(self, name: str) -> str:
         """Resolve a name server's address through the primary if the name is in the zone, and otherwise through the system resolver."""
         if dns.name.from_text(name).is_subdomain(self._zone):
             for kind in (RecordType.A, RecordType.AAAA):
-                for records in (await self.read((Place(name, kind),))).values():
+                for records in (await self.read((RecordKey(name, kind),))).values():
                     return min(records.values)
-        return await _address_of_host(name)
+        return await _resolve_host(name)
 
-    async def _read_at(self, server: tuple[str, int], places: tuple[Place, ...]) -> Found:
-        found = await asyncio.gather(*(self._read_one(server, place) for place in places))
-        return {place: records for place, records in zip(places, found, strict=True) if records is not None}
+    async def _read_from(self, server: tuple[str, int], keys: tuple[RecordKey, ...]) -> RecordSets:
+        record_sets = await asyncio.gather(*(self._read_record_set(server, key) for key in keys))
+        return {key: records for key, records in zip(keys, record_sets, strict=True) if records is not None}
 
-    async def _read_one(self, server: tuple[str, int], place: Place) -> Records | None:
-        name = dns.name.from_text(place.name)
-        kind = dns.rdatatype.from_text(place.type)
-        answer = await self._ask(server, name, kind)
+    async def _read_record_set(self, server: tuple[str, int], key: RecordKey) -> Records | None:
+        name = dns.name.from_text(key.name)
+        kind = dns.rdatatype.from_text(key.type)
+        answer = await self._query(server, name, kind)
         if answer.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN) or not answer.flags & dns.flags.AA:
             raise ActionError(f"{server[0]} gave no authoritative answer for {self._options.zone} ({dns.rcode.to_text(answer.rcode())})")
         records = answer.get_rrset(answer.answer, name, dns.rdataclass.IN, kind)
         if records is None:
             return None
-        return Records(frozenset(normal(place.type, record.to_text()) for record in records), records.ttl)
+        return Records(frozenset(normalise_value(key.type, record.to_text()) for record in records), records.ttl)
 
-    async def _ask(self, server: tuple[str, int], name: dns.name.Name, kind: dns.rdatatype.RdataType) -> dns.message.Message:
-        return await _exchange(server, dns.message.make_query(name, kind, flags=0), ASK_WITHIN_S)
+    async def _query(self, server: tuple[str, int], name: dns.name.Name, kind: dns.rdatatype.RdataType) -> dns.message.Message:
+        return await _exchange(server, dns.message.make_query(name, kind, flags=0), QUERY_TIMEOUT_S)
 
     # ------------------------------------------------------------------ updating
 
@@ -117,20 +127,20 @@ class ZoneServers:
         """Apply all changes atomically on the primary. Raises ConcurrentUpdate if the epoch's record has changed since it was read."""
         update = dns.update.UpdateMessage(self._zone, keyring=self._keyring())
         for change in changes:
-            _put(update, change)
-        answer = await _exchange(self._primary, update, UPDATE_WITHIN_S)
-        if answer.rcode() in CHANGED_MEANWHILE:
-            for name in (change.place.name for change in changes if _adds_alias(change)):
+            _add_change(update, change)
+        answer = await _exchange(self._primary, update, UPDATE_TIMEOUT_S)
+        if answer.rcode() in PREREQUISITE_FAILED:
+            for name in (change.key.name for change in changes if _adds_alias(change)):
                 await self._refuse_other_records(name)
-            raise Contested
+            raise ConcurrentUpdate
         if answer.rcode() != dns.rcode.NOERROR:
-            why = REFUSALS.get(answer.rcode(), f"rejected the update: {dns.rcode.to_text(answer.rcode())}")
-            raise ActionError(f"{self._options.server} {why}")
+            reason = RCODE_MESSAGES.get(answer.rcode(), f"rejected the update: {dns.rcode.to_text(answer.rcode())}")
+            raise ActionError(f"{self._options.server} {reason}")
 
     async def _refuse_other_records(self, name: str) -> None:
-        for kind in map(dns.rdatatype.from_text, NOT_BESIDE_A_CNAME):
+        for kind in map(dns.rdatatype.from_text, CNAME_CONFLICTING_TYPES):
             owner = dns.name.from_text(name)
-            answer = await self._ask(self._primary, owner, kind)
+            answer = await self._query(self._primary, owner, kind)
             if answer.get_rrset(answer.answer, owner, dns.rdataclass.IN, kind) is not None:
                 raise ActionError(f"{name} cannot be a CNAME because it has {kind.name} records; delete them, or use IP addresses")
 
@@ -142,14 +152,14 @@ class ZoneServers:
             text = read_small_file(path, KEY_LIMIT_BYTES, "expected a file with one key")
         except ConfigurationError as error:
             raise ActionError(f"tsig_file: {error}") from None
-        matched = KEY_FILE.search(text)
-        said = dict(re.findall(r'(algorithm|secret)\s+"?([^\s";]+)"?\s*;', matched[2])) if matched else {}
-        if matched is None or "secret" not in said:
+        match = KEY_PATTERN.search(text)
+        fields = dict(re.findall(r'(algorithm|secret)\s+"?([^\s";]+)"?\s*;', match[2])) if match else {}
+        if match is None or "secret" not in fields:
             raise ActionError(f'tsig_file {path} contains no key; expected key "NAME" {{ algorithm hmac-sha256; secret "..."; }};')
-        algorithm = said.get("algorithm", "hmac-sha256").lower()
+        algorithm = fields.get("algorithm", "hmac-sha256").lower()
         try:
             keys: dict[dns.name.Name, dns.tsig.Key] = dns.tsigkeyring.from_text(
-                {matched[1]: (LONG_NAMES.get(algorithm, algorithm), said["secret"])}
+                {match[1]: (FULL_ALGORITHM_NAMES.get(algorithm, algorithm), fields["secret"])}
             )
             for key in keys.values():
                 dns.tsig.get_context(key)  # type: ignore[no-untyped-call]  # raises for an unknown algorithm
@@ -163,25 +173,25 @@ class ZoneServers:
 
 
 def _adds_alias(change: Change) -> bool:
-    return change.place.type is RecordType.CNAME and change.after is not None
+    return change.key.type is RecordType.CNAME and change.after is not None
 
 
-def _put(update: dns.update.UpdateMessage, change: Change) -> None:
+def _add_change(update: dns.update.UpdateMessage, change: Change) -> None:
     """Add one replacement. Only the epoch's record is compared, because the other answers may have come from a wildcard."""
-    name = dns.name.from_text(change.place.name)
-    kind = change.place.type
+    name = dns.name.from_text(change.key.name)
+    kind = change.key.type
     if kind is RecordType.TXT and change.before is not None:
-        update.present(name, kind.value, *as_written(kind, change.before))
+        update.present(name, kind.value, *zone_file_values(kind, change.before))
     elif kind is RecordType.TXT:
         update.absent(name, kind.value)
-    for other in NOT_BESIDE_A_CNAME if _adds_alias(change) else ():
+    for other in CNAME_CONFLICTING_TYPES if _adds_alias(change) else ():
         update.absent(name, other)
     update.delete(name, kind.value)
     if change.after is not None:
-        update.add(name, change.after.ttl, kind.value, *as_written(kind, change.after))
+        update.add(name, change.after.ttl, kind.value, *zone_file_values(kind, change.after))
 
 
-async def _address_of_host(host: str) -> str:
+async def _resolve_host(host: str) -> str:
     try:
         return (await addresses_of(host))[0]
     except OSError as error:
@@ -192,7 +202,7 @@ async def _exchange(server: tuple[str, int], message: dns.message.Message, timeo
     """Send a message over TCP, so that the response is neither truncated nor forged by an off-path attacker."""
     host, port = server
     try:
-        return await dns.asyncquery.tcp(message, await _address_of_host(host), timeout=timeout_s, port=port)
+        return await dns.asyncquery.tcp(message, await _resolve_host(host), timeout=timeout_s, port=port)
     except dns.exception.Timeout:
         raise ActionError(f"{host} did not respond within {timeout_s:g} s") from None
     except dns.tsig.PeerBadTime:

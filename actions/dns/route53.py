@@ -10,7 +10,7 @@ from typing import ClassVar
 from pydantic import BaseModel
 
 from actions.dns.route53_options import Route53Options
-from actions.dns.zone import Change, DnsEndpoint, Found, Place, Records, RecordType, as_written, normal
+from actions.dns.zone import Change, DnsEndpoint, RecordKey, Records, RecordSets, RecordType, normalise_value, zone_file_values
 
 
 class Route53(DnsEndpoint[Route53Options]):
@@ -18,7 +18,7 @@ class Route53(DnsEndpoint[Route53Options]):
 
     kind: ClassVar[str] = "route53"
     options_model: ClassVar[type[BaseModel]] = Route53Options
-    leads_by: ClassVar[str] = "a DNS record at Amazon Route 53 (`pip install 'quorate[route53]'`)"
+    description: ClassVar[str] = "a DNS record at Amazon Route 53 (`pip install 'quorate[route53]'`)"
     example: ClassVar[str] = """\
 - dns:
     provider: route53           # Amazon Route 53 (pip install 'quorate[route53]')
@@ -39,54 +39,54 @@ class Route53(DnsEndpoint[Route53Options]):
         super().__init__(options)
         self._client = Route53Client(options)
 
-    async def read(self, places: tuple[Place, ...]) -> Found:
-        found = {place: await self._read_one(place) for place in places}
-        return {place: records for place, records in found.items() if records is not None}
+    async def read(self, keys: tuple[RecordKey, ...]) -> RecordSets:
+        record_sets = {key: await self._read_record_set(key) for key in keys}
+        return {key: records for key, records in record_sets.items() if records is not None}
 
-    async def _read_one(self, place: Place) -> Records | None:
-        said = await self._client.ask(
+    async def _read_record_set(self, key: RecordKey) -> Records | None:
+        response = await self._client.call(
             lambda client: client.list_resource_record_sets(
-                HostedZoneId=self._options.zone_id, StartRecordName=f"{place.name}.", StartRecordType=place.type.value, MaxItems="20"
+                HostedZoneId=self._options.zone_id, StartRecordName=f"{key.name}.", StartRecordType=key.type.value, MaxItems="20"
             )
         )
-        for each in said["ResourceRecordSets"]:
-            is_it = each["Name"].rstrip(".").lower() == place.name and each["Type"] == place.type
-            if is_it and each.get("SetIdentifier") == self._identifier(place):
-                written = [record["Value"] for record in each.get("ResourceRecords", ())]
-                values = frozenset(normal(place.type, value) for value in written)
-                return Records(values, each.get("TTL", 0), (each.get("HealthCheckId", ""), *written))
+        for record_set in response["ResourceRecordSets"]:
+            is_match = record_set["Name"].rstrip(".").lower() == key.name and record_set["Type"] == key.type
+            if is_match and record_set.get("SetIdentifier") == self._set_identifier(key):
+                raw_values = [record["Value"] for record in record_set.get("ResourceRecords", ())]
+                values = frozenset(normalise_value(key.type, value) for value in raw_values)
+                return Records(values, record_set.get("TTL", 0), (record_set.get("HealthCheckId", ""), *raw_values))
         return None
 
     async def close(self) -> None:
         await self._client.close()
 
-    def _identifier(self, place: Place) -> str | None:
-        return None if place.type is RecordType.TXT else self._options.set_identifier
+    def _set_identifier(self, key: RecordKey) -> str | None:
+        return None if key.type is RecordType.TXT else self._options.set_identifier
 
     async def write(self, changes: tuple[Change, ...]) -> None:
         batch = [
-            {"Action": action, "ResourceRecordSet": self._record_set(change.place, records, health_check)}
+            {"Action": action, "ResourceRecordSet": self._record_set(change.key, records, health_check)}
             for change in changes
             for action, records, health_check in (
-                ("DELETE", change.before, change.before.identities[0] if change.before else ""),
+                ("DELETE", change.before, change.before.provider_ids[0] if change.before else ""),
                 ("CREATE", change.after, self._options.health_check or ""),
             )
             if records is not None
         ]
-        await self._client.ask(
+        await self._client.call(
             lambda client: client.change_resource_record_sets(HostedZoneId=self._options.zone_id, ChangeBatch={"Changes": batch})
         )
 
-    def _record_set(self, place: Place, records: Records, health_check: str) -> dict[str, object]:
-        values = records.identities[1:] or as_written(place.type, records)  # a deletion must repeat the spelling that was read
-        plain: dict[str, object] = {
-            "Name": f"{place.name}.",
-            "Type": place.type.value,
+    def _record_set(self, key: RecordKey, records: Records, health_check: str) -> dict[str, object]:
+        values = records.provider_ids[1:] or zone_file_values(key.type, records)  # a deletion must repeat the spelling that was read
+        record_set: dict[str, object] = {
+            "Name": f"{key.name}.",
+            "Type": key.type.value,
             "TTL": records.ttl,
             "ResourceRecords": [{"Value": value} for value in values],
         }
-        identifier = self._identifier(place)
+        identifier = self._set_identifier(key)
         if identifier is None:
-            return plain
-        checked = {"HealthCheckId": health_check} if health_check else {}
-        return {**plain, "SetIdentifier": identifier, "Failover": "PRIMARY", **checked}
+            return record_set
+        health_check_field = {"HealthCheckId": health_check} if health_check else {}
+        return {**record_set, "SetIdentifier": identifier, "Failover": "PRIMARY", **health_check_field}

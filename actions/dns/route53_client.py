@@ -11,16 +11,16 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from actions.base import ActionError
 from actions.dns.route53_options import Route53Options
-from actions.dns.zone import Contested
-from actions.endpoint import AskedToWait
+from actions.dns.zone import ConcurrentUpdate
+from actions.endpoint import RateLimited
 from agent.toolkit.threads import in_thread
 
-PARTS = Config(connect_timeout=2, read_timeout=4, retries={"total_max_attempts": 1}, region_name="us-east-1")
+CLIENT_CONFIG = Config(connect_timeout=2, read_timeout=4, retries={"total_max_attempts": 1}, region_name="us-east-1")
 """The agent does its own retries. The Route 53 API exists in only one region."""
-THROTTLED = frozenset({"Throttling", "ThrottlingException", "PriorRequestNotComplete"})
-WAIT_S = 5.0
-LAST_WORDS = 200
-CHANGED_MEANWHILE = "InvalidChangeBatch"
+THROTTLING_CODES = frozenset({"Throttling", "ThrottlingException", "PriorRequestNotComplete"})
+THROTTLE_DELAY_S = 5.0
+MAX_MESSAGE_LENGTH = 200
+CONFLICT_CODE = "InvalidChangeBatch"
 
 
 class Route53Client:
@@ -30,23 +30,23 @@ class Route53Client:
         self._options = options
         self._client: Any = None
 
-    def _made(self) -> Any:
+    def _get_client(self) -> Any:
         """Return the client, and create it on first use. Call this in a worker thread: creation reads files and takes half a second."""
         if self._client is None:
             session = boto3.session.Session(profile_name=self._options.profile)
-            self._client = session.client("route53", config=PARTS, endpoint_url=self._options.endpoint_url)
+            self._client = session.client("route53", config=CLIENT_CONFIG, endpoint_url=self._options.endpoint_url)
         return self._client
 
-    async def ask(self, question: Callable[[Any], Any]) -> Any:
+    async def call(self, operation: Callable[[Any], Any]) -> Any:
         """Run `operation` on the boto3 client in a thread and return its result. Raises ActionError, RateLimited and ConcurrentUpdate."""
         try:
-            return await in_thread(lambda: question(self._made()))
+            return await in_thread(lambda: operation(self._get_client()))
         except ClientError as error:
             code = error.response.get("Error", {}).get("Code", "")
-            if code == CHANGED_MEANWHILE:
-                raise Contested(str(error.response["Error"].get("Message", ""))[:LAST_WORDS]) from None
-            if code in THROTTLED:
-                raise AskedToWait("Route 53 is rate limiting requests", WAIT_S) from None
+            if code == CONFLICT_CODE:
+                raise ConcurrentUpdate(str(error.response["Error"].get("Message", ""))[:MAX_MESSAGE_LENGTH]) from None
+            if code in THROTTLING_CODES:
+                raise RateLimited("Route 53 is rate limiting requests", THROTTLE_DELAY_S) from None
             raise ActionError(f"Route 53 rejected the request: {code}") from None
         except BotoCoreError as error:
             raise ActionError(f"the request to Route 53 failed ({type(error).__name__})") from None

@@ -26,7 +26,7 @@ class Route53Options(ZonedOptions):
     """An alternative URL for the API, such as a proxy or an emulator."""
 
     @model_validator(mode="after")
-    def _failover(self) -> Self:
+    def _check_health_check(self) -> Self:
         if self.health_check is not None and self.set_identifier is None:
             raise ValueError("health_check requires set_identifier, because a simple record has no health check")
         return self

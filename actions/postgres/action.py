@@ -8,7 +8,7 @@ from actions.base import ActionError, Guard
 from actions.instance_action import InstanceAction, ResultT
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.process import processes_of
-from actions.postgres.session import PostgresSession, words_of
+from actions.postgres.session import PostgresSession, error_summary
 
 
 class PostgresAction(InstanceAction[ResultT]):
@@ -27,4 +27,4 @@ class PostgresAction(InstanceAction[ResultT]):
         try:
             return await super().apply(guard)
         except psycopg.Error as error:
-            raise ActionError(f"{self.name} failed with a Postgres error: {words_of(error)}") from None
+            raise ActionError(f"{self.name} failed with a Postgres error: {error_summary(error)}") from None

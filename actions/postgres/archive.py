@@ -11,11 +11,11 @@ import re
 from pathlib import Path
 
 from actions.base import ActionError
-from actions.instance_process import oldest_s, parent_of
-from actions.postgres.commands import run_words
+from actions.instance_process import oldest_age_s, parent_of
+from actions.postgres.commands import run_as_owner
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import read_setting
-from actions.postgres.process import processes_of, title_of
+from actions.postgres.process import process_title, processes_of
 from actions.postgres.session import PostgresSession
 
 
@@ -23,22 +23,22 @@ class ArchiveHangs(ActionError):
     """The startup process is waiting for a restore_command that does not finish."""
 
 
-PROBE = "quorate-archive-probe"
+PROBE_PREFIX = "quorate-archive-probe"
 NO_ARCHIVE = {"restore_command": ""}
-HELD_UP_S = 1.0
+FAILOVER_RESTORE_TIMEOUT_S = 1.0
 """How long a failover waits for one restore_command. A nearby archive responds within tenths of a second."""
-HANGS_S = 20.0
+START_RESTORE_TIMEOUT_S = 20.0
 """How long a start waits for one restore_command. A remote archive that is idle can take seconds to respond."""
 MAX_TIMELINES = 64
 """The maximum number of history files that one search requests from the archive."""
-_STARTUP = re.compile(r"postgres: (?:.*: )?startup\b")
+_STARTUP_TITLE = re.compile(r"postgres: (?:.*: )?startup\b")
 
 
-def restoring_s(data_dir: Path) -> float:
+def restore_command_age_s(data_dir: Path) -> float:
     """Return how long the startup process has been waiting for its current restore_command, or 0 if none is running."""
-    members = processes_of(data_dir)
-    waiting = {pid for pid in members if _STARTUP.match(title_of(pid))}
-    return oldest_s(pid for pid in members if parent_of(pid) in waiting) or 0.0
+    pids = processes_of(data_dir)
+    startup_pids = {pid for pid in pids if _STARTUP_TITLE.match(process_title(pid))}
+    return oldest_age_s(pid for pid in pids if parent_of(pid) in startup_pids) or 0.0
 
 
 async def configured_restore_command(instance: PostgresInstance, session: PostgresSession) -> str:
@@ -57,10 +57,12 @@ async def latest_timeline(instance: PostgresInstance, command: str, timeline: in
 
 async def archived_size(instance: PostgresInstance, command: str, name: str) -> int | None:
     """Fetch a file with restore_command, discard it and return its size, or None if it is not archived. Raises ActionError."""
-    place = instance.data_dir / f"{PROBE}-{name}"
-    values = {"f": name, "p": str(place), "r": f"{0:024X}", "%": "%"}
+    probe_path = instance.data_dir / f"{PROBE_PREFIX}-{name}"
+    values = {"f": name, "p": str(probe_path), "r": f"{0:024X}", "%": "%"}
     try:
-        done = await run_words(instance, ("/bin/sh", "-c", re.sub(r"%([fpr%])", lambda match: values[match[1]], command)), HANGS_S)
-        return place.stat().st_size if done.code == 0 and place.exists() else None
+        result = await run_as_owner(
+            instance, ("/bin/sh", "-c", re.sub(r"%([fpr%])", lambda match: values[match[1]], command)), START_RESTORE_TIMEOUT_S
+        )
+        return probe_path.stat().st_size if result.code == 0 and probe_path.exists() else None
     finally:
-        place.unlink(missing_ok=True)
+        probe_path.unlink(missing_ok=True)

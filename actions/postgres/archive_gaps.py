@@ -23,12 +23,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from actions.base import ActionError
-from actions.ownership import created
+from actions.ownership import create_file
 from actions.postgres import files
 from actions.postgres.archive import MAX_TIMELINES, archived_size, configured_restore_command
 from actions.postgres.archive_history import History, segment_number
 from actions.postgres.instance import PostgresInstance
-from actions.postgres.process import processes_of, signal_member, title_of
+from actions.postgres.process import process_title, processes_of, signal_server_process
 from actions.postgres.session import PostgresSession
 
 COPY_LABEL = "quorate member"
@@ -36,7 +36,7 @@ COPY_LABEL = "quorate member"
 MAX_SEGMENTS = 256
 """How many segments back one pass checks."""
 SEGMENT_NAME = re.compile(r"[0-9A-F]{24}")
-ARCHIVER = """
+ARCHIVER_QUERY = """
 SELECT current_setting('archive_mode') <> 'off', coalesce(last_failed_wal, ''),
   (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_segment_size')
 FROM pg_stat_archiver
@@ -55,14 +55,14 @@ class Gaps:
 
 async def close_gaps(instance: PostgresInstance, session: PostgresSession, timeline: int) -> Gaps:
     """Check and repair the archive of a primary on `timeline` once. Call it again while files are pending. Raises ActionError."""
-    is_archiving, failed, segment_bytes = (await session.rows(ARCHIVER))[0]
+    is_archiving, last_failed, segment_bytes = (await session.rows(ARCHIVER_QUERY))[0]
     history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
     if not is_archiving or not history:
         return Gaps()
-    audit = _Audit(instance, await configured_restore_command(instance, session), str(failed), int(segment_bytes))
+    audit = _Audit(instance, await configured_restore_command(instance, session), str(last_failed), int(segment_bytes))
     try:
         await audit.run(timeline, history)
-        audit.gaps.lost = await asyncio.to_thread(_remember, instance.data_dir, timeline, audit.gaps.lost)
+        audit.gaps.lost = await asyncio.to_thread(_persist_gap, instance.data_dir, timeline, audit.gaps.lost)
     except OSError as error:
         raise ActionError(f"cannot check the WAL archive: {error}") from error
     await asyncio.to_thread(wake_archiver, instance.data_dir)
@@ -70,22 +70,22 @@ async def close_gaps(instance: PostgresInstance, session: PostgresSession, timel
 
 
 class _Audit:
-    def __init__(self, instance: PostgresInstance, restore_command: str, failed: str, segment_bytes: int) -> None:
+    def __init__(self, instance: PostgresInstance, restore_command: str, last_failed: str, segment_bytes: int) -> None:
         self._instance = instance
-        self._wal = instance.data_dir / "pg_wal"
+        self._wal_dir = instance.data_dir / "pg_wal"
         self._restore_command = restore_command
-        self._failed = failed
+        self._last_failed = last_failed
         self._segment_bytes = segment_bytes
         self.gaps = Gaps()
         self._sizes: dict[str, int | None] = {}
 
     async def run(self, timeline: int, history: tuple[tuple[int, int], ...]) -> None:
-        own = files.history_path(self._instance.data_dir, timeline).name
+        history_name = files.history_path(self._instance.data_dir, timeline).name
         await self._check_leftovers(timeline)
-        if await self._has_status(own, "ready"):  # a placeholder must not be the newest history file in the archive
-            self.gaps.pending.append(own)
+        if await self._has_status(history_name, "ready"):  # a placeholder must not be the newest history file in the archive
+            self.gaps.pending.append(history_name)
             return
-        if await self._size(own) is None:
+        if await self._archived_size(history_name) is None:
             self._restore_command = ""
         else:  # segments first, because the next checkpoint may recycle them
             newest = history[-1][1] // self._segment_bytes
@@ -97,9 +97,9 @@ class _Audit:
 
     async def _check_leftovers(self, timeline: int) -> None:
         """Withdraw files left from this member's last term as primary if another member has archived them since."""
-        waiting = await asyncio.to_thread(lambda: sorted(path.stem for path in (self._wal / "archive_status").glob("*.ready")))
+        waiting = await asyncio.to_thread(lambda: sorted(path.stem for path in (self._wal_dir / "archive_status").glob("*.ready")))
         for name in [name for name in waiting if name < f"{timeline:08X}"][:MAX_SEGMENTS]:
-            size = await self._size(name)
+            size = await self._archived_size(name)
             if size is not None and (name.endswith((".history", ".backup")) or size == self._segment_bytes):
                 await self._withdraw(name)
             elif self._restore_command:
@@ -108,57 +108,57 @@ class _Audit:
     async def _check_history(self, number: int) -> None:
         name = files.history_path(self._instance.data_dir, number).name
         if self._restore_command:
-            if await self._size(name) is None and await self._is_here(name):
+            if await self._archived_size(name) is None and await self._is_in_pg_wal(name):
                 await self._send(name)
         elif await asyncio.to_thread(files.is_placeholder, self._instance.data_dir, number) and not await self._has_status(name, "done"):
-            if name == self._failed:
+            if name == self._last_failed:
                 await self._withdraw(name)
                 self.gaps.lost = name
             else:
                 await self._send(name)
 
-    async def _check_segments_before(self, switch: int, history: tuple[tuple[int, int], ...]) -> None:
+    async def _check_segments_before(self, switch_segment: int, history: tuple[tuple[int, int], ...]) -> None:
         """Walk back from the segment in which a timeline began. Segments are archived in order, so the first one found ends the gap."""
         missing: list[str] = []
-        for number in range(switch - 1, 0, -1):
-            name = self._segment(number, history)
-            size = await self._size(name)
-            if size is None and len(missing) < MAX_SEGMENTS and await self._is_here(name):
+        for number in range(switch_segment - 1, 0, -1):
+            name = self._segment_name(number, history)
+            size = await self._archived_size(name)
+            if size is None and len(missing) < MAX_SEGMENTS and await self._is_in_pg_wal(name):
                 missing.append(name)
                 continue
-            if size != self._segment_bytes and (size is not None or await self._has_older(number, history)):
+            if size != self._segment_bytes and (size is not None or await self._has_older_segment(number, history)):
                 self.gaps.lost = name
             break
         for name in reversed(missing):
             await self._send(name)
 
-    async def _has_older(self, number: int, history: tuple[tuple[int, int], ...]) -> bool:
+    async def _has_older_segment(self, number: int, history: tuple[tuple[int, int], ...]) -> bool:
         """Return whether the archive has a segment before this one; if not, no backup needs it. Samples at growing distances."""
         distance = 1
         while distance < number:
-            if await self._size(self._segment(number - distance, history)) is not None:
+            if await self._archived_size(self._segment_name(number - distance, history)) is not None:
                 return True
             distance += 1 + distance // 4
         return False
 
-    def _segment(self, number: int, history: tuple[tuple[int, int], ...]) -> str:
+    def _segment_name(self, number: int, history: tuple[tuple[int, int], ...]) -> str:
         """Return the name of a segment that was completed before the last switch, on the timeline that completed it."""
         timeline = next((timeline for timeline, switch_lsn in history if number < switch_lsn // self._segment_bytes), history[-1][0])
-        return f"{timeline:08X}{files.segment_place(number, self._segment_bytes)}"
+        return f"{timeline:08X}{files.segment_suffix(number, self._segment_bytes)}"
 
-    async def _size(self, name: str) -> int | None:
+    async def _archived_size(self, name: str) -> int | None:
         if self._restore_command and name not in self._sizes:
             self._sizes[name] = await archived_size(self._instance, self._restore_command, name)
         return self._sizes.get(name)
 
-    async def _is_here(self, name: str) -> bool:
-        return await asyncio.to_thread((self._wal / name).is_file)
+    async def _is_in_pg_wal(self, name: str) -> bool:
+        return await asyncio.to_thread((self._wal_dir / name).is_file)
 
-    def _status(self, name: str, status: str) -> Path:
+    def _status_path(self, name: str, status: str) -> Path:
         return _status_file(self._instance.data_dir, name, status)
 
     async def _has_status(self, name: str, status: str) -> bool:
-        return await asyncio.to_thread(self._status(name, status).exists)
+        return await asyncio.to_thread(self._status_path(name, status).exists)
 
     async def _send(self, name: str) -> None:
         """Mark a file as ready for the archiver. If it has been archived in the meantime, the next pass withdraws it."""
@@ -168,7 +168,7 @@ class _Audit:
 
     async def _withdraw(self, name: str) -> None:
         with contextlib.suppress(FileNotFoundError):
-            await asyncio.to_thread(self._status(name, "ready").rename, self._status(name, "done"))
+            await asyncio.to_thread(self._status_path(name, "ready").rename, self._status_path(name, "done"))
 
 
 def send_again(data_dir: Path, names: Iterable[str]) -> tuple[str, ...]:
@@ -195,7 +195,7 @@ def complete_files(data_dir: Path, names: Iterable[str], history: History, repla
     A file with the right name may be half received, or recycled. It is complete if this member was the primary and left it for the
     archiver, or if it has replayed the segment to its end.
     """
-    found = []
+    paths = []
     for name in sorted(filter(SEGMENT_NAME.fullmatch, names)):
         path = data_dir / "pg_wal" / name
         with contextlib.suppress(OSError, ZeroDivisionError):
@@ -205,8 +205,8 @@ def complete_files(data_dir: Path, names: Iterable[str], history: History, repla
             with path.open("rb") as file:
                 page_address = int.from_bytes(file.read(16)[8:], sys.byteorder)
             if page_address == number * size and (is_replayed or _status_file(data_dir, name, "ready").exists()):
-                found.append(path)
-    return found
+                paths.append(path)
+    return paths
 
 
 def waiting_since_wall_s(data_dir: Path) -> float | None:
@@ -223,18 +223,18 @@ def _status_file(data_dir: Path, name: str, status: str) -> Path:
 
 
 def _mark_ready(data_dir: Path, name: str) -> None:
-    with created(_status_file(data_dir, name, "ready"), data_dir.stat(), anew=False):
+    with create_file(_status_file(data_dir, name, "ready"), data_dir.stat(), exclusive=False):
         _status_file(data_dir, name, "done").unlink(missing_ok=True)
 
 
 def wake_archiver(data_dir: Path) -> None:
     """Signal the archiver, which would otherwise notice the changed status files only after a minute."""
     for pid in processes_of(data_dir):
-        if "archiver" in title_of(pid):
-            signal_member(pid, data_dir, signal.SIGHUP)
+        if "archiver" in process_title(pid):
+            signal_server_process(pid, data_dir, signal.SIGHUP)
 
 
-def _remember(data_dir: Path, timeline: int, lost: str) -> str:
+def _persist_gap(data_dir: Path, timeline: int, lost: str) -> str:
     """Record a gap on disk until the next base backup, and return the recorded gap.
 
     Once later files are archived, no pass would find it again.

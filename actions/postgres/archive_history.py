@@ -47,11 +47,13 @@ class History:
     ancestors: tuple[tuple[int, int], ...] = ()
 
     def includes(self, backup: Backup) -> bool:
-        return backup.timeline == self.timeline or any(own == backup.timeline and backup.stop_lsn <= end for own, end in self.ancestors)
+        return backup.timeline == self.timeline or any(
+            ancestor == backup.timeline and backup.stop_lsn <= end for ancestor, end in self.ancestors
+        )
 
     def segment(self, number: int, segment_bytes: int) -> str:
         """Return the name of the file from which recovery reads this segment, on the timeline that completed it."""
-        timeline = next((own for own, end in self.ancestors if number < end // segment_bytes), self.timeline)
+        timeline = next((ancestor for ancestor, end in self.ancestors if number < end // segment_bytes), self.timeline)
         return segment_name(timeline, number, segment_bytes)
 
 
@@ -104,10 +106,10 @@ def timelines_in(archived: Mapping[str, float]) -> tuple[int, ...]:
 def segment_bytes_of(backups: Sequence[Backup]) -> int:
     """Return the WAL segment size. pgBackRest does not report it, so it is derived from each backup's start LSN and segment name."""
 
-    def fits(size: int) -> bool:
-        return all(segment_name(each.timeline, each.start_lsn // size, size) == each.start_segment for each in backups)
+    def matches_all(size: int) -> bool:
+        return all(segment_name(backup.timeline, backup.start_lsn // size, size) == backup.start_segment for backup in backups)
 
-    return next(filter(fits, SEGMENT_SIZES), SEGMENT_SIZES[0])
+    return next(filter(matches_all, SEGMENT_SIZES), SEGMENT_SIZES[0])
 
 
 def coverage(backups: Sequence[Backup], archived: Mapping[str, float], history: History, last_archived: str = "") -> Coverage:
@@ -117,30 +119,30 @@ def coverage(backups: Sequence[Backup], archived: Mapping[str, float], history: 
     segments of the last timeline are not expected in the archive yet.
     """
     size = segment_bytes_of(backups)
-    own = sorted(filter(history.includes, backups), key=lambda backup: backup.stop_lsn)
+    in_history = sorted(filter(history.includes, backups), key=lambda backup: backup.stop_lsn)
     times = _segment_times(archived, history, size)
     numbers = sorted(times)
     run_ends = [number for number in numbers if number + 1 not in times]
-    usable = [backup for backup in own if _is_consistent(backup, archived, times, size)]
+    usable = [backup for backup in in_history if _is_consistent(backup, archived, times, size)]
     if not usable:
         return Coverage()
-    due = max([*numbers[-1:], history.ancestors[-1][1] // size - 1 if history.ancestors else 0])
+    last_expected = max([*numbers[-1:], history.ancestors[-1][1] // size - 1 if history.ancestors else 0])
     if len(last_archived) == 24 and last_archived == history.segment(segment_number(last_archived, size), size):
-        due = max(due, segment_number(last_archived, size))
+        last_expected = max(last_expected, segment_number(last_archived, size))
     periods: list[Period] = []
-    reached = -1
+    reached_segment = -1
     for backup in usable:
         last = _last_segment(backup, size)
-        if last > reached:
-            reached = run_ends[bisect.bisect_right(run_ends, last)] if last + 1 in times else last
-            periods.append(Period(backup.ended_wall_s, times.get(reached, 0.0)))
+        if last > reached_segment:
+            reached_segment = run_ends[bisect.bisect_right(run_ends, last)] if last + 1 in times else last
+            periods.append(Period(backup.ended_wall_s, times.get(reached_segment, 0.0)))
         periods[-1] = Period(periods[-1].from_wall_s, max(periods[-1].to_wall_s, backup.ended_wall_s))
     holes = [Period(min(before.to_wall_s, after.from_wall_s), after.from_wall_s) for before, after in pairwise(periods)]
-    if reached < due:
+    if reached_segment < last_expected:
         holes.append(Period(periods[-1].to_wall_s, max([periods[-1].to_wall_s, *archived.values()])))
-    absent = (number for number in range(due, _last_segment(usable[0], size), -1) if number not in times)
-    missing = tuple(history.segment(number, size) for number in islice(absent, MAX_MISSING))
-    return Coverage(tuple(usable), tuple(periods), tuple(holes), missing, reached < due)
+    missing_numbers = (number for number in range(last_expected, _last_segment(usable[0], size), -1) if number not in times)
+    missing = tuple(history.segment(number, size) for number in islice(missing_numbers, MAX_MISSING))
+    return Coverage(tuple(usable), tuple(periods), tuple(holes), missing, reached_segment < last_expected)
 
 
 def last_restore_wall_s(archived: Mapping[str, float], history: History, segment_bytes: int) -> float | None:

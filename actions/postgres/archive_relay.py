@@ -23,20 +23,20 @@ from pathlib import Path
 import structlog
 
 from actions.base import ActionError
-from actions.instance_process import is_owners
-from actions.ownership import created
+from actions.instance_process import runs_as_owner
+from actions.ownership import create_file
 from actions.postgres import files
 from actions.postgres.archive_gaps import wake_archiver
 from actions.postgres.pgbackrest import PROGRAM, Stanza
 from actions.postgres.pgbackrest_config import Config
-from actions.postgres.process import leftovers, signal_member
+from actions.postgres.process import find_leftovers, signal_server_process
 
 log = structlog.get_logger()
 
 POLL_S = 0.5
 RETRY_S = 15.0
 """The delay between two attempts on a failing repository."""
-LOCK_S = 10.0
+LOCK_TIMEOUT_S = 10.0
 LOCK_POLL_S = 0.02
 HANDOVER_S = 60.0
 """How long the archiver is left alone once it should be able to continue."""
@@ -48,7 +48,7 @@ def bypasses_lock(archive_command: str) -> bool:
     return re.search(r"--(no-archive-async|archive-async=n|lock-path)\b", archive_command) is not None
 
 
-async def relay(stanza: Stanza, failed: str) -> None:
+async def relay(stanza: Stanza, failed_file: str) -> None:
     """Send the primary's waiting files until the archiver can get past the file `failed_file`. Raises ActionError."""
     config = await stanza.read_config()
     data_dir = stanza.instance.data_dir
@@ -57,51 +57,51 @@ async def relay(stanza: Stanza, failed: str) -> None:
     if len(numbers) < 2 or options.get("archive-async") != "y":
         return
     stored: dict[int, set[str]] = {number: set() for number in numbers}
-    limit_bytes = size_bytes(options.get("archive-push-queue-max", ""))
+    limit_bytes = parse_size(options.get("archive-push-queue-max", ""))
     async with asyncio.TaskGroup() as tasks:
         senders = [tasks.create_task(_keep_sending(stanza, config, number, stored[number])) for number in numbers]
-        while await asyncio.to_thread(_is_stuck, data_dir, failed, limit_bytes):
-            if all(failed in each for each in stored.values()):
+        while await asyncio.to_thread(_is_stuck, data_dir, failed_file, limit_bytes):
+            if all(failed_file in names for names in stored.values()):
                 break
             await asyncio.sleep(POLL_S)
         for sender in senders:
             sender.cancel()
-    await asyncio.to_thread(_restart_archiving, data_dir, failed)
+    await asyncio.to_thread(_restart_archiving, data_dir, failed_file)
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(HANDOVER_S):
-            while await asyncio.to_thread(_is_stuck, data_dir, failed):  # noqa: ASYNC110 - another process changes it
+            while await asyncio.to_thread(_is_stuck, data_dir, failed_file):  # noqa: ASYNC110 - another process changes it
                 await asyncio.sleep(POLL_S)
 
 
-def size_bytes(text: str) -> int | None:
+def parse_size(text: str) -> int | None:
     """Parse a size in pgBackRest's notation. Return None if it is invalid."""
     match = re.fullmatch(r"(\d+)(?:([kmgtp])i?)?b?", text.lower())
     return None if match is None else int(match[1]) << 10 * " kmgtp".index(match[2] or " ")
 
 
-def _is_stuck(data_dir: Path, failed: str, limit_bytes: int | None = None) -> bool:
+def _is_stuck(data_dir: Path, failed_file: str, limit_bytes: int | None = None) -> bool:
     """Return whether the archiver is still stuck on `failed_file`.
 
     Above archive-push-queue-max it does not count as stuck: it then discards WAL to save the disk, which must not be prevented.
     """
     waiting = files.waiting_for_archive(data_dir)
     with contextlib.suppress(OSError):
-        if limit_bytes is not None and (data_dir / "pg_wal" / failed).stat().st_size * len(waiting) > limit_bytes:
+        if limit_bytes is not None and (data_dir / "pg_wal" / failed_file).stat().st_size * len(waiting) > limit_bytes:
             return False
-    return failed in waiting
+    return failed_file in waiting
 
 
-def _restart_archiving(data_dir: Path, failed: str) -> None:
+def _restart_archiving(data_dir: Path, failed_file: str) -> None:
     """Terminate a stuck archive_command, which would wait until archive-timeout for its killed asynchronous run."""
-    if _is_stuck(data_dir, failed):
-        for pid in leftovers(PROGRAM, "archive-push"):
-            signal_member(pid, data_dir, signal.SIGTERM)
+    if _is_stuck(data_dir, failed_file):
+        for pid in find_leftovers(PROGRAM, "archive-push"):
+            signal_server_process(pid, data_dir, signal.SIGTERM)
         wake_archiver(data_dir)
 
 
 async def _keep_sending(stanza: Stanza, config: Config, number: int, stored: set[str]) -> None:
     """Send the waiting files to one repository in order, and add them to `stored`. An unresponsive repository never gets the lock."""
-    logged = ""
+    last_error = ""
     is_listed = False
     while True:
         try:
@@ -114,19 +114,19 @@ async def _keep_sending(stanza: Stanza, config: Config, number: int, stored: set
                 is_listed = True
             await _send_waiting(stanza, config, number, stored)
         except (ActionError, OSError) as error:
-            if str(error) != logged:
-                logged = str(error)
-                log.warning("archive.relay_failed", group=stanza.instance.group, repository=number, reason=logged)
+            if str(error) != last_error:
+                last_error = str(error)
+                log.warning("archive.relay_failed", group=stanza.instance.group, repository=number, reason=last_error)
         await asyncio.sleep(RETRY_S)
 
 
 async def _send_waiting(stanza: Stanza, config: Config, number: int, stored: set[str]) -> None:
     """Keep sending the waiting files until one of them fails."""
-    wal = stanza.instance.data_dir / "pg_wal"
+    wal_dir = stanza.instance.data_dir / "pg_wal"
     while True:
         for name in sorted(await asyncio.to_thread(files.waiting_for_archive, stanza.instance.data_dir) - stored):
-            if await asyncio.to_thread((wal / name).is_file):
-                await send(stanza, config, number, wal / name)
+            if await asyncio.to_thread((wal_dir / name).is_file):
+                await send(stanza, config, number, wal_dir / name)
                 stored.add(name)
         await asyncio.sleep(POLL_S)
 
@@ -137,9 +137,12 @@ async def send(stanza: Stanza, config: Config, number: int, path: Path) -> None:
     The sender takes the locks too, in case it outlives the agent. One more lock keeps a later agent from that repository until it ends.
     """
     directory = Path(config.options("archive-push").get("lock-path", DEFAULT_LOCK_PATH))
-    suffixes = ("", *(f"-{each}" for each in config.repository_numbers("archive-push")))  # later versions have one for each repository
+    suffixes = (
+        "",
+        *(f"-{repository}" for repository in config.repository_numbers("archive-push")),
+    )  # later versions have one for each repository
     locks = [directory / f"{stanza.name}-archive{suffix}.lock" for suffix in suffixes]
-    wrapper = [word for lock in locks for word in ("flock", "-n", "-s", str(lock))]
+    wrapper = [arg for lock in locks for arg in ("flock", "-n", "-s", str(lock))]
     async with _archiver_excluded(stanza, config, locks):
         await stanza.push(path, number, (*wrapper, "flock", "-n", str(directory / f"quorate-{stanza.name}-{number}")))
 
@@ -148,18 +151,18 @@ async def send(stanza: Stanza, config: Config, number: int, path: Path) -> None:
 async def _archiver_excluded(stanza: Stanza, config: Config, locks: list[Path]) -> AsyncIterator[None]:
     """Take the archiver's locks and kill its asynchronous run. The locks are shared, so that no repository waits for another."""
     pg_path = Path(config.options("archive-push").get("pg1-path", stanza.instance.data_dir))
-    for _ in range(int(LOCK_S / LOCK_POLL_S)):
-        with contextlib.ExitStack() as held:
-            is_locked = all(_lock(held, lock, stanza.instance.data_dir) for lock in locks)
-            if not await asyncio.to_thread(_kill_runs, pg_path) and is_locked:
+    for _ in range(int(LOCK_TIMEOUT_S / LOCK_POLL_S)):
+        with contextlib.ExitStack() as stack:
+            is_locked = all(_lock(stack, lock, stanza.instance.data_dir) for lock in locks)
+            if not await asyncio.to_thread(_kill_async_archiver, pg_path) and is_locked:
                 yield
                 return
         await asyncio.sleep(LOCK_POLL_S)
     raise ActionError(f"another pgBackRest command is using the stanza {stanza.name}")
 
 
-def _lock(held: contextlib.ExitStack, path: Path, data_dir: Path) -> bool:
-    file = held.enter_context(created(path, data_dir.stat(), anew=False))
+def _lock(stack: contextlib.ExitStack, path: Path, data_dir: Path) -> bool:
+    file = stack.enter_context(create_file(path, data_dir.stat(), exclusive=False))
     try:
         fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
         if not os.path.samestat(os.fstat(file.fileno()), path.stat()):  # pgBackRest deletes the file before it releases the lock
@@ -170,10 +173,10 @@ def _lock(held: contextlib.ExitStack, path: Path, data_dir: Path) -> bool:
     return True
 
 
-def _kill_runs(pg_path: Path) -> bool:
+def _kill_async_archiver(pg_path: Path) -> bool:
     """Kill this server's asynchronous archiver, and return whether it was running. It has its own process group with its workers."""
-    runs = [pid for pid in leftovers(PROGRAM, pg_path / "pg_wal") if is_owners(pid, pg_path)]
-    for pid in set(runs).intersection(leftovers(PROGRAM, "archive-push:async") if runs else ()):
+    pids = [pid for pid in find_leftovers(PROGRAM, pg_path / "pg_wal") if runs_as_owner(pid, pg_path)]
+    for pid in set(pids).intersection(find_leftovers(PROGRAM, "archive-push:async") if pids else ()):
         with contextlib.suppress(ProcessLookupError):
             os.killpg(os.getpgid(pid), signal.SIGKILL)
-    return bool(runs)
+    return bool(pids)

@@ -14,10 +14,10 @@ from actions.postgres.archive_history import History
 from actions.postgres.instance import Upstream
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.rejoin import Copy
-from actions.postgres.replication import UPSTREAM_S, UpstreamFacts, ask_upstream, sends_wal_from
+from actions.postgres.replication import UPSTREAM_TIMEOUT_S, UpstreamFacts, has_wal_from, query_upstream
 from actions.postgres.restore_source import Search, find_source
 from actions.postgres.restore_target import Target
-from actions.postgres.session import PostgresSession, fetch, upstream_connection, within, words_of
+from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
 from actions.postgres.stage import Stage, Supervision
 
 log = structlog.get_logger()
@@ -37,7 +37,7 @@ class Clone(Copy):
         try:
             await self._restore(stage)
         except (ActionError, OSError, psycopg.Error) as error:
-            log.warning("clone.failed", reason=f"{words_of(error)}; taking a base backup from {self.upstream.node} instead")
+            log.warning("clone.failed", reason=f"{error_summary(error)}; taking a base backup from {self.upstream.node} instead")
         else:
             return
         finally:
@@ -46,11 +46,11 @@ class Clone(Copy):
         await super()._fetch()
 
     async def _restore(self, stage: Stage) -> None:
-        self._begin("restoring")
-        if (await self._places())[0]:
+        self._begin_phase("restoring")
+        if (await self._external_directories())[0]:
             raise ActionError("the cluster has tablespaces")
         await self._require_archiving()
-        facts = await ask_upstream(self.instance, self.upstream)
+        facts = await query_upstream(self.instance, self.upstream)
         history = History(facts.timeline, facts.history)
         source = await find_source(self._stanza, Search(timeline=history, system_identifier=facts.system_identifier))
         replayed = await stage.restore(source, Target(lsn=max(source.backup.stop_lsn, source.last_segment * source.segment_bytes)))
@@ -58,7 +58,7 @@ class Clone(Copy):
             raise ActionError("the restored copy cannot continue as a standby")
         await self._require_wal(facts, (source.last_segment + 1) * source.segment_bytes)  # the copy has all of the last segment
         await stage.stop()
-        await asyncio.to_thread(install.hand_over, self.instance, stage.instance.data_dir)
+        await asyncio.to_thread(install.move_to_staging, self.instance, stage.instance.data_dir)
         log.info("clone.restored", backup=source.backup.label, repository=source.repository)
 
     async def _require_archiving(self) -> None:
@@ -67,18 +67,22 @@ class Clone(Copy):
         In a group created from another group's backup, the member would otherwise get the original's configuration and archive into its
         stanza.
         """
-        async with upstream_connection(self.instance, self.upstream, self.instance.replication, UPSTREAM_S, replication=True) as connection:
-            ((mode,),) = await within(connection, fetch(connection, "SHOW archive_mode"), UPSTREAM_S)
+        async with upstream_connection(
+            self.instance, self.upstream, self.instance.replication, UPSTREAM_TIMEOUT_S, replication=True
+        ) as connection:
+            ((mode,),) = await with_deadline(connection, fetch(connection, "SHOW archive_mode"), UPSTREAM_TIMEOUT_S)
         if mode in ("off", b"off"):
             raise ActionError(f"{self.upstream.node} does not archive")
 
     async def _require_wal(self, facts: UpstreamFacts, lsn: int) -> None:
         timeline = next((number for number, switch_lsn in facts.history if lsn < switch_lsn), facts.timeline)
-        async with upstream_connection(self.instance, self.upstream, self.instance.replication, UPSTREAM_S, replication=True) as connection:
-            if not await sends_wal_from(connection, timeline, lsn):
+        async with upstream_connection(
+            self.instance, self.upstream, self.instance.replication, UPSTREAM_TIMEOUT_S, replication=True
+        ) as connection:
+            if not await has_wal_from(connection, timeline, lsn):
                 raise ActionError(f"{self.upstream.node} no longer has the WAL that follows the archive; raise wal_keep_size")
 
     def _note_progress(self, text: str, fraction: float | None) -> None:
         if (text, fraction) != self._last_progress:
             self._last_progress = text, fraction
-            self.goes_on()
+            self.extend_deadline()

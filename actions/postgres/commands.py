@@ -19,24 +19,24 @@ from types import MappingProxyType
 from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.instance import PostgresInstance
-from actions.program import Rights, Tail, run_to_end
+from actions.program import Credentials, Tail, run_to_end
 
-KEPT_BYTES = 64 * 1024
+OUTPUT_LIMIT_BYTES = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class Finished:
+class ProgramResult:
     """The exit code of a program and the end of its output (both streams)."""
 
     code: int
-    said: str
+    output: str
 
     @property
-    def last_words(self) -> str:
+    def error_line(self) -> str:
         """The last line with an error, or else the last line of output, or else the exit code."""
-        lines = [line.strip() for line in self.said.splitlines() if line.strip()]
-        telling = [line for line in lines if any(word in line for word in ("FATAL", "PANIC", "error:", "ERROR", "fatal:"))]
-        return (telling or lines or [f"exit code {self.code}"])[-1]
+        lines = [line.strip() for line in self.output.splitlines() if line.strip()]
+        error_lines = [line for line in lines if any(marker in line for marker in ("FATAL", "PANIC", "error:", "ERROR", "fatal:"))]
+        return (error_lines or lines or [f"exit code {self.code}"])[-1]
 
 
 async def run(
@@ -45,37 +45,37 @@ async def run(
     *arguments: str,
     timeout_s: float,
     login: Login | None = None,
-    said: Tail | None = None,
-    more: Mapping[str, str] = MappingProxyType({}),
-) -> Finished:
+    output: Tail | None = None,
+    extra_environment: Mapping[str, str] = MappingProxyType({}),
+) -> ProgramResult:
     """Run a Postgres program to completion. Raises ActionTimeout and ActionError.
 
     The password of `login` is passed in the environment. `output` receives the end of the program's output, so that the caller has it even
     after a cancellation.
     """
     command = (str(find_program(instance, program)), *arguments)
-    return await run_words(instance, command, timeout_s, {**program_environment(login), **more}, said)
+    return await run_as_owner(instance, command, timeout_s, {**program_environment(login), **extra_environment}, output)
 
 
-async def run_words(
+async def run_as_owner(
     instance: PostgresInstance,
     command: tuple[str, ...],
     timeout_s: float,
     environment: Mapping[str, str] | None = None,
-    said: Tail | None = None,
-) -> Finished:
+    output: Tail | None = None,
+) -> ProgramResult:
     """Run any command to completion as the server's user. Raises like `run`."""
     environment = environment or program_environment(None)
-    said = said or Tail(KEPT_BYTES)
+    output = output or Tail(OUTPUT_LIMIT_BYTES)
     try:
-        code = await run_to_end(command, environment, timeout_s, said, umask=0o077, **_rights(instance.os_user))
+        code = await run_to_end(command, environment, timeout_s, output, umask=0o077, **_privileges(instance.os_user))
     except TimeoutError:  # a subclass of OSError, so it must be caught first
-        last = said.text[-200:].strip()
+        tail = output.text[-200:].strip()
         program = Path(command[0]).name
-        raise ActionTimeout(f"{program} was killed after the timeout of {timeout_s:g} s{': ' if last else ''}{last}") from None
+        raise ActionTimeout(f"{program} was killed after the timeout of {timeout_s:g} s{': ' if tail else ''}{tail}") from None
     except OSError as error:
         raise ActionError(f"cannot run {command[0]}: {error.strerror}") from error
-    return Finished(code, said.text)
+    return ProgramResult(code, output.text)
 
 
 def launch(instance: PostgresInstance, program: str, *arguments: str) -> subprocess.Popen[bytes]:
@@ -92,7 +92,7 @@ def launch(instance: PostgresInstance, program: str, *arguments: str) -> subproc
             cwd="/",
             env=dict(program_environment(None)),
             umask=0o077,
-            **_rights(instance.os_user),
+            **_privileges(instance.os_user),
         )
     finally:
         os.close(log)
@@ -104,10 +104,10 @@ def find_program(instance: PostgresInstance, program: str) -> Path:
     """Return the path of `program` in bin_dir, or on PATH if bin_dir is not set. Raises ActionError."""
     if instance.bin_dir is not None:
         return instance.bin_dir / program
-    found = shutil.which(program)
-    if found is None:
+    path = shutil.which(program)
+    if path is None:
         raise ActionError(f"{program} is not on PATH; set postgres.bin_dir")
-    return Path(found)
+    return Path(path)
 
 
 def program_environment(login: Login | None) -> Mapping[str, str]:
@@ -115,16 +115,16 @@ def program_environment(login: Login | None) -> Mapping[str, str]:
 
     libpq's variables are removed, and so is NOTIFY_SOCKET, because systemd accepts notifications only from the agent.
     """
-    kept = {
+    inherited = {
         name: value
         for name, value in os.environ.items()
         if name != "NOTIFY_SOCKET" and (not name.startswith("PG") or name.startswith("PG_OOM_ADJUST_"))
     }
     password = {} if login is None or login.password is None else {"PGPASSWORD": login.password}
-    return {**kept, "LC_ALL": "C", **password}
+    return {**inherited, "LC_ALL": "C", **password}
 
 
-def _rights(os_user: str | None) -> Rights:
+def _privileges(os_user: str | None) -> Credentials:
     """Return the arguments that drop root's privileges to `os_user`. They are empty if this process is not root and cannot switch users."""
     if os_user is None or os.geteuid() != 0:
         return {}

@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import BinaryIO
 
 from actions.base import ActionError
-from actions.ownership import created, replace_file
+from actions.ownership import create_file, replace_file
 from actions.postgres.instance import PostgresInstance, parse_lsn, passfile_content
-from agent.toolkit.files import sync_folder
+from agent.toolkit.files import sync_directory
 
 SEAL = "standby.signal"
 RECOVERY_SIGNAL = "recovery.signal"
@@ -28,25 +28,25 @@ AUTO_CONF = "postgresql.auto.conf"
 ROLE_SETTINGS = ("primary_conninfo", "primary_slot_name", "synchronous_standby_names")
 PLACEHOLDER = "# quorate: this number is taken by a promotion on another node; it is no parent of anything here\n"
 MAX_PLACEHOLDERS = 1000
-PIECE = 1 << 20
-SECTOR = 512
+CHUNK_BYTES = 1 << 20
+SECTOR_BYTES = 512
 """The unit that a disk writes atomically."""
 
-_WRITING = threading.Lock()
-_HISTORY = re.compile(r"^([0-9A-F]{8})\.history$")
-_SEGMENT = re.compile(r"^([0-9A-F]{8})[0-9A-F]{16}(\.partial)?$")
-_SETTING = re.compile(r"^\s*([A-Za-z_][A-Za-z0-9_.]*)(?:\s*=\s*|\s+)(.*)$")
-_START = re.compile(r"START WAL LOCATION: ([0-9A-F]+/[0-9A-F]+) ")
+_WRITE_LOCK = threading.Lock()
+_HISTORY_NAME = re.compile(r"^([0-9A-F]{8})\.history$")
+_SEGMENT_NAME = re.compile(r"^([0-9A-F]{8})[0-9A-F]{16}(\.partial)?$")
+_SETTING_LINE = re.compile(r"^\s*([A-Za-z_][A-Za-z0-9_.]*)(?:\s*=\s*|\s+)(.*)$")
+_BACKUP_START = re.compile(r"START WAL LOCATION: ([0-9A-F]+/[0-9A-F]+) ")
 _HISTORY_LINE = re.compile(r"^\s*(\d+)\s+([0-9A-Fa-f]+/[0-9A-Fa-f]+)")
 
 
 # ------------------------------------------------------------------ durable writing
 
 
-def write_durably(path: Path, content: bytes, like: Path | None = None) -> None:
+def write_durably(path: Path, content: bytes, owner_of: Path | None = None) -> None:
     """Replace `path` atomically and durably. The file gets mode 0600 and the owner of `owner_of`, or else of its directory."""
-    with _WRITING:
-        replace_file(path, content, (like or path.parent).stat(), 0o600)
+    with _WRITE_LOCK:
+        replace_file(path, content, (owner_of or path.parent).stat(), 0o600)
 
 
 def write_passfile(instance: PostgresInstance) -> None:
@@ -54,7 +54,7 @@ def write_passfile(instance: PostgresInstance) -> None:
 
     Earlier versions kept it there, where every backup would include it.
     """
-    write_durably(instance.passfile, passfile_content(instance.replication), like=instance.data_dir)
+    write_durably(instance.passfile, passfile_content(instance.replication), owner_of=instance.data_dir)
     (instance.data_dir / "quorate.pgpass").unlink(missing_ok=True)
 
 
@@ -67,14 +67,14 @@ def renew_passfile(instance: PostgresInstance) -> None:
 
 def read_bytes(path: Path, limit_bytes: int = 1 << 20) -> bytes:
     """Return up to `limit_bytes` of a file. Raises FileNotFoundError if it is missing, and ActionError if it is not a regular file."""
-    handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+    fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
-        if not stat.S_ISREG(os.fstat(handle).st_mode):
+        if not stat.S_ISREG(os.fstat(fd).st_mode):
             raise ActionError(f"{path} is not a regular file")
-        with open(handle, "rb", closefd=False) as file:
+        with open(fd, "rb", closefd=False) as file:
             return file.read(limit_bytes)
     finally:
-        os.close(handle)
+        os.close(fd)
 
 
 # ------------------------------------------------------------------ the seal
@@ -87,18 +87,18 @@ def is_sealed(data_dir: Path) -> bool:
 
 def seal(data_dir: Path) -> None:
     """Create standby.signal durably. Idempotent. The file is empty, so it takes effect immediately, before the fsync."""
-    with created(data_dir / SEAL, data_dir.stat(), anew=False) as file:
+    with create_file(data_dir / SEAL, data_dir.stat(), exclusive=False) as file:
         os.fsync(file.fileno())
-    sync_folder(data_dir)
+    sync_directory(data_dir)
 
 
 def unseal(data_dir: Path) -> None:
     """Remove standby.signal durably. This does not affect a running server, which reads it only at startup."""
     (data_dir / SEAL).unlink(missing_ok=True)
-    sync_folder(data_dir)
+    sync_directory(data_dir)
 
 
-def seal_again(data_dir: Path, stop: threading.Event) -> None:
+def reseal_when_removed(data_dir: Path, stop: threading.Event) -> None:
     """Watch standby.signal until `stop` is set, and recreate it as soon as it disappears.
 
     A promotion removes it once, before the server accepts its first write.
@@ -116,7 +116,7 @@ def is_initialised(data_dir: Path) -> bool:
 
 def start_options(data_dir: Path) -> frozenset[str]:
     """Return the names of the settings on the command line of the last start. Backups do not contain postmaster.opts."""
-    return frozenset(re.findall(r'"-c" "([\w.]+)=', "".join(_lines(data_dir / "postmaster.opts"))))
+    return frozenset(re.findall(r'"-c" "([\w.]+)=', "".join(_read_lines(data_dir / "postmaster.opts"))))
 
 
 # ------------------------------------------------------------------ the role settings
@@ -124,26 +124,26 @@ def start_options(data_dir: Path) -> frozenset[str]:
 
 def read_role_settings(data_dir: Path) -> dict[str, str]:
     """Return the role settings in postgresql.auto.conf. The last occurrence wins, and a missing setting is empty."""
-    return {**dict.fromkeys(ROLE_SETTINGS, ""), **standing_role_settings(data_dir)}
+    return {**dict.fromkeys(ROLE_SETTINGS, ""), **read_explicit_role_settings(data_dir)}
 
 
-def standing_role_settings(data_dir: Path) -> dict[str, str]:
+def read_explicit_role_settings(data_dir: Path) -> dict[str, str]:
     """Return only the role settings that postgresql.auto.conf contains. For the others, the remaining configuration files apply."""
-    found = {}
-    for line in _lines(data_dir / AUTO_CONF):
-        name, text = _setting(line)
+    settings = {}
+    for line in _read_lines(data_dir / AUTO_CONF):
+        name, text = _parse_setting(line)
         if name in ROLE_SETTINGS:
-            found[name] = _unquote(text)
-    return found
+            settings[name] = _unquote(text)
+    return settings
 
 
 def write_role_settings(data_dir: Path, settings: Mapping[str, str]) -> None:
     """Set these role settings while the server is down. Every other line stays as it is; duplicates of these are collapsed."""
     unknown = set(settings) - set(ROLE_SETTINGS)
     assert not unknown, f"not quorate's to set: {unknown}"
-    kept = [line for line in read_auto_conf(data_dir) if _setting(line)[0] not in settings]
-    ours = [setting_line(name, value) for name, value in settings.items()]
-    write_auto_conf(data_dir, [*kept, *ours])
+    other_lines = [line for line in read_auto_conf(data_dir) if _parse_setting(line)[0] not in settings]
+    new_lines = [setting_line(name, value) for name, value in settings.items()]
+    write_auto_conf(data_dir, [*other_lines, *new_lines])
 
 
 def setting_line(name: str, value: str) -> str:
@@ -152,7 +152,7 @@ def setting_line(name: str, value: str) -> str:
 
 def read_auto_conf(data_dir: Path) -> list[str]:
     """Return the lines of postgresql.auto.conf, or an empty list if it does not exist."""
-    return _lines(data_dir / AUTO_CONF)
+    return _read_lines(data_dir / AUTO_CONF)
 
 
 def write_auto_conf(data_dir: Path, lines: list[str]) -> None:
@@ -160,15 +160,15 @@ def write_auto_conf(data_dir: Path, lines: list[str]) -> None:
     write_durably(data_dir / AUTO_CONF, ("\n".join(lines) + "\n").encode("utf-8", "surrogateescape"))
 
 
-def _lines(path: Path) -> list[str]:
+def _read_lines(path: Path) -> list[str]:
     try:
         return read_bytes(path).decode("utf-8", "surrogateescape").splitlines()
     except FileNotFoundError:
         return []
 
 
-def _setting(line: str) -> tuple[str, str]:
-    match = _SETTING.match(line)
+def _parse_setting(line: str) -> tuple[str, str]:
+    match = _SETTING_LINE.match(line)
     return (match[1].lower(), match[2]) if match else ("", "")
 
 
@@ -194,25 +194,25 @@ def newest_timeline(data_dir: Path) -> int:
     This is the timeline that the instance last wrote, received or replayed. It is always current, whereas pg_control lags until the next
     checkpoint. A history file alone proves nothing, because this instance may never have reached that timeline.
     """
-    return max((int(match[1], 16) for name in _names(data_dir / "pg_wal") if (match := _SEGMENT.match(name))), default=0)
+    return max((int(match[1], 16) for name in _list_names(data_dir / "pg_wal") if (match := _SEGMENT_NAME.match(name))), default=0)
 
 
-def missing_from(data_dir: Path) -> int:
+def first_missing_lsn(data_dir: Path) -> int:
     """Return the LSN up to which pg_wal has contiguous segments, from the start location in backup_label."""
-    begin = _START.search("\n".join(_lines(data_dir / "backup_label")))
-    here = {name[8:]: name for name in _names(data_dir / "pg_wal") if _SEGMENT.match(name)}
-    if begin is None or not here:
+    start_match = _BACKUP_START.search("\n".join(_read_lines(data_dir / "backup_label")))
+    segments = {name[8:]: name for name in _list_names(data_dir / "pg_wal") if _SEGMENT_NAME.match(name)}
+    if start_match is None or not segments:
         raise ActionError(f"{data_dir} has no WAL, or no backup_label that gives the WAL start location")
-    segment = (data_dir / "pg_wal" / next(iter(here.values()))).stat().st_size
-    number = parse_lsn(begin[1]) // segment
-    while segment_place(number, segment) in here:
+    segment_bytes = (data_dir / "pg_wal" / next(iter(segments.values()))).stat().st_size
+    number = parse_lsn(start_match[1]) // segment_bytes
+    while segment_suffix(number, segment_bytes) in segments:
         number += 1
-    return number * segment
+    return number * segment_bytes
 
 
-def segment_place(number: int, segment: int) -> str:
+def segment_suffix(number: int, segment_bytes: int) -> str:
     """Return the part of a WAL segment's file name that follows the timeline."""
-    per_log = (1 << 32) // segment
+    per_log = (1 << 32) // segment_bytes
     return f"{number // per_log:08X}{number % per_log:08X}"
 
 
@@ -222,7 +222,7 @@ def history_path(data_dir: Path, timeline: int) -> Path:
 
 def known_histories(data_dir: Path) -> tuple[int, ...]:
     """Return the timelines that have a history file in pg_wal, sorted."""
-    return tuple(sorted(int(match[1], 16) for name in _names(data_dir / "pg_wal") if (match := _HISTORY.match(name))))
+    return tuple(sorted(int(match[1], 16) for name in _list_names(data_dir / "pg_wal") if (match := _HISTORY_NAME.match(name))))
 
 
 def read_history(data_dir: Path, timeline: int) -> tuple[tuple[int, int], ...]:
@@ -239,7 +239,7 @@ def parse_history(content: bytes) -> tuple[tuple[int, int], ...]:
     return tuple((int(match[1]), parse_lsn(match[2])) for match in matches if match)
 
 
-def place_placeholders(data_dir: Path, highest: int) -> tuple[int, ...]:
+def create_placeholders(data_dir: Path, highest: int) -> tuple[int, ...]:
     """Create a placeholder history file for each unknown timeline up to `highest`, so that a promotion chooses an unused number.
 
     Postgres takes the first number that has no history file. The real file of another node's timeline must not be used for this: a standby
@@ -247,11 +247,11 @@ def place_placeholders(data_dir: Path, highest: int) -> tuple[int, ...]:
     and 16). A running standby rejects a file without a parent as "not a child", which is the intended effect. A server that starts with
     such a file would wait forever for WAL of that timeline, so Start and Follow call `remove_placeholders`.
     """
-    own = newest_timeline(data_dir)
-    if highest - own > MAX_PLACEHOLDERS:
-        raise ActionError(f"timeline {highest} is too far ahead of the local timeline {own}")
+    local_timeline = newest_timeline(data_dir)
+    if highest - local_timeline > MAX_PLACEHOLDERS:
+        raise ActionError(f"timeline {highest} is too far ahead of the local timeline {local_timeline}")
     known = set(known_histories(data_dir))
-    missing = tuple(number for number in range(own + 1, highest + 1) if number not in known)
+    missing = tuple(number for number in range(local_timeline + 1, highest + 1) if number not in known)
     for number in missing:
         write_durably(history_path(data_dir, number), PLACEHOLDER.encode())
     return missing
@@ -262,12 +262,12 @@ def remove_placeholders(data_dir: Path) -> tuple[int, ...]:
 
     This is required before a start, and before following an upstream, because the real history files would never be fetched.
     """
-    own = newest_timeline(data_dir)
-    ours = tuple(number for number in known_histories(data_dir) if number > own and is_placeholder(data_dir, number))
-    for number in ours:
+    local_timeline = newest_timeline(data_dir)
+    placeholders = tuple(number for number in known_histories(data_dir) if number > local_timeline and is_placeholder(data_dir, number))
+    for number in placeholders:
         with contextlib.suppress(FileNotFoundError):
             history_path(data_dir, number).unlink()
-    return ours
+    return placeholders
 
 
 def is_placeholder(data_dir: Path, timeline: int) -> bool:
@@ -277,24 +277,26 @@ def is_placeholder(data_dir: Path, timeline: int) -> bool:
         return False
 
 
-def unreached_futures(data_dir: Path, timeline: int, lsn: int) -> tuple[int, ...]:
+def unreached_timelines(data_dir: Path, timeline: int, lsn: int) -> tuple[int, ...]:
     """Return the later timelines with a real history file that fork from `timeline` after `lsn`, which this instance never reached.
 
     The startup process may already have chosen one of them as its target, and would make it the parent of the next promotion.
     """
     later = (number for number in known_histories(data_dir) if number > timeline)
-    return tuple(number for number in later if any(tli == timeline and switch > lsn for tli, switch in read_history(data_dir, number)))
+    return tuple(
+        number for number in later if any(tli == timeline and switch_lsn > lsn for tli, switch_lsn in read_history(data_dir, number))
+    )
 
 
-def forget_foreign_futures(data_dir: Path, trusted: frozenset[int]) -> None:
+def remove_foreign_history_files(data_dir: Path, trusted: frozenset[int]) -> None:
     """Remove the history files of later timelines that are not `trusted`. Postgres keeps a copy of each one that it finds in the archive.
 
     A base backup or a rewind has its source's files, and needs them.
     """
-    own = newest_timeline(data_dir)
-    foreign = tuple(number for number in known_histories(data_dir) if number > max([own, *trusted]))
+    local_timeline = newest_timeline(data_dir)
+    foreign = tuple(number for number in known_histories(data_dir) if number > max([local_timeline, *trusted]))
     if foreign and not (data_dir / "backup_label").exists():
-        forget_futures(data_dir, foreign)
+        remove_history_files(data_dir, foreign)
 
 
 def reachable_timeline(data_dir: Path, timeline: int, lsn: int) -> int:
@@ -302,24 +304,24 @@ def reachable_timeline(data_dir: Path, timeline: int, lsn: int) -> int:
 
     Postgres fetches segments of such a timeline from the archive, although it can never replay them. They would hide the divergence.
     """
-    numbers = {int(match[1], 16) for name in _names(data_dir / "pg_wal") if (match := _SEGMENT.match(name))}
+    numbers = {int(match[1], 16) for name in _list_names(data_dir / "pg_wal") if (match := _SEGMENT_NAME.match(name))}
     later = (number for number in numbers if number > timeline)
     return max((number for number in later if dict(read_history(data_dir, number)).get(timeline, lsn) >= lsn), default=timeline)
 
 
-def forget_unreachable_segments(data_dir: Path, timeline: int, lsn: int) -> None:
+def remove_unreachable_segments(data_dir: Path, timeline: int, lsn: int) -> None:
     """Remove the WAL of timelines after `reachable_timeline`. The server has to be down."""
-    own = reachable_timeline(data_dir, timeline, lsn)
-    for name in _names(data_dir / "pg_wal"):
-        if (match := _SEGMENT.match(name)) and int(match[1], 16) > own:
+    local_timeline = reachable_timeline(data_dir, timeline, lsn)
+    for name in _list_names(data_dir / "pg_wal"):
+        if (match := _SEGMENT_NAME.match(name)) and int(match[1], 16) > local_timeline:
             (data_dir / "pg_wal" / name).unlink()
 
 
-def forget_futures(data_dir: Path, futures: tuple[int, ...]) -> None:
+def remove_history_files(data_dir: Path, timelines: tuple[int, ...]) -> None:
     """Remove the history files of timelines that this instance never reached. The server must be down."""
-    for number in futures:
+    for number in timelines:
         history_path(data_dir, number).unlink(missing_ok=True)
-    sync_folder(data_dir / "pg_wal")
+    sync_directory(data_dir / "pg_wal")
 
 
 # ------------------------------------------------------------------ the archiver's status files
@@ -327,17 +329,17 @@ def forget_futures(data_dir: Path, futures: tuple[int, ...]) -> None:
 
 def waiting_for_archive(data_dir: Path) -> frozenset[str]:
     """Return the files in pg_wal that the archiver has yet to send."""
-    return frozenset(name.removesuffix(".ready") for name in _names(data_dir / "pg_wal" / "archive_status") if name.endswith(".ready"))
+    return frozenset(name.removesuffix(".ready") for name in _list_names(data_dir / "pg_wal" / "archive_status") if name.endswith(".ready"))
 
 
-def mark_archived(data_dir: Path, excepted: frozenset[str]) -> None:
+def mark_archived(data_dir: Path, excluded: frozenset[str]) -> None:
     """Keep the archiver from sending any segment or history file that is in pg_wal now. The server has to be down."""
     status = data_dir / "pg_wal" / "archive_status"
-    for name in _names(data_dir / "pg_wal"):
-        if name not in excepted and (_SEGMENT.match(name) or _HISTORY.match(name)):
-            with created(status / f"{name}.done", data_dir.stat(), anew=False):
+    for name in _list_names(data_dir / "pg_wal"):
+        if name not in excluded and (_SEGMENT_NAME.match(name) or _HISTORY_NAME.match(name)):
+            with create_file(status / f"{name}.done", data_dir.stat(), exclusive=False):
                 (status / f"{name}.ready").unlink(missing_ok=True)
-    sync_folder(status)
+    sync_directory(status)
 
 
 # ------------------------------------------------------------------ the first segment of a timeline
@@ -355,27 +357,27 @@ def complete_first_segment(data_dir: Path, reached_lsn: int = 0) -> None:
     wal = data_dir / "pg_wal"
     timeline = newest_timeline(data_dir)
     history = read_history(data_dir, timeline)
-    segments = [name for name in _names(wal) if _SEGMENT.match(name) and name.startswith(f"{timeline:08X}")]
+    segments = [name for name in _list_names(wal) if _SEGMENT_NAME.match(name) and name.startswith(f"{timeline:08X}")]
     if len(segments) != 1 or not history or reached_lsn > history[-1][1]:  # if a second segment exists, the first is complete
         return
     first = wal / segments[0]
     size = first.stat().st_size
-    for parent, switch in reversed(history if size else ()):
-        place = segment_place(switch // size, size)
-        if first.name[8:] == place and (source := wal / f"{parent:08X}{place}").is_file():
-            _fill(first, source, switch % size)
+    for parent, switch_lsn in reversed(history if size else ()):
+        suffix = segment_suffix(switch_lsn // size, size)
+        if first.name[8:] == suffix and (source := wal / f"{parent:08X}{suffix}").is_file():
+            _fill_prefix(first, source, switch_lsn % size)
 
 
-def _fill(path: Path, source: Path, length: int) -> None:
+def _fill_prefix(path: Path, source: Path, length: int) -> None:
     """Durably copy the first `length` bytes of `source` into `path`, but only if `path` is all zeros wherever the two differ."""
     with _open_file(source, os.O_RDONLY) as old, _open_file(path, os.O_RDWR) as new:
         missing = []
-        for start in range(0, length, PIECE):
-            size = min(PIECE, length - start)
-            wanted = old.read(size)
-            there = new.read(size)
-            if wanted != there:
-                if not _is_unwritten(there, wanted):
+        for start in range(0, length, CHUNK_BYTES):
+            size = min(CHUNK_BYTES, length - start)
+            expected = old.read(size)
+            actual = new.read(size)
+            if expected != actual:
+                if not _is_unwritten(actual, expected):
                     return
                 missing.append((start, size))
         for start, size in missing:
@@ -387,18 +389,18 @@ def _fill(path: Path, source: Path, length: int) -> None:
             os.fsync(new.fileno())
 
 
-def _is_unwritten(there: bytes, wanted: bytes) -> bool:
+def _is_unwritten(actual: bytes, expected: bytes) -> bool:
     """Return whether every sector of `actual` that differs from `expected` is all zeros."""
-    parts = (slice(start, start + SECTOR) for start in range(0, len(wanted), SECTOR))
-    return all(there[part] == wanted[part] or not any(there[part]) for part in parts)
+    parts = (slice(start, start + SECTOR_BYTES) for start in range(0, len(expected), SECTOR_BYTES))
+    return all(actual[part] == expected[part] or not any(actual[part]) for part in parts)
 
 
 def _open_file(path: Path, flags: int) -> BinaryIO:
     return os.fdopen(os.open(path, flags | os.O_NOFOLLOW), "rb" if flags == os.O_RDONLY else "r+b")
 
 
-def _names(folder: Path) -> list[str]:
+def _list_names(directory: Path) -> list[str]:
     try:
-        return os.listdir(folder)  # noqa: PTH208 - only the names are needed, and there may be many
+        return os.listdir(directory)  # noqa: PTH208 - only the names are needed, and there may be many
     except FileNotFoundError:
         return []

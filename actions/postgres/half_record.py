@@ -13,58 +13,58 @@ import shutil
 import struct
 from pathlib import Path
 
-from actions.ownership import created
-from actions.postgres.files import segment_place
-from agent.toolkit.files import sync_folder
+from actions.ownership import create_file
+from actions.postgres.files import segment_suffix
+from agent.toolkit.files import sync_directory
 
-_PAGE = struct.Struct("=HHIQI4x")
+_PAGE_HEADER = struct.Struct("=HHIQI4x")
 """A WAL page header: magic number, flags, timeline, page address, and the remaining length of a continued record."""
-_FILE = struct.Struct("=QII")
+_LONG_HEADER = struct.Struct("=QII")
 """The additional fields of a segment's first page: system identifier, segment size and page size."""
-_LENGTH = struct.Struct("=I")
+_RECORD_LENGTH = struct.Struct("=I")
 """The first field of a WAL record: its total length."""
 
 
-def leaves_its_file(data_dir: Path, timeline: int, switch_lsn: int) -> bool:
+def record_spans_segments(data_dir: Path, timeline: int, switch_lsn: int) -> bool:
     """Return whether the local WAL of `timeline` at `switch_lsn` starts a record that continues in the next segment."""
     try:
-        path = _segment(data_dir, timeline, switch_lsn)
+        path = _segment_path(data_dir, timeline, switch_lsn)
         with path.open("rb") as file:
-            size, page_size = map(int, _FILE.unpack(file.read(_PAGE.size + _FILE.size)[_PAGE.size :])[1:])
-            begin = switch_lsn % size
+            size, page_size = map(int, _LONG_HEADER.unpack(file.read(_PAGE_HEADER.size + _LONG_HEADER.size)[_PAGE_HEADER.size :])[1:])
+            offset = switch_lsn % size
             last_page = size - page_size
-            if begin % page_size == 0:
-                begin += _PAGE.size if begin else _PAGE.size + _FILE.size
-            file.seek(begin)
-            length: int = _LENGTH.unpack(file.read(_LENGTH.size))[0]
+            if offset % page_size == 0:
+                offset += _PAGE_HEADER.size if offset else _PAGE_HEADER.size + _LONG_HEADER.size
+            file.seek(offset)
+            length: int = _RECORD_LENGTH.unpack(file.read(_RECORD_LENGTH.size))[0]
             file.seek(last_page)
-            address: int = _PAGE.unpack(file.read(_PAGE.size))[3]
+            address: int = _PAGE_HEADER.unpack(file.read(_PAGE_HEADER.size))[3]
     except (FileNotFoundError, struct.error):
         return False
-    later_pages = last_page // page_size - begin // page_size
-    is_whole_file = address == switch_lsn - switch_lsn % size + last_page
-    return is_whole_file and length > size - begin - later_pages * _PAGE.size
+    later_pages = last_page // page_size - offset // page_size
+    is_segment_complete = address == switch_lsn - switch_lsn % size + last_page
+    return is_segment_complete and length > size - offset - later_pages * _PAGE_HEADER.size
 
 
-def begin_timeline(data_dir: Path, parent: int, switch_lsn: int, child: int) -> None:
+def create_first_segment(data_dir: Path, parent: int, switch_lsn: int, child: int) -> None:
     """Create the first segment of timeline `child` from its parent's. The server must be down and must have reached `switch_lsn`."""
-    old = _segment(data_dir, parent, switch_lsn)
-    size = old.stat().st_size
-    draft = old.with_name("xlogtemp.quorate")  # Postgres removes files with this prefix at startup
-    draft.unlink(missing_ok=True)
-    with created(draft, data_dir.stat()) as file:
-        with old.open("rb") as source:
+    parent_segment = _segment_path(data_dir, parent, switch_lsn)
+    size = parent_segment.stat().st_size
+    temporary = parent_segment.with_name("xlogtemp.quorate")  # Postgres removes files with this prefix at startup
+    temporary.unlink(missing_ok=True)
+    with create_file(temporary, data_dir.stat()) as file:
+        with parent_segment.open("rb") as source:
             shutil.copyfileobj(source, file)
         file.truncate(switch_lsn % size)
         os.posix_fallocate(file.fileno(), 0, size)
         os.fsync(file.fileno())
-    draft.rename(old.with_name(f"{child:08X}{old.name[8:]}"))
-    sync_folder(old.parent)
+    temporary.rename(parent_segment.with_name(f"{child:08X}{parent_segment.name[8:]}"))
+    sync_directory(parent_segment.parent)
 
 
-def _segment(data_dir: Path, timeline: int, lsn: int) -> Path:
+def _segment_path(data_dir: Path, timeline: int, lsn: int) -> Path:
     """Return the path of the segment that contains `lsn`. Raises FileNotFoundError if pg_wal has no segment of `timeline`."""
     for path in (data_dir / "pg_wal").glob(f"{timeline:08X}{'?' * 16}"):
         size = path.stat().st_size
-        return path.with_name(f"{timeline:08X}{segment_place(lsn // size, size)}")
+        return path.with_name(f"{timeline:08X}{segment_suffix(lsn // size, size)}")
     raise FileNotFoundError(f"no WAL of timeline {timeline}")

@@ -14,23 +14,23 @@ from actions.postgres.lifecycle import standby_settings
 from actions.postgres.stage import staged_bytes
 from actions.relocation import delete, is_same_file_system, move
 
-HANDED_OVER = "handed-over"
-TABLESPACES = (
+MOVED_MARKER = "handed-over"
+TABLESPACES_MESSAGE = (
     "a cluster with tablespaces cannot be restored in place, because the old and the new files would share their directories."
     " Use `quorate create --from-backup` on empty members"
 )
-_MOVING = threading.Lock()
+_MOVE_LOCK = threading.Lock()
 """A thread cannot be cancelled, so a repeated step has to wait for that of the earlier attempt."""
 
 
-def require_room(instance: PostgresInstance, restored_bytes: int, *, is_staging_here: bool) -> None:
+def require_disk_space(instance: PostgresInstance, restored_bytes: int, *, is_staging_here: bool) -> None:
     """Raise ActionError unless this member has the space and permissions to store the restored data and keep its present data."""
     data_dir = instance.data_dir
     parent = instance.data_dir.parent
-    if not replaced_data.is_possible(data_dir):
+    if not replaced_data.can_keep(data_dir):
         raise ActionError(f"cannot keep the present data, because the agent may not create directories in {parent}")
     if places.has_tablespaces(data_dir):
-        raise ActionError(TABLESPACES)
+        raise ActionError(TABLESPACES_MESSAGE)
     needed_bytes = staged_bytes(restored_bytes) + RESERVE_BYTES
     if not data_dir.is_dir() or (is_same_file_system(data_dir, parent) and not data_dir.is_mount()):
         is_linked = (data_dir / places.WAL).is_symlink() and not is_same_file_system(data_dir / places.WAL, parent)
@@ -42,57 +42,57 @@ def require_room(instance: PostgresInstance, restored_bytes: int, *, is_staging_
     require_space(parent, kept_bytes + (needed_bytes if is_staging_here else RESERVE_BYTES), purpose)
 
 
-def hand_over(instance: PostgresInstance, staged: Path) -> Path:
+def move_to_staging(instance: PostgresInstance, staged: Path) -> Path:
     """Move a staged data directory to where a base backup would have been written, and return that path. Idempotent."""
     data_dir = instance.data_dir
-    staging = rejoin.staging_folder(instance.data_dir)
-    done = staged.with_name(HANDED_OVER)
-    if not done.exists():
+    staging = rejoin.staging_directory(instance.data_dir)
+    marker = staged.with_name(MOVED_MARKER)
+    if not marker.exists():
         rejoin.make_staging(data_dir, instance.owner_uid).rmdir()  # it creates a missing data directory, and removes an earlier copy
-        files.write_durably(done, b"")
+        files.write_durably(marker, b"")
     move(staged, staging)
     wal = staging / places.WAL
-    own = places.place_of(data_dir, places.WAL)
-    if own is not None and not wal.is_symlink():
-        fresh = places.fresh_place(own, instance.node)
+    current_wal_dir = places.link_target(data_dir, places.WAL)
+    if current_wal_dir is not None and not wal.is_symlink():
+        new_wal_dir = places.alternate_directory(current_wal_dir, instance.node)
         if wal.exists():
-            aside = wal.with_name(f"{places.WAL}.moving")
-            delete(fresh)
-            wal.rename(aside)
-        move(staging / f"{places.WAL}.moving", fresh)
-        wal.symlink_to(fresh)
+            moving = wal.with_name(f"{places.WAL}.moving")
+            delete(new_wal_dir)
+            wal.rename(moving)
+        move(staging / f"{places.WAL}.moving", new_wal_dir)
+        wal.symlink_to(new_wal_dir)
     return staging
 
 
 def prepare(instance: PostgresInstance, staged: Path) -> None:
     """Make the staged data a complete copy with this member's configuration. The member's server may still be running."""
-    with _MOVING:
+    with _MOVE_LOCK:
         _prepare(instance, staged)
 
 
 def _prepare(instance: PostgresInstance, staged: Path) -> None:
-    staging = rejoin.staging_folder(instance.data_dir)
-    is_moved = staged.with_name(HANDED_OVER).exists() and not staged.exists()
-    if is_moved and ((staging / rejoin.COMPLETE).exists() or not is_waiting(instance)):
+    staging = rejoin.staging_directory(instance.data_dir)
+    is_moved = staged.with_name(MOVED_MARKER).exists() and not staged.exists()
+    if is_moved and ((staging / rejoin.COMPLETE_MARKER).exists() or not has_pending_copy(instance)):
         return
-    hand_over(instance, staged)
+    move_to_staging(instance, staged)
     keep.copy_own_files(instance.data_dir, staging)
     files.write_role_settings(staging, standby_settings(instance, None))
-    files.write_durably(staging / rejoin.COMPLETE, b"")
+    files.write_durably(staging / rejoin.COMPLETE_MARKER, b"")
 
 
-def is_waiting(instance: PostgresInstance) -> bool:
+def has_pending_copy(instance: PostgresInstance) -> bool:
     """Return whether `prepare` has left a copy that has not been swapped in yet."""
-    return (rejoin.staging_folder(instance.data_dir) / replaced_data.CONTROL).is_dir()
+    return (rejoin.staging_directory(instance.data_dir) / replaced_data.CONTROL_DIRECTORY).is_dir()
 
 
 def swap(instance: PostgresInstance) -> None:
     """Swap the prepared copy in for the member's data. The member's server must be down."""
-    with _MOVING:
-        if is_waiting(instance):
+    with _MOVE_LOCK:
+        if has_pending_copy(instance):
             rejoin.swap(instance.data_dir)
-        shutil.rmtree(rejoin.staging_folder(instance.data_dir), ignore_errors=True)
+        shutil.rmtree(rejoin.staging_directory(instance.data_dir), ignore_errors=True)
 
 
 def _wal_bytes(data_dir: Path) -> int:
-    return rejoin.bytes_of((data_dir / places.WAL).glob("*"))
+    return rejoin.disk_usage_bytes((data_dir / places.WAL).glob("*"))

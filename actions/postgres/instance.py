@@ -32,7 +32,7 @@ class Upstream:
     node: str
     host: str
     port: int
-    knows_streams: bool = True
+    supports_stream_names: bool = True
     """Whether its agent identifies a standby by `stream_name`. Older versions use the node name."""
 
 
@@ -86,15 +86,15 @@ class PostgresInstance(Instance):
 
         It never uses the node's own name: a base backup streams WAL too, and Postgres would mistake it for the synchronous standby.
         """
-        more = {} if database is None else {"dbname": database}
-        return self._over_network(upstream, login, {"application_name": f"{APPLICATION} of {self.node}", **more})
+        parameters = {} if database is None else {"dbname": database}
+        return self._network_conninfo(upstream, login, {"application_name": f"{APPLICATION} of {self.node}", **parameters})
 
     def starting_conninfo(self, upstream: Upstream) -> str:
         """Return primary_conninfo for a standby whose history has not been compared with the upstream's. No commit waits for its name."""
         return make_conninfo(self.primary_conninfo(upstream), application_name=f"{APPLICATION} of {self.node}")
 
-    def _over_network(self, upstream: Upstream, login: Login, more: Mapping[str, str]) -> str:
-        return make_conninfo("", host=upstream.host, port=upstream.port, user=login.user, **LINK, **self.tls, **more)
+    def _network_conninfo(self, upstream: Upstream, login: Login, parameters: Mapping[str, str]) -> str:
+        return make_conninfo("", host=upstream.host, port=upstream.port, user=login.user, **KEEPALIVE_PARAMETERS, **self.tls, **parameters)
 
     def primary_conninfo(self, upstream: Upstream) -> str:
         """Return primary_conninfo for a standby of `upstream`.
@@ -102,17 +102,23 @@ class PostgresInstance(Instance):
         The password is in the passfile, and the stream's name is in the server's environment. Streaming ignores the database, but from
         Postgres 17 on, sync_replication_slots reads the upstream's logical slots through it.
         """
-        more = {"dbname": self.database}
-        if not upstream.knows_streams:
-            more["application_name"] = self.node
+        parameters = {"dbname": self.database}
+        if not upstream.supports_stream_names:
+            parameters["application_name"] = self.node
         if self.sender_timeout_s is not None:
-            more["options"] = f"-c wal_sender_timeout={round(self.sender_timeout_s * 1000)}"
+            parameters["options"] = f"-c wal_sender_timeout={round(self.sender_timeout_s * 1000)}"
         if self.replication.password is not None:
-            more["passfile"] = str(self.passfile)
-        return self._over_network(upstream, self.replication, more)
+            parameters["passfile"] = str(self.passfile)
+        return self._network_conninfo(upstream, self.replication, parameters)
 
 
-LINK = {"connect_timeout": 5, "keepalives_idle": 5, "keepalives_interval": 2, "keepalives_count": 3, "tcp_user_timeout": 10_000}
+KEEPALIVE_PARAMETERS = {
+    "connect_timeout": 5,
+    "keepalives_idle": 5,
+    "keepalives_interval": 2,
+    "keepalives_count": 3,
+    "tcp_user_timeout": 10_000,
+}
 """A dead peer is detected within about 10 s, even on an idle connection. The user's wal_receiver_timeout detects a hung one."""
 
 

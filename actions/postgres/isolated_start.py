@@ -20,7 +20,7 @@ from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.process import current_postmaster
 from actions.postgres.recovery import is_locked, needs_more_wal
 from actions.postgres.session import PostgresSession
-from actions.postgres.settings import NO_TARGET, configured_target, read_recovery_status, replay_is_at_the_end
+from actions.postgres.settings import NO_TARGET, configured_target, read_recovery_status, wait_for_replay_end
 
 IN_RECOVERY = (ControlState.IN_ARCHIVE_RECOVERY, ControlState.SHUT_DOWN_IN_RECOVERY)
 
@@ -45,23 +45,23 @@ class StartIsolated(Start):
         stuck_s: float = math.inf,
     ) -> None:
         super().__init__(instance, session, has_archive=False, group=GroupHistory(safe_beyond=safe_beyond), stuck_s=stuck_s)
-        self._finishes = finish_recovery
+        self._finish_recovery = finish_recovery
         self._to_archive: frozenset[str] = frozenset()
 
     async def _apply(self, guard: Guard) -> Process:
         instance = self.instance
         data_dir = self.instance.data_dir
-        if self._finishes:
+        if self._finish_recovery:
             await self._refuse_unfinished_restore()
         if await self._must_stop():
             await Stop(instance, self.session).apply(guard)
-            self.goes_on()
-        if self._finishes and current_postmaster(data_dir) is None:
-            await asyncio.to_thread(self._refuse_unfit)
+            self.extend_deadline()
+        if self._finish_recovery and current_postmaster(data_dir) is None:
+            await asyncio.to_thread(self._require_startable)
             await asyncio.to_thread(self._withdraw_from_archiver)
         postmaster = await super()._apply(guard)
         if (await self.session.rows("SHOW recovery_min_apply_delay"))[0][0] == "0":  # a delayed standby keeps its earlier state
-            await replay_is_at_the_end(instance, self.session, self.goes_on)
+            await wait_for_replay_end(instance, self.session, self.extend_deadline)
         return postmaster
 
     async def _must_stop(self) -> bool:
@@ -73,7 +73,7 @@ class StartIsolated(Start):
             if not (await read_recovery_status(self.session)).in_recovery:
                 return False
         except ActionError:
-            if self._finishes and await needs_more_wal(self.instance):
+            if self._finish_recovery and await needs_more_wal(self.instance):
                 return True
         return not await asyncio.to_thread(is_isolated, data_dir)
 
@@ -83,25 +83,25 @@ class StartIsolated(Start):
         self._to_archive = files.waiting_for_archive(data_dir) if _was_run_by_quorate(self.instance) else frozenset()
         files.mark_archived(data_dir, self._to_archive)
 
-    async def _must_recover_alone(self) -> bool:
-        if not self._finishes or not await needs_more_wal(self.instance):
-            return await super()._must_recover_alone()
+    async def _needs_single_user_recovery(self) -> bool:
+        if not self._finish_recovery or not await needs_more_wal(self.instance):
+            return await super()._needs_single_user_recovery()
         # Single-user mode replays only the control file's timeline. A start as a standby advances that, and the next attempt finishes.
         return (await read_offline(self.instance)).timeline >= await asyncio.to_thread(files.newest_timeline, self.instance.data_dir)
 
-    async def _recover_alone(self) -> None:
-        await super()._recover_alone()
-        if self._finishes:  # it has completed a segment that the last primary may have archived with other content
+    async def _recover_single_user(self) -> None:
+        await super()._recover_single_user()
+        if self._finish_recovery:  # it has completed a segment that the last primary may have archived with other content
             await asyncio.to_thread(files.mark_archived, self.instance.data_dir, self._to_archive)
 
     async def _refuse_unfinished_restore(self) -> None:
-        if evidence := await self._unfinished_restore():
+        if evidence := await self._unfinished_restore_evidence():
             raise ActionError(
                 f"cannot start Postgres: the restore in {self.instance.data_dir} is not finished ({evidence}). Let it recover to its target"
                 f" elsewhere, promote it, shut it down cleanly, and put it here without {files.RECOVERY_SIGNAL}"
             )
 
-    async def _unfinished_restore(self) -> str:
+    async def _unfinished_restore_evidence(self) -> str:
         """Return the evidence that the data has not reached the end of a restore, or an empty string if there is none."""
         data_dir = self.instance.data_dir
         for name in ("backup_label", files.RECOVERY_SIGNAL):

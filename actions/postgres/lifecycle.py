@@ -17,20 +17,20 @@ from pathlib import Path
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import Process, signal_process, until
-from actions.ownership import created
+from actions.instance_process import Process, poll_until, signal_process
+from actions.ownership import create_file
 from actions.postgres import local_wal
 from actions.postgres.action import PostgresAction
-from actions.postgres.archive import HANGS_S, NO_ARCHIVE, latest_timeline, restoring_s
-from actions.postgres.commands import Finished, run
+from actions.postgres.archive import NO_ARCHIVE, START_RESTORE_TIMEOUT_S, latest_timeline, restore_command_age_s
+from actions.postgres.commands import ProgramResult, run
 from actions.postgres.files import (
     complete_first_segment,
-    forget_foreign_futures,
-    forget_unreachable_segments,
     is_initialised,
     newest_timeline,
     read_role_settings,
+    remove_foreign_history_files,
     remove_placeholders,
+    remove_unreachable_segments,
     seal,
     start_options,
     unseal,
@@ -38,18 +38,18 @@ from actions.postgres.files import (
     write_role_settings,
 )
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
-from actions.postgres.keep import keep_folder, make_private_folder, rewind_is_unfinished
-from actions.postgres.offline import OfflineFacts, is_shut_down, read_offline, read_setting, too_low
+from actions.postgres.keep import is_rewind_unfinished, make_private_directory, saved_files_dir
+from actions.postgres.offline import OfflineFacts, is_shut_down, read_offline, read_setting, settings_to_raise
 from actions.postgres.process import (
     current_postmaster,
+    process_title,
     processes_of,
     remove_stale_locks,
-    signal_member,
-    strangers_to,
-    title_of,
+    signal_server_process,
+    unrelated_processes,
     wait_until_gone,
 )
-from actions.postgres.recovery import lock, must_recover_alone, needs_more_wal, recover_alone, unlock
+from actions.postgres.recovery import lock, needs_more_wal, needs_single_user_recovery, recover_single_user, unlock
 from actions.postgres.server_log import start_error
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import NO_TARGET, read_recovery_status
@@ -58,7 +58,7 @@ KILL_BUDGET_S = 5.0
 ISOLATED = "quorate.isolated"
 """A setting on the command line of an isolated server, by which a restarted agent recognises it."""
 ARCHIVE_POLL_S = 1.0
-LAST_WORDS_S = 0.5
+EXIT_GRACE_S = 0.5
 """How long the remaining processes may take to exit after a shutdown. The archiver may be waiting for an unresponsive archive."""
 
 
@@ -108,31 +108,31 @@ class Start(PostgresAction[Process]):
         self._group = group
         self._stuck_s = stuck_s
         self._is_stuck = False
-        self._follows = upstream is not None
+        self._has_upstream = upstream is not None
         self._settings = standby_settings(instance, upstream, slot)
 
     async def _apply(self, guard: Guard) -> Process:
         data_dir = self.instance.data_dir
         if current_postmaster(data_dir) is None:
-            await asyncio.to_thread(self._refuse_unfit)
+            await asyncio.to_thread(self._require_startable)
             await guard.step("start")
-            await self.session.drop()
-            if not self._follows:
+            await self.session.disconnect()
+            if not self._has_upstream:
                 await self._stay_on_own_timeline()
-            alone = not self._follows and await self._must_recover_alone()
-            if not self._follows and not alone and await needs_more_wal(self.instance):
+            single_user = not self._has_upstream and await self._needs_single_user_recovery()
+            if not self._has_upstream and not single_user and await needs_more_wal(self.instance):
                 leader = self._group.leader
                 self._settings["primary_conninfo"] = "" if leader is None else self.instance.starting_conninfo(leader)
                 self._is_stuck = leader is None
-            await asyncio.to_thread(self._prepare, alone=alone)
+            await asyncio.to_thread(self._prepare, single_user=single_user)
             self._has_archive = self._has_archive and await self._may_use_archive()
-            await _make_statistics_folder(self.instance)
-            if alone:
+            await _make_statistics_directory(self.instance)
+            if single_user:
                 await guard.step("recover_alone")
-                await self._recover_alone()
+                await self._recover_single_user()
                 await asyncio.to_thread(unlock, data_dir)
             await self._launch()
-        await until(self._answers)
+        await poll_until(self._accepts_connections)
         if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot start Postgres read-only: it is already running and accepts writes")
         postmaster = current_postmaster(data_dir)
@@ -140,7 +140,7 @@ class Start(PostgresAction[Process]):
             raise ActionError("Postgres exited immediately after starting")
         return postmaster
 
-    def lateness(self) -> str:
+    def timeout_reason(self) -> str:
         if current_postmaster(self.instance.data_dir) is None:
             return "Postgres is not running"
         return f"Postgres is still recovering ({start_error(self.instance) or 'nothing in its log'})"
@@ -152,44 +152,44 @@ class Start(PostgresAction[Process]):
             return
         with contextlib.suppress(ActionError):  # the start itself reports what is wrong
             facts = await read_offline(self.instance)
-            await asyncio.to_thread(forget_unreachable_segments, data_dir, facts.timeline, facts.at_least_lsn)
-            own = await asyncio.to_thread(newest_timeline, data_dir)
-            fork_lsn = self._group.safe_beyond.get(own)
-            if fork_lsn is None or own >= max(self._group.timelines, default=0):
+            await asyncio.to_thread(remove_unreachable_segments, data_dir, facts.timeline, facts.at_least_lsn)
+            local_timeline = await asyncio.to_thread(newest_timeline, data_dir)
+            fork_lsn = self._group.safe_beyond.get(local_timeline)
+            if fork_lsn is None or local_timeline >= max(self._group.timelines, default=0):
                 return
             if facts.at_least_lsn > fork_lsn or not await local_wal.ends_at(self.instance, fork_lsn):
                 self._group = replace(self._group, timelines=frozenset())
 
-    async def _must_recover_alone(self) -> bool:
-        return await must_recover_alone(self.instance, self._group.safe_beyond)
+    async def _needs_single_user_recovery(self) -> bool:
+        return await needs_single_user_recovery(self.instance, self._group.safe_beyond)
 
-    async def _recover_alone(self) -> None:
-        await recover_alone(self.instance)
+    async def _recover_single_user(self) -> None:
+        await recover_single_user(self.instance)
 
-    def _refuse_unfit(self) -> None:
+    def _require_startable(self) -> None:
         data_dir = self.instance.data_dir
-        if rewind_is_unfinished(data_dir):
+        if is_rewind_unfinished(data_dir):
             raise ActionError(
-                f"cannot start Postgres: a rewind was interrupted ({keep_folder(data_dir)} exists), so it needs a new base backup"
+                f"cannot start Postgres: a rewind was interrupted ({saved_files_dir(data_dir)} exists), so it needs a new base backup"
             )
         if not is_initialised(data_dir):
             raise ActionError(f"{data_dir} does not contain a complete database cluster")
-        if left := processes_of(data_dir):
+        if remaining := processes_of(data_dir):
             raise ActionError(
-                f"cannot start Postgres: processes of an earlier run remain ({', '.join(map(str, left))}) and must be fenced first"
+                f"cannot start Postgres: processes of an earlier run remain ({', '.join(map(str, remaining))}) and must be fenced first"
             )
 
-    def _prepare(self, *, alone: bool) -> None:
+    def _prepare(self, *, single_user: bool) -> None:
         """Durably write standby.signal, the settings and the password before the server starts, and clean up after a killed run."""
         seal(self.instance.data_dir)
-        (lock if alone else unlock)(self.instance.data_dir)
+        (lock if single_user else unlock)(self.instance.data_dir)
         write_passfile(self.instance)
         write_role_settings(self.instance.data_dir, self._settings)
         remove_placeholders(self.instance.data_dir)
-        forget_foreign_futures(self.instance.data_dir, self._group.timelines)
+        remove_foreign_history_files(self.instance.data_dir, self._group.timelines)
         complete_first_segment(self.instance.data_dir)
         remove_stale_locks(self.instance.data_dir, self.instance.socket_dir, self.instance.port)
-        with contextlib.suppress(FileExistsError), created(self.instance.log_file, self.instance.data_dir.stat()):
+        with contextlib.suppress(FileExistsError), create_file(self.instance.log_file, self.instance.data_dir.stat()):
             pass
 
     async def _may_use_archive(self) -> bool:
@@ -197,68 +197,68 @@ class Start(PostgresAction[Process]):
 
         It may not if the archive hangs, or ends in a timeline that the group may never have had, such as that of a test restore.
         """
-        own = await asyncio.to_thread(newest_timeline, self.instance.data_dir)
+        local_timeline = await asyncio.to_thread(newest_timeline, self.instance.data_dir)
         try:
             command = await read_setting(self.instance, "restore_command")
-            latest = await latest_timeline(self.instance, command, own) if command else own
+            latest = await latest_timeline(self.instance, command, local_timeline) if command else local_timeline
         except ActionError as error:  # the start itself reports a broken configuration
             return not isinstance(error, ActionTimeout)
         finally:
-            self.goes_on()
-        return latest == own or latest in self._group.timelines
+            self.extend_deadline()
+        return latest == local_timeline or latest in self._group.timelines
 
     async def _launch(self) -> None:
-        seen = _size(self.instance.log_file)
-        done = await self._start_server({})
-        if done.code != 0 and current_postmaster(self.instance.data_dir) is None:
+        log_offset = _file_size(self.instance.log_file)
+        result = await self._start_server({})
+        if result.code != 0 and current_postmaster(self.instance.data_dir) is None:
             with contextlib.suppress(ActionError):  # the first failure is more informative
-                if higher := await too_low(self.instance):
-                    done = await self._start_server({name: str(value) for name, value in higher.items()})
-        if done.code != 0:
-            raise self._failed(done, seen)
+                if required := await settings_to_raise(self.instance):
+                    result = await self._start_server({name: str(value) for name, value in required.items()})
+        if result.code != 0:
+            raise self._start_failure(result, log_offset)
 
-    async def _start_server(self, more: Mapping[str, str]) -> Finished:
+    async def _start_server(self, extra_settings: Mapping[str, str]) -> ProgramResult:
         """Start the server with pg_ctl, which waits until it accepts connections. If the archive hangs, start again without it."""
         instance = self.instance
-        settings = {**self._options, **({} if self._has_archive else NO_ARCHIVE), **more}
+        settings = {**self._options, **({} if self._has_archive else NO_ARCHIVE), **extra_settings}
         options = [f"-c {name}={value}" for name, value in settings.items()]
         options += [] if instance.config_file is None else [f"-c config_file='{_shell_safe(instance.config_file)}'"]
         wait_s = max(1, round(min(self.timeout_s, self._stuck_s) if self._is_stuck else self.timeout_s))
-        where = ["-D", str(instance.data_dir), "-l", str(instance.log_file)]
-        arguments = ["start", "-s", "-w", "-t", str(wait_s), *where, "-o", " ".join(options)]
+        path_options = ["-D", str(instance.data_dir), "-l", str(instance.log_file)]
+        arguments = ["start", "-s", "-w", "-t", str(wait_s), *path_options, "-o", " ".join(options)]
         environment = {"PGAPPNAME": stream_name(instance.node)}
-        starting = asyncio.ensure_future(run(instance, "pg_ctl", *arguments, timeout_s=self.timeout_s, more=environment))
+        starting = asyncio.ensure_future(run(instance, "pg_ctl", *arguments, timeout_s=self.timeout_s, extra_environment=environment))
         try:
             while not (await asyncio.wait({starting}, timeout=ARCHIVE_POLL_S))[0]:
-                if self._has_archive and await asyncio.to_thread(restoring_s, instance.data_dir) > HANGS_S:
+                if self._has_archive and await asyncio.to_thread(restore_command_age_s, instance.data_dir) > START_RESTORE_TIMEOUT_S:
                     self._has_archive = False
-                    await end_in_order(instance)
-                    return await self._start_server(more)
+                    await stop_starting_server(instance)
+                    return await self._start_server(extra_settings)
             return starting.result()
         finally:
             starting.cancel()
 
-    def _failed(self, done: Finished, seen: int) -> ActionError:
-        last = start_error(self.instance, seen) or done.last_words
+    def _start_failure(self, result: ProgramResult, log_offset: int) -> ActionError:
+        reason = start_error(self.instance, log_offset) or result.error_line
         if current_postmaster(self.instance.data_dir) is not None:
-            return ActionTimeout(f"Postgres is still recovering and does not accept connections yet: {last}")
-        return ActionError(f"Postgres failed to start: {last}")
+            return ActionTimeout(f"Postgres is still recovering and does not accept connections yet: {reason}")
+        return ActionError(f"Postgres failed to start: {reason}")
 
-    async def _answers(self) -> bool:
+    async def _accepts_connections(self) -> bool:
         if current_postmaster(self.instance.data_dir) is None:
-            last = start_error(self.instance)
-            raise ActionError(f"Postgres exited during startup: {last}")
+            reason = start_error(self.instance)
+            raise ActionError(f"Postgres exited during startup: {reason}")
         with contextlib.suppress(ActionError, psycopg.Error):
             await self.session.rows("SELECT 1")
             return True
         return False
 
 
-async def why_restart(instance: PostgresInstance, group: GroupHistory) -> str:
+async def restart_reason(instance: PostgresInstance, group: GroupHistory) -> str:
     """Return why a restart would make the server accept connections, or an empty string if it would not help."""
     if not await needs_more_wal(instance):
         return ""
-    if await must_recover_alone(instance, group.safe_beyond):
+    if await needs_single_user_recovery(instance, group.safe_beyond):
         return "Postgres must finish crash recovery in single-user mode before it accepts connections"
     source = (await asyncio.to_thread(read_role_settings, instance.data_dir))["primary_conninfo"]
     if group.leader is None or source in (instance.starting_conninfo(group.leader), instance.primary_conninfo(group.leader)):
@@ -278,23 +278,23 @@ def standby_settings(instance: PostgresInstance, upstream: Upstream | None, slot
     return {"primary_conninfo": "" if upstream is None else instance.primary_conninfo(upstream), "primary_slot_name": slot}
 
 
-async def _make_statistics_folder(instance: PostgresInstance) -> None:
+async def _make_statistics_directory(instance: PostgresInstance) -> None:
     """Create stats_temp_directory before Postgres 15. Debian puts it in /run, and recreates it only when its own scripts start Postgres."""
     with contextlib.suppress(ActionError, OSError, ValueError):  # it already exists, or the start reports the problem
         if int((instance.data_dir / "PG_VERSION").read_text(encoding="ascii")) < 15:
-            folder = instance.data_dir / await read_setting(instance, "stats_temp_directory")
-            make_private_folder(folder, instance.data_dir.stat())
+            directory = instance.data_dir / await read_setting(instance, "stats_temp_directory")
+            make_private_directory(directory, instance.data_dir.stat())
 
 
 def _shell_safe(path: Path) -> str:
     """Return the path as text, or raise ActionError if it has special characters. pg_ctl passes its -o option to a shell."""
     text = str(path)
-    if any(sign in text for sign in "'\"\\$`\n"):
+    if any(character in text for character in "'\"\\$`\n"):
         raise ActionError(f"config_file {text!r} contains a character that pg_ctl cannot pass on")
     return text
 
 
-def _size(path: Path) -> int:
+def _file_size(path: Path) -> int:
     try:
         return path.stat().st_size
     except OSError:
@@ -316,36 +316,36 @@ class Stop(PostgresAction[OfflineFacts]):
 
     async def _apply(self, guard: Guard) -> OfflineFacts:
         await guard.step("stop")
-        await self.session.drop()
+        await self.session.disconnect()
         postmaster = current_postmaster(self.instance.data_dir)
-        for number in (signal.SIGINT, signal.SIGQUIT):
-            if postmaster is None or await self._ends_by(postmaster, number):
+        for signum in (signal.SIGINT, signal.SIGQUIT):
+            if postmaster is None or await self._shut_down_with(postmaster, signum):
                 break
-        if not await self._is_over():
+        if not await self._is_stopped():
             await self._kill(KILL_BUDGET_S)
         return await read_offline(self.instance)
 
-    async def _ends_by(self, postmaster: Process, number: signal.Signals) -> bool:
+    async def _shut_down_with(self, postmaster: Process, signum: signal.Signals) -> bool:
         """Signal the postmaster, and return whether the server exited in time or at least has nothing left to write or send."""
         data_dir = self.instance.data_dir
-        strangers = await asyncio.to_thread(strangers_to, postmaster, data_dir)
-        if not signal_process(postmaster, number):
+        unrelated_pids = await asyncio.to_thread(unrelated_processes, postmaster, data_dir)
+        if not signal_process(postmaster, signum):
             return True
         try:
             async with asyncio.timeout(self.instance.stop_timeout_s):
-                await until(lambda: asyncio.to_thread(_is_shut_down, data_dir, strangers))
+                await poll_until(lambda: asyncio.to_thread(_is_shut_down, data_dir, unrelated_pids))
         except TimeoutError:
             return False
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LAST_WORDS_S):
-                await wait_until_gone(data_dir, strangers)
+            async with asyncio.timeout(EXIT_GRACE_S):
+                await wait_until_gone(data_dir, unrelated_pids)
         return True
 
 
-def _is_shut_down(data_dir: Path, strangers: frozenset[int]) -> bool:
+def _is_shut_down(data_dir: Path, unrelated_pids: frozenset[int]) -> bool:
     """Return whether the data is complete and has been sent to every standby, even if some processes are still running."""
-    left = [pid for pid in processes_of(data_dir) if pid not in strangers]
-    return not left or (is_shut_down(data_dir) and not any("walsender" in title_of(pid) for pid in left))
+    remaining = [pid for pid in processes_of(data_dir) if pid not in unrelated_pids]
+    return not remaining or (is_shut_down(data_dir) and not any("walsender" in process_title(pid) for pid in remaining))
 
 
 async def flush(session: PostgresSession, timeout_s: float) -> None:
@@ -354,17 +354,17 @@ async def flush(session: PostgresSession, timeout_s: float) -> None:
         if not (await read_recovery_status(session)).in_recovery:
             await session.rows("SELECT set_config('statement_timeout', %s, false)", (f"{round(timeout_s * 1000)}ms",))
             await session.rows("CHECKPOINT", timeout_s=timeout_s, once=True)
-    await session.drop()
+    await session.disconnect()
 
 
-async def end_in_order(instance: PostgresInstance) -> None:
+async def stop_starting_server(instance: PostgresInstance) -> None:
     """Shut down a server that is still starting, and kill the program that it waits for. The caller enforces the deadline."""
     data_dir = instance.data_dir
     if (postmaster := current_postmaster(data_dir)) is not None:
         signal_process(postmaster, signal.SIGINT)
-        await until(lambda: asyncio.to_thread(lambda: current_postmaster(data_dir) is None))
+        await poll_until(lambda: asyncio.to_thread(lambda: current_postmaster(data_dir) is None))
     for pid in await asyncio.to_thread(processes_of, data_dir):
-        signal_member(pid, data_dir, signal.SIGKILL)
+        signal_server_process(pid, data_dir, signal.SIGKILL)
     await wait_until_gone(data_dir, frozenset())
 
 
@@ -379,7 +379,7 @@ class Fence(PostgresAction[None]):
     async def _apply(self, guard: Guard) -> None:
         del guard  # fencing needs no permission, and is not journalled first
         await self._kill(self._budget_s)
-        await self.session.drop()
+        await self.session.disconnect()
 
 
 class Seal(PostgresAction[None]):

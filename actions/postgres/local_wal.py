@@ -4,28 +4,28 @@ from __future__ import annotations
 
 import asyncio
 
-from actions.postgres.commands import Finished, run
+from actions.postgres.commands import ProgramResult, run
 from actions.postgres.files import newest_timeline, read_history
 from actions.postgres.instance import PostgresInstance
 from agent.toolkit.words import format_lsn
 
-WALDUMP_S = 10.0
+WALDUMP_TIMEOUT_S = 10.0
 WINDOW_BYTES = 16 << 20
 """How much WAL before a position is read to show that it is reached."""
 END_OF_WAL = ("could not find a valid record", "could not find file", "error in WAL record")
 
 
-async def dump(instance: PostgresInstance, timeline: int, begin_lsn: int, *options: str) -> Finished:
+async def run_waldump(instance: PostgresInstance, timeline: int, start_lsn: int, *options: str) -> ProgramResult:
     """Run pg_waldump on `timeline` from `start_lsn`. Raises ActionError."""
-    where = ("-p", str(instance.data_dir / "pg_wal"), "-t", str(timeline), "-s", format_lsn(begin_lsn))
-    return await run(instance, "pg_waldump", *where, *options, timeout_s=WALDUMP_S)
+    location_options = ("-p", str(instance.data_dir / "pg_wal"), "-t", str(timeline), "-s", format_lsn(start_lsn))
+    return await run(instance, "pg_waldump", *location_options, *options, timeout_s=WALDUMP_TIMEOUT_S)
 
 
 async def reaches(instance: PostgresInstance, timeline: int, redo_lsn: int, lsn: int) -> bool:
     """Return whether there is valid WAL up to `lsn`. `redo_lsn` is where recovery begins. Raises ActionError."""
     history = await asyncio.to_thread(read_history, instance.data_dir, timeline)
-    begin = max(redo_lsn, lsn - WINDOW_BYTES, *(switch_lsn for _, switch_lsn in history))
-    return begin >= lsn or (await dump(instance, timeline, begin, "-e", format_lsn(lsn), "--quiet")).code == 0
+    start_lsn = max(redo_lsn, lsn - WINDOW_BYTES, *(switch_lsn for _, switch_lsn in history))
+    return start_lsn >= lsn or (await run_waldump(instance, timeline, start_lsn, "-e", format_lsn(lsn), "--quiet")).code == 0
 
 
 async def ends_at(instance: PostgresInstance, lsn: int) -> bool:
@@ -34,5 +34,5 @@ async def ends_at(instance: PostgresInstance, lsn: int) -> bool:
     history = await asyncio.to_thread(read_history, instance.data_dir, timeline)
     if history and lsn < history[-1][1]:
         return False
-    done = await dump(instance, timeline, lsn, "-n", "1")
-    return done.code != 0 and any(message in done.said for message in END_OF_WAL)
+    result = await run_waldump(instance, timeline, lsn, "-n", "1")
+    return result.code != 0 and any(message in result.output for message in END_OF_WAL)

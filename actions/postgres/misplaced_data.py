@@ -21,33 +21,33 @@ def is_cluster(directory: Path) -> bool:
 def refuse_nested_cluster(data_dir: Path) -> None:
     """Raise ActionError if the cluster is below `data_dir`, where a base backup would delete it."""
     if not is_cluster(data_dir):
-        for found in _clusters_below(data_dir, ANY_LAYOUT):
-            raise _refusal(found, data_dir)
+        for cluster in _clusters_below(data_dir, ANY_LAYOUT):
+            raise _existing_cluster_error(cluster, data_dir)
 
 
 def refuse_nearby_cluster(data_dir: Path, configured: Collection[Path]) -> None:
     """Raise ActionError if there is a cluster below, above or beside `data_dir`. Those beside it are allowed if in `configured`."""
     refuse_nested_cluster(data_dir)
-    for found in filter(is_cluster, data_dir.parents):
-        raise _refusal(found, data_dir)
+    for cluster in filter(is_cluster, data_dir.parents):
+        raise _existing_cluster_error(cluster, data_dir)
     volume = data_dir.parent
     is_volume = volume != volume.parent and volume.is_mount()
-    for found in _clusters_below(volume, ANY_LAYOUT if is_volume else IMAGE_LAYOUTS):
-        is_kept_copy = any(found.name.startswith(f"{each.name}.") for each in configured)
-        if found not in configured and not is_kept_copy:
-            raise _refusal(found, data_dir)
+    for cluster in _clusters_below(volume, ANY_LAYOUT if is_volume else IMAGE_LAYOUTS):
+        is_kept_copy = any(cluster.name.startswith(f"{path.name}.") for path in configured)
+        if cluster not in configured and not is_kept_copy:
+            raise _existing_cluster_error(cluster, data_dir)
 
 
 def _clusters_below(directory: Path, patterns: Collection[str]) -> Iterator[Path]:
     """Yield the clusters that match the patterns, except those in quorate's staging directories."""
     for pattern in patterns:
-        for found in sorted(directory.glob(pattern)):
-            if "quorate" not in str(found.relative_to(directory)) and is_cluster(found):
-                yield found
+        for cluster in sorted(directory.glob(pattern)):
+            if "quorate" not in str(cluster.relative_to(directory)) and is_cluster(cluster):
+                yield cluster
 
 
-def _refusal(found: Path, data_dir: Path) -> ActionError:
+def _existing_cluster_error(cluster: Path, data_dir: Path) -> ActionError:
     return ActionError(
-        f"{found} already contains a PostgreSQL cluster. To use it, stop its server and move its files into {data_dir} (see "
+        f"{cluster} already contains a PostgreSQL cluster. To use it, stop its server and move its files into {data_dir} (see "
         "docs/containers.md#use-an-existing-database). To start without it, move it elsewhere or choose another data_dir"
     )

@@ -15,15 +15,15 @@ from pathlib import Path
 
 from actions.base import ActionError
 from actions.postgres.commands import run
-from actions.postgres.files import is_initialised, segment_place
+from actions.postgres.files import is_initialised, segment_suffix
 from actions.postgres.instance import PostgresInstance, parse_lsn
-from actions.postgres.keep import rewind_is_unfinished
+from actions.postgres.keep import is_rewind_unfinished
 
-CONTROLDATA_S = 10.0
-STATE_AT = 16
+CONTROLDATA_TIMEOUT_S = 10.0
+STATE_OFFSET = 16
 """The offset of the state field in pg_control, after the first four fields. It is the same in every version so far."""
 SHUT_DOWN = frozenset({1, 2})
-FLOORS: Mapping[str, str] = {
+MINIMUM_SETTING_LABELS: Mapping[str, str] = {
     "max_connections": "max_connections setting",
     "max_worker_processes": "max_worker_processes setting",
     "max_wal_senders": "max_wal_senders setting",
@@ -60,7 +60,7 @@ class OfflineFacts:
     checkpoint_timeline: int = 0
     redo_lsn: int = 0
     """Where replay from that checkpoint begins."""
-    floors: Mapping[str, int] = field(default_factory=dict)
+    minimum_settings: Mapping[str, int] = field(default_factory=dict)
     """The minimum values of the settings for a standby of this data."""
     is_in_backup: bool = False
     """Recovery from a base backup or a rewind has begun, and has not reached consistency."""
@@ -79,35 +79,35 @@ class OfflineFacts:
 
 async def read_offline(instance: PostgresInstance) -> OfflineFacts:
     """Read the control data of an instance whose server is down. Raises ActionError."""
-    if not is_initialised(instance.data_dir) or rewind_is_unfinished(instance.data_dir):
+    if not is_initialised(instance.data_dir) or is_rewind_unfinished(instance.data_dir):
         return OfflineFacts(ControlState.ABSENT)
-    done = await run(instance, "pg_controldata", "-D", str(instance.data_dir), timeout_s=CONTROLDATA_S)
-    if done.code != 0:
-        raise ActionError(f"pg_controldata failed: {done.last_words}")
-    return parse_controldata(done.said, instance.data_dir)
+    result = await run(instance, "pg_controldata", "-D", str(instance.data_dir), timeout_s=CONTROLDATA_TIMEOUT_S)
+    if result.code != 0:
+        raise ActionError(f"pg_controldata failed: {result.error_line}")
+    return parse_controldata(result.output, instance.data_dir)
 
 
 async def read_setting(instance: PostgresInstance, name: str) -> str:
     """Return the value that a setting will have when the server starts. Raises ActionError."""
     config = [] if instance.config_file is None else ["-c", f"config_file={instance.config_file}"]
-    done = await run(instance, "postgres", "-D", str(instance.data_dir), "-C", name, *config, timeout_s=CONTROLDATA_S)
-    if done.code != 0:
-        raise ActionError(f"cannot read the Postgres configuration: {done.last_words}")
-    return done.said.removesuffix("\n").rpartition("\n")[2].strip()  # it may log a notice first
+    result = await run(instance, "postgres", "-D", str(instance.data_dir), "-C", name, *config, timeout_s=CONTROLDATA_TIMEOUT_S)
+    if result.code != 0:
+        raise ActionError(f"cannot read the Postgres configuration: {result.error_line}")
+    return result.output.removesuffix("\n").rpartition("\n")[2].strip()  # it may log a notice first
 
 
-async def too_low(instance: PostgresInstance) -> dict[str, int]:
+async def settings_to_raise(instance: PostgresInstance) -> dict[str, int]:
     """Return the settings that are configured too low for a standby of this data, each with its minimum value."""
-    floors = (await read_offline(instance)).floors
-    own = await asyncio.gather(*(read_setting(instance, name) for name in floors))
-    return {name: floor for (name, floor), value in zip(floors.items(), own, strict=True) if int(value) < floor}
+    minimum_settings = (await read_offline(instance)).minimum_settings
+    configured = await asyncio.gather(*(read_setting(instance, name) for name in minimum_settings))
+    return {name: minimum for (name, minimum), value in zip(minimum_settings.items(), configured, strict=True) if int(value) < minimum}
 
 
 def is_shut_down(data_dir: Path) -> bool:
     """Return whether the server has completed a clean shutdown, so that killing its remaining processes loses nothing."""
     try:
         with (data_dir / "global" / "pg_control").open("rb") as file:
-            return int.from_bytes(file.read(STATE_AT + 4)[STATE_AT:], sys.byteorder) in SHUT_DOWN
+            return int.from_bytes(file.read(STATE_OFFSET + 4)[STATE_OFFSET:], sys.byteorder) in SHUT_DOWN
     except OSError:
         return False
 
@@ -119,20 +119,31 @@ def parse_controldata(text: str, data_dir: Path) -> OfflineFacts:
         state = ControlState(fields["Database cluster state"])
         checkpoint = parse_lsn(fields["Latest checkpoint location"])
         timelines = (int(fields["Latest checkpoint's TimeLineID"]), int(fields["Min recovery ending loc's timeline"]))
-        recovered = parse_lsn(fields["Minimum recovery ending location"])
+        min_recovery_lsn = parse_lsn(fields["Minimum recovery ending location"])
         redo = parse_lsn(fields["Latest checkpoint's REDO location"])
         segment_bytes = int(fields["Bytes per WAL segment"])
         page_bytes = int(fields["WAL block size"])
-        system = fields["Database system identifier"]
+        system_identifier = fields["Database system identifier"]
     except (KeyError, ValueError) as error:
         raise ActionError(f"cannot parse the output of pg_controldata: {error}") from None
     end = checkpoint
     if state is ControlState.SHUT_DOWN:
         end = record_end(data_dir, timelines[0], checkpoint, segment_bytes, page_bytes)
-    floors = {name: int(fields[words]) for name, words in FLOORS.items() if fields.get(words, "").isdigit()}
+    minimum_settings = {name: int(fields[label]) for name, label in MINIMUM_SETTING_LABELS.items() if fields.get(label, "").isdigit()}
     is_in_backup = fields.get("Backup start location", "0/0") != "0/0"
-    recorded = {name: fields[f"{name} setting"] for name in WAL_SETTINGS if f"{name} setting" in fields}
-    return OfflineFacts(state, system, max(timelines), checkpoint, max(end, recovered), timelines[0], redo, floors, is_in_backup, recorded)
+    wal_settings = {name: fields[f"{name} setting"] for name in WAL_SETTINGS if f"{name} setting" in fields}
+    return OfflineFacts(
+        state,
+        system_identifier,
+        max(timelines),
+        checkpoint,
+        max(end, min_recovery_lsn),
+        timelines[0],
+        redo,
+        minimum_settings,
+        is_in_backup,
+        wal_settings,
+    )
 
 
 def record_end(data_dir: Path, timeline: int, lsn: int, segment_bytes: int, page_bytes: int) -> int:
@@ -140,25 +151,25 @@ def record_end(data_dir: Path, timeline: int, lsn: int, segment_bytes: int, page
 
     A record begins with its length (4 bytes, never split across pages) and continues after the header of each further page.
     """
-    length = int.from_bytes(_wal_bytes(data_dir, timeline, lsn, segment_bytes, 4), "little")
+    length = int.from_bytes(_read_wal(data_dir, timeline, lsn, segment_bytes, 4), "little")
     if not 24 <= length <= 1 << 20:
         raise ActionError(f"the WAL record at {lsn:#x} has an impossible length of {length} bytes")
     position = lsn
-    while length > (room := page_bytes - position % page_bytes):
-        length -= room
-        position += room
+    while length > (page_remainder := page_bytes - position % page_bytes):
+        length -= page_remainder
+        position += page_remainder
         position += 40 if position % segment_bytes == 0 else 24
     return (position + length + 7) & ~7
 
 
-def _wal_bytes(data_dir: Path, timeline: int, lsn: int, segment_bytes: int, count: int) -> bytes:
+def _read_wal(data_dir: Path, timeline: int, lsn: int, segment_bytes: int, count: int) -> bytes:
     number = lsn // segment_bytes
-    path = data_dir / "pg_wal" / f"{timeline:08X}{segment_place(number, segment_bytes)}"
+    path = data_dir / "pg_wal" / f"{timeline:08X}{segment_suffix(number, segment_bytes)}"
     try:
-        handle = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)
+        fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)
     except OSError as error:
         raise ActionError(f"cannot read the shutdown checkpoint from {path}: {error.strerror}") from None
     try:
-        return os.pread(handle, count, lsn % segment_bytes)
+        return os.pread(fd, count, lsn % segment_bytes)
     finally:
-        os.close(handle)
+        os.close(fd)

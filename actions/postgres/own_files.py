@@ -13,35 +13,35 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.postgres.files import AUTO_CONF, read_bytes
 
-ROOT = "postgresql.conf"
-USUAL = (ROOT, AUTO_CONF, "pg_hba.conf", "pg_ident.conf", "server.crt", "server.key", "root.crt", "root.crl")
+MAIN_CONFIG = "postgresql.conf"
+DEFAULT_FILES = (MAIN_CONFIG, AUTO_CONF, "pg_hba.conf", "pg_ident.conf", "server.crt", "server.key", "root.crt", "root.crl")
 """The default file names."""
-MOST_FILES = 1000
-_NAMES = frozenset({"hba_file", "ident_file", "ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"})
+MAX_FILES = 1000
+_FILE_SETTINGS = frozenset({"hba_file", "ident_file", "ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_dh_params_file"})
 _INCLUDES = frozenset({"include", "include_if_exists", "include_dir"})
-_LINE = re.compile(r"^\s*([A-Za-z_]+)\s*=?\s*'((?:[^'\\]|''|\\.)*)'")
+_SETTING_LINE = re.compile(r"^\s*([A-Za-z_]+)\s*=?\s*'((?:[^'\\]|''|\\.)*)'")
 
 
 def own_files(data_dir: Path) -> tuple[str, ...]:
     """Return the relative paths of the member's own files, sorted. The default names are included whether or not they exist."""
     root = data_dir.resolve()
-    found = dict.fromkeys(USUAL)
-    waiting = [root / ROOT]
-    read = set()
-    while waiting and len(found) < MOST_FILES:
-        file = waiting.pop()
-        if file in read:
+    paths = dict.fromkeys(DEFAULT_FILES)
+    pending = [root / MAIN_CONFIG]
+    visited = set()
+    while pending and len(paths) < MAX_FILES:
+        file = pending.pop()
+        if file in visited:
             continue
-        read.add(file)
-        for name, path in _named(file, root):
+        visited.add(file)
+        for name, path in _referenced_files(file, root):
             if path.is_relative_to(root):
-                found[str(path.relative_to(root))] = None
+                paths[str(path.relative_to(root))] = None
             if name in _INCLUDES:
-                waiting.append(path)
-    return tuple(sorted(found))
+                pending.append(path)
+    return tuple(sorted(paths))
 
 
-def _named(file: Path, root: Path) -> Iterator[tuple[str, Path]]:
+def _referenced_files(file: Path, root: Path) -> Iterator[tuple[str, Path]]:
     """Yield each setting in a configuration file that refers to a file, with that file's path.
 
     An include is relative to the configuration file, and any other path to the data directory.
@@ -51,13 +51,13 @@ def _named(file: Path, root: Path) -> Iterator[tuple[str, Path]]:
     except (OSError, ActionError):
         return
     for line in lines:
-        match = _LINE.match(line)
+        match = _SETTING_LINE.match(line)
         name = match[1].lower() if match else ""
-        if match is None or name not in _NAMES | _INCLUDES or not match[2]:
+        if match is None or name not in _FILE_SETTINGS | _INCLUDES or not match[2]:
             continue
-        written = re.sub(r"''|\\(.)", lambda sign: sign[1] or "'", match[2])
-        path = Path(((file.parent if name in _INCLUDES else root) / written).resolve())
+        value = re.sub(r"''|\\(.)", lambda escape: escape[1] or "'", match[2])
+        path = Path(((file.parent if name in _INCLUDES else root) / value).resolve())
         if name == "include_dir":
-            yield from ((name, each) for each in sorted(path.glob("*.conf")) if not each.name.startswith("."))
+            yield from ((name, included) for included in sorted(path.glob("*.conf")) if not included.name.startswith("."))
         else:
             yield name, path

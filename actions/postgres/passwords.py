@@ -21,7 +21,7 @@ def scram_verifier(password: str) -> str:
         handle.finish()
 
 
-def is_stored_as(login: Login, stored: str) -> bool:
+def matches_stored_hash(login: Login, stored: str) -> bool:
     """Return whether a hash from pg_authid matches the password of `login`.
 
     The hash is SCRAM-SHA-256$ROUNDS:SALT$STORED_KEY:SERVER_KEY (RFC 5803) or md5HASH.

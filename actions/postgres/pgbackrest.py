@@ -17,10 +17,10 @@ from typing import Any
 from actions.base import ActionError
 from actions.postgres import files
 from actions.postgres.archive_history import Backup, History, history_name
-from actions.postgres.commands import KEPT_BYTES, Finished, program_environment, run_words
+from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, program_environment, run_as_owner
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.pgbackrest_config import Config, Problem, example, read_config
-from actions.postgres.process import end_leftovers
+from actions.postgres.process import kill_leftovers
 from actions.program import Tail
 from agent.toolkit.threads import in_thread
 from agent.toolkit.words import size_text
@@ -34,7 +34,7 @@ MAX_LISTING_BYTES = 64 << 20
 CREATE_ATTEMPTS = 40
 CREATE_DELAY_S = 0.7
 STATFS_TIMEOUT_S = 5.0
-FULL_BYTES = 32 << 20
+MIN_FREE_BYTES = 32 << 20
 """A file system with less free space than two WAL segments counts as full."""
 MISSING_CODE = 1
 LOCKED_CODE = 50
@@ -42,7 +42,7 @@ CRYPTO_ERROR_CODE = 95
 NO_STANZA_CODES = (1, 3)
 READABLE_CODES = (0, 2)
 
-_ARCHIVED = re.compile(r"(?:^|/)(?:([0-9A-F]{24})-[0-9a-f]{40}(?:\.\w+)?|([0-9A-F]{8}\.history))$")
+_ARCHIVED_NAME = re.compile(r"(?:^|/)(?:([0-9A-F]{24})-[0-9a-f]{40}(?:\.\w+)?|([0-9A-F]{8}\.history))$")
 _PERCENT = re.compile(rb", (\d+(?:\.\d+)?)%\)")
 _NO_STANZA = "the stanza does not exist; check that the repository is mounted, or run: quorate backup setup {group}"
 _UNDECODABLE = r"CryptoError|FormatError|cipher header invalid"
@@ -58,7 +58,7 @@ _CAUSES = (
     (r"FileMissingError.*\.info", _NO_STANZA),
     (r"do(es)? not match (the )?(stanza|database|repo)", OTHER_CLUSTER),
 )
-_WHOLE_RESTORE = (
+_FULL_RESTORE_OPTIONS = (
     *("--no-delta", "--no-link-all", "--reset-link-map", "--reset-tablespace-map", "--reset-db-include", "--reset-db-exclude"),
     *("--reset-recovery-option", "--reset-archive-mode"),
 )
@@ -127,30 +127,32 @@ class Stanza:
 
     async def run(self, *arguments: str, timeout_s: float, output: Tail | None = None, log_level: str = "off") -> str:
         """Run a command, and return the end of its output."""
-        return self._output_of(await self._finish(arguments, timeout_s, output, log_level))
+        return self._checked_output(await self._run_unchecked(arguments, timeout_s, output, log_level))
 
-    async def _finish(self, arguments: tuple[str, ...], timeout_s: float, output: Tail | None = None, log_level: str = "off") -> Finished:
+    async def _run_unchecked(
+        self, arguments: tuple[str, ...], timeout_s: float, output: Tail | None = None, log_level: str = "off"
+    ) -> ProgramResult:
         logging = (f"--log-level-console={log_level}", "--log-level-stderr=error")
-        return await run_words(self.instance, self.command(*logging, *arguments), timeout_s, said=output)
+        return await run_as_owner(self.instance, self.command(*logging, *arguments), timeout_s, output=output)
 
-    def _output_of(self, done: Finished) -> str:
-        if done.code == LOCKED_CODE:
+    def _checked_output(self, result: ProgramResult) -> str:
+        if result.code == LOCKED_CODE:
             raise Locked(f"another pgBackRest command is using the stanza {self.name}")
-        if done.code != 0:
-            _, _, error = done.said.partition("ERROR: ")
-            raise ActionError(self.explain(error or f"{done.last_words} (exit code {done.code})"))
-        return done.said
+        if result.code != 0:
+            _, _, error = result.output.partition("ERROR: ")
+            raise ActionError(self.explain(error or f"{result.error_line} (exit code {result.code})"))
+        return result.output
 
     def explain(self, error: str) -> str:
         """Convert pgBackRest's error text to a message for the operator."""
         if self.is_key_proven and re.search(_UNDECODABLE, error):
             return "a file in the repository is damaged"
         for pattern, cause in _CAUSES:
-            if found := re.search(pattern, error):
-                return cause.format(group=self.instance.group, found=found[0])
-        first = re.sub(r"^\[\w+\]:? ", "", error.strip()).partition("\n")[0]
-        first = "".join(each if each.isprintable() else "?" for each in first[:400]).rstrip(":")
-        return f"{'a host is unreachable' if _UNREACHABLE.search(first) else 'pgBackRest failed'} ({first})"
+            if match := re.search(pattern, error):
+                return cause.format(group=self.instance.group, found=match[0])
+        first_line = re.sub(r"^\[\w+\]:? ", "", error.strip()).partition("\n")[0]
+        first_line = "".join(character if character.isprintable() else "?" for character in first_line[:400]).rstrip(":")
+        return f"{'a host is unreachable' if _UNREACHABLE.search(first_line) else 'pgBackRest failed'} ({first_line})"
 
     async def read_config(self) -> Config:
         try:
@@ -159,7 +161,7 @@ class Stanza:
             raise NoConfig(f"cannot read pgBackRest's configuration {error.filename}: {error.strerror}") from error
 
     async def version(self) -> tuple[int, int]:
-        output = self._output_of(await run_words(self.instance, (self._program, "version"), READ_TIMEOUT_S))
+        output = self._checked_output(await run_as_owner(self.instance, (self._program, "version"), READ_TIMEOUT_S))
         if (match := re.search(r"pgBackRest (\d+)\.(\d+)", output)) is None:
             raise ActionError("cannot parse the output of pgbackrest version")
         return int(match[1]), int(match[2])
@@ -187,7 +189,7 @@ class Stanza:
             if directory is not None:
                 async with asyncio.timeout(STATFS_TIMEOUT_S):
                     free_bytes = (await in_thread(lambda: shutil.disk_usage(directory))).free
-                if free_bytes < FULL_BYTES:
+                if free_bytes < MIN_FREE_BYTES:
                     remedy = "enlarge it, or lower the retention and run pgbackrest expire"
                     return f"the file system of {directory} is full ({size_text(free_bytes)} free); {remedy}"
         return ""
@@ -196,28 +198,30 @@ class Stanza:
         """Read a repository's status. Errors are returned in `Repository.problem` instead of being raised."""
         try:
             output = await self.run("info", "--output=json", f"--repo={number}", timeout_s=READ_TIMEOUT_S, output=Tail(8 << 20))
-            return await asyncio.to_thread(self._repository, number, output)
+            return await asyncio.to_thread(self._parse_repository, number, output)
         except ActionError as error:
             return Repository(number, str(error))
 
-    def _repository(self, number: int, output: str) -> Repository:
+    def _parse_repository(self, number: int, output: str) -> Repository:
         try:
-            (stanza,) = _json_in(output)
+            (stanza,) = _parse_json(output)
             status = stanza["repo"][0]["status"]
             if status["code"] in NO_STANZA_CODES:
                 return Repository(number, _NO_STANZA.format(group=self.instance.group), has_stanza=False)
             if status["code"] not in READABLE_CODES:
                 return Repository(number, self.explain(status["message"]))
-            clusters = {int(each["id"]): (int(each["system-id"]), str(each["version"])) for each in stanza["db"]}
-            present = max(clusters)
-            listed = [(int(each["database"]["id"]), _backup(each)) for each in stanza["backup"] if each.get("lsn")]
+            clusters = {int(entry["id"]): (int(entry["system-id"]), str(entry["version"])) for entry in stanza["db"]}
+            current_id = max(clusters)
+            all_backups = [(int(entry["database"]["id"]), _parse_backup(entry)) for entry in stanza["backup"] if entry.get("lsn")]
             return Repository(
                 number,
-                system_id=clusters[present][0],
-                version=clusters[present][1],
-                archive_id=next(each["id"] for each in stanza["archive"] if each["database"]["id"] == present),
-                backups=tuple(backup for cluster, backup in listed if cluster == present),
-                earlier_backups=tuple(EarlierBackup(backup, *clusters[cluster]) for cluster, backup in listed if cluster != present),
+                system_id=clusters[current_id][0],
+                version=clusters[current_id][1],
+                archive_id=next(entry["id"] for entry in stanza["archive"] if entry["database"]["id"] == current_id),
+                backups=tuple(backup for cluster, backup in all_backups if cluster == current_id),
+                earlier_backups=tuple(
+                    EarlierBackup(backup, *clusters[cluster]) for cluster, backup in all_backups if cluster != current_id
+                ),
             )
         except (ValueError, LookupError, TypeError, StopIteration) as error:
             raise ActionError(f"cannot parse the output of pgbackrest info ({error!r}); quorate is tested with 2.45 and 2.59") from error
@@ -225,37 +229,37 @@ class Stanza:
     async def archived(self, repository: Repository) -> dict[str, float]:
         """Return the complete WAL segments and the history files in a repository, each with the time at which it was archived."""
         listing = Tail(MAX_LISTING_BYTES)
-        arguments = ("repo-ls", self._archive(repository), "--recurse", "--output=json", f"--repo={repository.number}")
+        arguments = ("repo-ls", self._archive_path(repository), "--recurse", "--output=json", f"--repo={repository.number}")
         output = await self.run(*arguments, timeout_s=READ_TIMEOUT_S, output=listing)
         if len(listing.content) >= MAX_LISTING_BYTES:
             raise ActionError("the WAL archive has too many files to check; lower repo-retention-archive")
-        return await asyncio.to_thread(_archived_in, output)
+        return await asyncio.to_thread(_parse_archive_listing, output)
 
     async def history(self, repository: Repository, timeline: int) -> History:
         """Read a timeline's history from the repository."""
         if timeline == 1:
             return History(1)
-        path = f"{self._archive(repository)}/{history_name(timeline)}"
+        path = f"{self._archive_path(repository)}/{history_name(timeline)}"
         output = await self.run("repo-get", path, f"--repo={repository.number}", timeout_s=READ_TIMEOUT_S, output=Tail(1 << 20))
         return History(timeline, files.parse_history(output.encode()))
 
     async def archived_text(self, repository: Repository, name: str) -> str | None:
         """Read a small file from the WAL archive. Return None if it is missing, or cannot be decrypted with the repository's key."""
-        arguments = ("repo-get", f"{self._archive(repository)}/{name}", "--ignore-missing", f"--repo={repository.number}")
-        done = await self._finish(arguments, READ_TIMEOUT_S)
-        return None if done.code in (MISSING_CODE, CRYPTO_ERROR_CODE) else self._output_of(done)
+        arguments = ("repo-get", f"{self._archive_path(repository)}/{name}", "--ignore-missing", f"--repo={repository.number}")
+        result = await self._run_unchecked(arguments, READ_TIMEOUT_S)
+        return None if result.code in (MISSING_CODE, CRYPTO_ERROR_CODE) else self._checked_output(result)
 
     async def wal_directory(self, number: int, label: str) -> str:
         """Return the target of the pg_wal link when this backup was taken, or an empty string if it was not a link."""
         arguments = ("info", "--output=json", f"--repo={number}", f"--set={label}")
         output = await self.run(*arguments, timeout_s=READ_TIMEOUT_S, output=Tail(8 << 20))
         try:
-            links = (link for backup in _json_in(output)[0]["backup"] for link in backup.get("link") or ())
+            links = (link for backup in _parse_json(output)[0]["backup"] for link in backup.get("link") or ())
             return next((str(link["destination"]) for link in links if link["name"] == "pg_wal"), "")
         except (ValueError, LookupError, TypeError) as error:
             raise ActionError(f"cannot parse the output of pgbackrest info ({error!r})") from error
 
-    def _archive(self, repository: Repository) -> str:
+    def _archive_path(self, repository: Repository) -> str:
         return f"archive/{self.name}/{repository.archive_id}"
 
     async def create(self) -> None:
@@ -285,15 +289,15 @@ class Stanza:
         environment = {**program_environment(None), **(await self.read_config()).push_variables(number)}
         options = ("--no-config", f"--stanza={self.name}", "--no-archive-async", "--log-level-console=off", "--log-level-stderr=error")
         command = (*wrapper, self._program, *options, "archive-push", str(segment))
-        self._output_of(await run_words(self.instance, command, WRITE_TIMEOUT_S, environment))
+        self._checked_output(await run_as_owner(self.instance, command, WRITE_TIMEOUT_S, environment))
 
     async def back_up(
-        self, number: int, backup_type: str, *, from_standby: bool, on_progress: Callable[[float], None], expires: bool = True
+        self, number: int, backup_type: str, *, from_standby: bool, on_progress: Callable[[float], None], should_expire: bool = True
     ) -> None:
         """Take a backup and, if `should_expire`, apply the retention. Run this on the primary. Raises Locked."""
         output = _progress_output(on_progress)
         arguments = [f"--repo={number}", f"--type={backup_type}", "--backup-standby" if from_standby else "--no-backup-standby"]
-        if not expires:
+        if not should_expire:
             arguments.append("--no-expire-auto")
         await self.run("backup", *arguments, timeout_s=BACKUP_TIMEOUT_S, output=output, log_level="detail")
 
@@ -302,17 +306,19 @@ class Stanza:
     ) -> None:
         """Restore a backup's files into the new directory `data_dir`. Configured options cannot redirect it to a member's own files."""
         arguments = (f"--repo={number}", f"--set={label}", "--type=standby", f"--target-timeline={timeline}", f"--pg1-path={data_dir}")
-        places = (
+        path_options = (
             f"--spool-path={data_dir.parent / 'spool'}",
             f"--tablespace-map-all={tablespaces}" if tablespaces else "--reset-tablespace-map-all",
         )
         output = _progress_output(on_progress)
-        await self.run("restore", *arguments, *places, *_WHOLE_RESTORE, timeout_s=BACKUP_TIMEOUT_S, output=output, log_level="detail")
+        await self.run(
+            "restore", *arguments, *path_options, *_FULL_RESTORE_OPTIONS, timeout_s=BACKUP_TIMEOUT_S, output=output, log_level="detail"
+        )
 
-    async def end_restore(self, data_dir: Path) -> None:
+    async def kill_restore(self, data_dir: Path) -> None:
         """Kill a restore into `data_dir` that an earlier process has left running."""
         async with asyncio.timeout(READ_TIMEOUT_S):
-            await end_leftovers(PROGRAM, f"--pg1-path={data_dir}")
+            await kill_leftovers(PROGRAM, f"--pg1-path={data_dir}")
 
     def restore_command(self, number: int, data_dir: Path) -> str:
         """Return the restore_command for one repository.
@@ -341,25 +347,25 @@ def _progress_output(on_progress: Callable[[float], None]) -> Tail:
     def on_output() -> None:
         loop.call_soon(report)  # the new output is appended after this call
 
-    output = Tail(KEPT_BYTES, on_output)
+    output = Tail(OUTPUT_LIMIT_BYTES, on_output)
     return output
 
 
-def _json_in(output: str, object_hook: Callable[[dict[str, Any]], object] | None = None) -> Any:
+def _parse_json(output: str, object_hook: Callable[[dict[str, Any]], object] | None = None) -> Any:
     """Parse the JSON in a command's output, skipping any configuration warnings that precede it."""
     start = re.search(r"^[\[{]", output, re.MULTILINE)
     return json.JSONDecoder(object_hook=object_hook, strict=False).raw_decode(output, start.start() if start else 0)[0]
 
 
-def _archived_in(output: str) -> dict[str, float]:
+def _parse_archive_listing(output: str) -> dict[str, float]:
     try:  # the hook keeps only each file's time, and lets the event loop's thread run during a long parse
-        entries = _json_in(output, lambda entry: entry.get("time") if "type" in entry else entry)
-        return {match[1] or match[2]: float(time) for path, time in entries.items() if (match := _ARCHIVED.search(path))}
+        entries = _parse_json(output, lambda entry: entry.get("time") if "type" in entry else entry)
+        return {match[1] or match[2]: float(time) for path, time in entries.items() if (match := _ARCHIVED_NAME.search(path))}
     except (ValueError, TypeError, AttributeError) as error:
         raise ActionError(f"cannot parse the output of pgbackrest repo-ls ({error!r})") from error
 
 
-def _backup(entry: Mapping[str, Any]) -> Backup:
+def _parse_backup(entry: Mapping[str, Any]) -> Backup:
     return Backup(
         label=str(entry["label"]),
         type=str(entry["type"]),

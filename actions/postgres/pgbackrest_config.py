@@ -30,7 +30,7 @@ _OLD_NAMES = (
     (r"archive-queue-max", r"archive-push-queue-max"),
 )
 _REPOSITORY = re.compile(r"repo(\d{1,3})-")
-_LOCATION = {"type": "posix", "path": "/var/lib/pgbackrest", "host": "", "s3-bucket": "", "gcs-bucket": "", "azure-container": ""}
+_LOCATION_DEFAULTS = {"type": "posix", "path": "/var/lib/pgbackrest", "host": "", "s3-bucket": "", "gcs-bucket": "", "azure-container": ""}
 _SERVER_COMMANDS = ("backup", "check", "stanza-create")
 _REPOSITORY_COMMANDS = (*_SERVER_COMMANDS, "archive-push", "archive-get", "restore", "info", "repo-ls", "repo-get")
 
@@ -57,15 +57,15 @@ class Config:
 
         The values of a repeated option are joined by colons, as in an environment variable.
         """
-        found: dict[str, Setting] = {}
+        effective: dict[str, Setting] = {}
         for section in ("global", f"global:{command}", self.stanza, f"{self.stanza}:{command}"):
-            for setting in (each for each in self.settings if each.section == section):
-                name = present_name(setting.key)
+            for setting in (entry for entry in self.settings if entry.section == section):
+                name = current_name(setting.key)
                 if section.partition(":")[0] == "global" and re.match(r"pg\d+-", name):
                     continue  # pgBackRest accepts these only in a stanza's section
-                is_repeated = name in found and found[name].section == section
-                found[name] = Setting(section, setting.key, f"{found[name].value}:{setting.value}") if is_repeated else setting
-        return found
+                is_repeated = name in effective and effective[name].section == section
+                effective[name] = Setting(section, setting.key, f"{effective[name].value}:{setting.value}") if is_repeated else setting
+        return effective
 
     def options(self, command: str) -> dict[str, str]:
         return {name: setting.value for name, setting in self.settings_for(command).items()}
@@ -75,7 +75,7 @@ class Config:
 
     def directory(self, number: int) -> Path | None:
         """Return the repository's directory, or None unless it is in this host's file system."""
-        location = dict(zip(_LOCATION, self._locations("backup").get(number, ()), strict=False))
+        location = dict(zip(_LOCATION_DEFAULTS, self._locations("backup").get(number, ()), strict=False))
         return Path(location["path"] or "/") if location.get("type") in ("posix", "cifs") and not location["host"] else None
 
     def push_variables(self, number: int) -> dict[str, str]:
@@ -96,39 +96,41 @@ class Config:
 
     def _server_problems(self, instance: PostgresInstance) -> Iterator[Problem]:
         defaults = {"pg1-path": "", "pg1-port": "5432", "pg1-socket-path": "/var/run/postgresql"}
-        wrong: list[Setting] = []
+        corrections: list[Setting] = []
         for name, value in server_options(instance).items():
             for command in (*_SERVER_COMMANDS, "archive-push") if name == "pg1-path" else _SERVER_COMMANDS:
                 actual = self.settings_for(command).get(name, Setting(self.stanza, name, defaults[name]))
                 if Path("/", actual.value).resolve() != Path("/", value).resolve():
-                    wrong.append(Setting(actual.section, actual.key, value))
-        if wrong:
-            yield f"{self.path} does not describe this member's server as pg1", _lines(wrong)
+                    corrections.append(Setting(actual.section, actual.key, value))
+        if corrections:
+            yield f"{self.path} does not describe this member's server as pg1", _format_lines(corrections)
         if any("pg1-host" in self.options(command) for command in (*_SERVER_COMMANDS, "archive-push")):
             yield f"{self.path} sets pg1-host, but pg1 must be this member's own server; renumber the servers", ()
 
     def _repository_problems(self, version: tuple[int, ...]) -> Iterator[Problem]:
         options = self.options("backup")
         numbers = self.repository_numbers()
-        if other := [command for command in _REPOSITORY_COMMANDS if self._locations(command) != self._locations("backup")]:
-            yield f"{self.path} gives {other[0]} other repositories than backup; define them in [global] or [{self.stanza}]", ()
+        if differing := [command for command in _REPOSITORY_COMMANDS if self._locations(command) != self._locations("backup")]:
+            yield f"{self.path} gives {differing[0]} other repositories than backup; define them in [global] or [{self.stanza}]", ()
         for number in numbers:
             if f"repo{number}-host" in options and version < REMOTE_BACKUP_VERSION:
-                why = f"pgBackRest {'.'.join(map(str, version))} cannot back up from a member to a repository host"
-                yield f"{self.path} sets repo{number}-host, but {why}; install 2.55 or later on all hosts, or use shared storage", ()
+                reason = f"pgBackRest {'.'.join(map(str, version))} cannot back up from a member to a repository host"
+                yield f"{self.path} sets repo{number}-host, but {reason}; install 2.55 or later on all hosts, or use shared storage", ()
             elif f"repo{number}-retention-full" not in options:
                 lines = ("[global]", f"repo{number}-retention-full-type=time", f"repo{number}-retention-full=30")
-                remote = " (that of the repository host does not apply to a member's backups)" if f"repo{number}-host" in options else ""
-                yield f"{self.path} sets no retention for repository {number}{remote}, so it would grow without limit", lines
-        is_async = self.settings_for("archive-push").get("archive-async", Setting("global", "archive-async", "n"))
-        if len(numbers) > 1 and is_async.value != "y":
-            why = "so one repository that is down would stop archiving to all of them"
-            yield f"{self.path} does not set archive-async for archive-push, {why}", (f"[{is_async.section}]", "archive-async=y")
+                remote_note = (
+                    " (that of the repository host does not apply to a member's backups)" if f"repo{number}-host" in options else ""
+                )
+                yield f"{self.path} sets no retention for repository {number}{remote_note}, so it would grow without limit", lines
+        async_setting = self.settings_for("archive-push").get("archive-async", Setting("global", "archive-async", "n"))
+        if len(numbers) > 1 and async_setting.value != "y":
+            reason = "so one repository that is down would stop archiving to all of them"
+            yield f"{self.path} does not set archive-async for archive-push, {reason}", (f"[{async_setting.section}]", "archive-async=y")
 
     def _locations(self, command: str) -> dict[int, list[str]]:
         options = self.options(command)
         return {
-            number: [options.get(f"repo{number}-{name}", default).rstrip("/") for name, default in _LOCATION.items()]
+            number: [options.get(f"repo{number}-{name}", default).rstrip("/") for name, default in _LOCATION_DEFAULTS.items()]
             for number in self.repository_numbers(command)
         }
 
@@ -137,14 +139,14 @@ def read_config(path: Path | None, stanza: str) -> Config:
     """Read the configuration at `path`, or pgBackRest's default files if it is None. Blocks, and raises OSError and ActionError."""
     main = path or next(filter(Path.exists, DEFAULT_CONFIGS), DEFAULT_CONFIGS[0])
     paths = [main, *([] if path else sorted(DEFAULT_INCLUDES.glob("*.conf")))]
-    settings = (each for file in paths for each in parse(files.read_bytes(file.resolve()).decode(errors="surrogateescape"), file))
+    settings = (entry for file in paths for entry in parse(files.read_bytes(file.resolve()).decode(errors="surrogateescape"), file))
     return Config(main, stanza, tuple(settings))
 
 
 def parse(text: str, path: Path) -> Iterator[Setting]:
     """Yield the settings in a file. Raises ActionError for a line that pgBackRest rejects, because its own error would quote the line."""
     section = ""
-    for number, line in enumerate((each.strip(" \t\r") for each in text.split("\n")), 1):
+    for number, line in enumerate((raw_line.strip(" \t\r") for raw_line in text.split("\n")), 1):
         key, _, value = (part.strip(" \t\r") for part in line.partition("="))
         if not line or line.startswith("#"):
             continue
@@ -158,7 +160,7 @@ def parse(text: str, path: Path) -> Iterator[Setting]:
             raise ActionError(f"line {number} of {path} is invalid; expected [SECTION], NAME=VALUE within a section, or # COMMENT")
 
 
-def present_name(key: str) -> str:
+def current_name(key: str) -> str:
     for old, new in _OLD_NAMES:
         if match := re.fullmatch(old, key):
             key = match.expand(new)
@@ -175,7 +177,7 @@ def server_options(instance: PostgresInstance) -> Mapping[str, str]:
     return {"pg1-path": str(instance.data_dir), "pg1-port": str(instance.port), "pg1-socket-path": str(instance.socket_dir)}
 
 
-def _lines(settings: list[Setting]) -> tuple[str, ...]:
+def _format_lines(settings: list[Setting]) -> tuple[str, ...]:
     sections: dict[str, list[str]] = {}
     for setting in dict.fromkeys(settings):
         sections.setdefault(setting.section, []).append(f"{setting.key}={setting.value}")

@@ -12,39 +12,49 @@ import os
 import signal
 from pathlib import Path
 
-from actions.instance_process import POLL_S, Process, all_pids, is_owners, life_of, parent_of, signal_process, until, works_in
+from actions.instance_process import (
+    POLL_S,
+    Process,
+    all_pids,
+    has_working_directory,
+    identify_process,
+    parent_of,
+    poll_until,
+    runs_as_owner,
+    signal_process,
+)
 from actions.postgres.files import read_bytes
 
 
 def current_postmaster(data_dir: Path) -> Process | None:
     """Return the running postmaster, or None if there is none. Zombies and unrelated processes with its pid do not count."""
-    pid = _noted_pid(data_dir)
-    return life_of(pid) if pid is not None and _belongs(pid, data_dir) else None
+    pid = _read_postmaster_pid(data_dir)
+    return identify_process(pid) if pid is not None and _belongs_to(pid, data_dir) else None
 
 
 def processes_of(data_dir: Path) -> tuple[int, ...]:
     """Return the pids of the owner's processes whose working directory is the data directory."""
-    return tuple(pid for pid in all_pids() if _belongs(pid, data_dir))
+    return tuple(pid for pid in all_pids() if _belongs_to(pid, data_dir))
 
 
-def strangers_to(postmaster: Process, data_dir: Path) -> frozenset[int]:
+def unrelated_processes(postmaster: Process, data_dir: Path) -> frozenset[int]:
     """Return the processes in the data directory that do not descend from the postmaster, such as a shell of its user."""
 
-    def descends(pid: int) -> bool:
+    def is_descendant(pid: int) -> bool:
         while pid not in (0, postmaster.pid):
             pid = parent_of(pid) or 0
         return pid != 0
 
-    return frozenset(pid for pid in processes_of(data_dir) if not descends(pid))
+    return frozenset(pid for pid in processes_of(data_dir) if not is_descendant(pid))
 
 
-async def wait_until_gone(data_dir: Path, strangers: frozenset[int]) -> None:
+async def wait_until_gone(data_dir: Path, ignored_pids: frozenset[int]) -> None:
     """Wait until only `ignored_pids` are left in the data directory. The caller enforces the deadline."""
 
-    async def gone() -> bool:
-        return strangers.issuperset(await asyncio.to_thread(processes_of, data_dir))
+    async def is_gone() -> bool:
+        return ignored_pids.issuperset(await asyncio.to_thread(processes_of, data_dir))
 
-    await until(gone)
+    await poll_until(is_gone)
 
 
 def remove_stale_locks(data_dir: Path, socket_dir: Path, port: int) -> None:
@@ -58,7 +68,7 @@ def remove_stale_locks(data_dir: Path, socket_dir: Path, port: int) -> None:
     socket_lock = socket_dir / f".s.PGSQL.{port}.lock"
     if processes_of(data_dir):
         return
-    if _is_empty(socket_lock) or _lines(socket_lock)[1:2] == [os.fsencode(data_dir.resolve())]:
+    if _is_empty(socket_lock) or _read_lines(socket_lock)[1:2] == [os.fsencode(data_dir.resolve())]:
         socket_lock.unlink(missing_ok=True)
     lock.unlink(missing_ok=True)
 
@@ -69,23 +79,23 @@ def _is_empty(path: Path) -> bool:
     return False
 
 
-def leftovers(program: str, argument: Path | str) -> tuple[int, ...]:
+def find_leftovers(program: str, argument: Path | str) -> tuple[int, ...]:
     """Return the processes of `program` that were started with `argument`. An earlier agent that was killed may have left one."""
-    return tuple(pid for pid in all_pids() if _was_called(pid, program, str(argument)))
+    return tuple(pid for pid in all_pids() if _has_command_line(pid, program, str(argument)))
 
 
-async def end_leftovers(program: str, argument: Path | str) -> None:
+async def kill_leftovers(program: str, argument: Path | str) -> None:
     """Kill the leftover processes, so that two of them never write to one directory. The caller enforces the deadline."""
-    while pids := leftovers(program, argument):
+    while pids := find_leftovers(program, argument):
         for pid in pids:
-            life = life_of(pid)
-            if life is not None and _was_called(pid, program, str(argument)):
+            process = identify_process(pid)
+            if process is not None and _has_command_line(pid, program, str(argument)):
                 with contextlib.suppress(PermissionError):
-                    signal_process(life, signal.SIGKILL)
+                    signal_process(process, signal.SIGKILL)
         await asyncio.sleep(POLL_S)
 
 
-def nap(pid: int) -> int | None:
+def sleep_count(pid: int) -> int | None:
     """Return the process's number of voluntary context switches if it is asleep, or None if it is running or gone.
 
     If two calls return the same number, the process slept for the whole time between them.
@@ -98,41 +108,41 @@ def nap(pid: int) -> int | None:
     return int(fields["voluntary_ctxt_switches"]) if fields.get("State", "").split()[:1] == ["S"] else None
 
 
-def signal_member(pid: int, data_dir: Path, number: signal.Signals) -> bool:
+def signal_server_process(pid: int, data_dir: Path, signum: signal.Signals) -> bool:
     """Send a signal to one process of the server. If this returns True, the signal is pending in that process."""
-    if pid <= 0 or not _belongs(pid, data_dir):
+    if pid <= 0 or not _belongs_to(pid, data_dir):
         return False
     with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, number)
+        os.kill(pid, signum)
         return True
     return False
 
 
-def _belongs(pid: int, data_dir: Path) -> bool:
-    return is_owners(pid, data_dir) and works_in(pid, data_dir)
+def _belongs_to(pid: int, data_dir: Path) -> bool:
+    return runs_as_owner(pid, data_dir) and has_working_directory(pid, data_dir)
 
 
-def _noted_pid(data_dir: Path) -> int | None:
+def _read_postmaster_pid(data_dir: Path) -> int | None:
     try:
-        return abs(int(_lines(data_dir / "postmaster.pid")[0]))
+        return abs(int(_read_lines(data_dir / "postmaster.pid")[0]))
     except (ValueError, IndexError):
         return None
 
 
-def _lines(path: Path) -> list[bytes]:
+def _read_lines(path: Path) -> list[bytes]:
     try:
         return read_bytes(path, 4096).splitlines()
     except OSError:
         return []
 
 
-def title_of(pid: int) -> str:
+def process_title(pid: int) -> str:
     """Return the title of a Postgres process, such as `postgres: startup recovering 000000010000000000000003`, or an empty string."""
     try:
-        said = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").decode("utf-8", "replace")
+        title = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0").decode("utf-8", "replace")
     except OSError:
         return ""
-    return said if said.startswith("postgres:") else ""
+    return title if title.startswith("postgres:") else ""
 
 
 def was_started_with(pid: int, name: str, value: str) -> bool | None:
@@ -143,9 +153,9 @@ def was_started_with(pid: int, name: str, value: str) -> bool | None:
         return None
 
 
-def _was_called(pid: int, program: str, argument: str) -> bool:
+def _has_command_line(pid: int, program: str, argument: str) -> bool:
     try:
-        words = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        args = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
     except OSError:
         return False
-    return os.path.basename(words[0]) == os.fsencode(program) and os.fsencode(argument) in words  # noqa: PTH119 - Path does not accept bytes
+    return os.path.basename(args[0]) == os.fsencode(program) and os.fsencode(argument) in args  # noqa: PTH119 - Path does not accept bytes

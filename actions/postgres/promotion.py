@@ -12,22 +12,28 @@ import threading
 from dataclasses import dataclass, replace
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import POLL_S, Process, parent_of, until
+from actions.instance_process import POLL_S, Process, parent_of, poll_until
 from actions.postgres import files
 from actions.postgres.action import PostgresAction
 from actions.postgres.instance import PostgresInstance, parse_lsn, sync_setting
 from actions.postgres.process import current_postmaster
-from actions.postgres.recovery import note_primary
-from actions.postgres.session import Connection, PostgresSession, fetch, within
-from actions.postgres.settings import ReplayProgress, change_settings, checkpointer_has_taken, read_recovery_status, refuse_target
+from actions.postgres.recovery import write_primary_marker
+from actions.postgres.session import Connection, PostgresSession, fetch, with_deadline
+from actions.postgres.settings import (
+    ReplayProgress,
+    change_settings,
+    read_recovery_status,
+    reject_recovery_target,
+    wait_for_checkpointer_reload,
+)
 
-NOBODY = "quorate nobody"
+UNUSED_NAME = "quorate nobody"
 """A name that no member can have, because it contains a space. A list that includes it is never satisfied."""
 UNDO_BUDGET_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class Promoted:
+class PromotionResult:
     """The timeline that this instance writes, with its parent and switch point. A first timeline has neither (0, 0)."""
 
     timeline: int
@@ -37,7 +43,7 @@ class Promoted:
     """Whether even its first commit waited for the requested standbys. That is unknown for a server that was already primary."""
 
 
-class Promote(PostgresAction[Promoted]):
+class Promote(PostgresAction[PromotionResult]):
     """Promote the server and seal it, with the right synchronous standbys from its first commit, on an unused timeline number.
 
     The steps are idempotent and run in this order: set_sync_names, place_history, promote, seal. On a server that is already primary, only
@@ -54,11 +60,11 @@ class Promote(PostgresAction[Promoted]):
         super().__init__(instance, session)
         self.timeout_s = instance.promote_timeout_s
         self.sync_names = sync_names
-        self._highest = highest_timeline
-        self._expected: Process | None = None
-        self._requested = False
+        self._highest_timeline = highest_timeline
+        self._armed_postmaster: Process | None = None
+        self._is_requested = False
 
-    async def apply(self, guard: Guard) -> Promoted:
+    async def apply(self, guard: Guard) -> PromotionResult:
         """Promote the server, and kill it if the promotion was requested but timed out or could not be sealed.
 
         Nothing else would correct a server that is left writable in that way.
@@ -66,83 +72,85 @@ class Promote(PostgresAction[Promoted]):
         try:
             return await super().apply(guard)
         except ActionError as error:
-            if self._requested and (isinstance(error, ActionTimeout) or not files.is_sealed(self.instance.data_dir)):
-                await self._undo()
+            if self._is_requested and (isinstance(error, ActionTimeout) or not files.is_sealed(self.instance.data_dir)):
+                await self._fence()
             raise
 
-    async def _apply(self, guard: Guard) -> Promoted:
-        await self._be_the_armed_one()
+    async def _apply(self, guard: Guard) -> PromotionResult:
+        await self._connect_to_armed_server()
         await guard.step("set_sync_names")
         await change_settings(self.instance, self.session, {"synchronous_standby_names": sync_setting(self.sync_names)})
         if self.sync_names:
-            await checkpointer_has_taken(self.instance, self.session)
+            await wait_for_checkpointer_reload(self.instance, self.session)
         was_standby = (await read_recovery_status(self.session)).in_recovery
         if was_standby:
-            await refuse_target(self.instance, self.session)
+            await reject_recovery_target(self.instance, self.session)
             await guard.step("place_history")
-            await asyncio.to_thread(files.place_placeholders, self.instance.data_dir, self._highest)
+            await asyncio.to_thread(files.create_placeholders, self.instance.data_dir, self._highest_timeline)
             await guard.step("promote")
             await self._promote(guard)
         await guard.step("seal")
         await asyncio.to_thread(files.seal, self.instance.data_dir)
-        await self._keep_permission(guard)
-        await asyncio.to_thread(note_primary, self.instance)
+        await self._check_permission_or_kill(guard)
+        await asyncio.to_thread(write_primary_marker, self.instance)
         return replace(await read_promoted(self.instance, self.session), waited_from_start=was_standby)
 
     async def _promote(self, guard: Guard) -> None:
         """Request the promotion and wait for it. If the permission expires after the request, the server is killed immediately."""
-        connection = await self._be_the_armed_one()
+        connection = await self._connect_to_armed_server()
         guard.permit()
-        self._requested = True
+        self._is_requested = True
         stop = threading.Event()
-        sealing = asyncio.ensure_future(asyncio.to_thread(files.seal_again, self.instance.data_dir, stop))
+        sealing = asyncio.ensure_future(asyncio.to_thread(files.reseal_when_removed, self.instance.data_dir, stop))
         try:
-            await within(connection, fetch(connection, "SELECT pg_wal_replay_resume(), pg_promote(false)"), self.instance.query_timeout_s)
+            await with_deadline(
+                connection, fetch(connection, "SELECT pg_wal_replay_resume(), pg_promote(false)"), self.instance.query_timeout_s
+            )
             # Replaying a backlog takes time, so progress extends the deadline. If killed, it would restart from its last checkpoint.
-            replay = ReplayProgress(self.session, self.goes_on)
+            replay = ReplayProgress(self.session, self.extend_deadline)
             while (await read_recovery_status(self.session)).in_recovery:
-                await self._keep_permission(guard)
-                await replay.look()
+                await self._check_permission_or_kill(guard)
+                await replay.poll()
                 await asyncio.sleep(POLL_S)
-            await self._keep_permission(guard)
+            await self._check_permission_or_kill(guard)
         finally:
             stop.set()
             await sealing
 
-    async def _keep_permission(self, guard: Guard) -> None:
+    async def _check_permission_or_kill(self, guard: Guard) -> None:
         try:
             guard.permit()
         except BaseException:
-            await self._undo()
+            await self._fence()
             raise
 
-    async def _be_the_armed_one(self) -> Connection:
+    async def _connect_to_armed_server(self) -> Connection:
         """Return the open connection, after verifying that it leads to the running postmaster for which the watchdog was armed."""
         running = current_postmaster(self.instance.data_dir)
         if running is None:
             raise ActionError("cannot promote Postgres: it is not running")
-        expected = self._expected = self._expected or running
+        expected = self._armed_postmaster = self._armed_postmaster or running
         connection = await self.session.live_connection(self.instance.query_timeout_s)
         if running != expected or parent_of(connection.info.backend_pid) != expected.pid:
             raise ActionError("cannot promote Postgres: it has restarted since the watchdog was armed for it")
         return connection
 
-    async def _undo(self) -> None:
+    async def _fence(self) -> None:
         """Kill the server, which undoes the promotion."""
         await self._kill(UNDO_BUDGET_S)
-        await self.session.drop()
+        await self.session.disconnect()
 
-    def lateness(self) -> str:
+    def timeout_reason(self) -> str:
         return "replay of the received WAL did not finish"
 
 
-async def read_promoted(instance: PostgresInstance, session: PostgresSession) -> Promoted:
+async def read_promoted(instance: PostgresInstance, session: PostgresSession) -> PromotionResult:
     """Return a primary's timeline and its switch point, from the history file that Postgres wrote."""
     rows = await session.rows("SELECT ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int")
     timeline = int(rows[0][0])
     history = await asyncio.to_thread(files.read_history, instance.data_dir, timeline)
-    parent, switch = history[-1] if history else (0, 0)
-    return Promoted(timeline, parent, switch)
+    parent, switch_lsn = history[-1] if history else (0, 0)
+    return PromotionResult(timeline, parent, switch_lsn)
 
 
 # ------------------------------------------------------------------ synchronous standbys
@@ -168,42 +176,42 @@ class SetSyncNames(PostgresAction[int]):
         if (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot set synchronous standbys on a standby")
         await guard.step("set_sync_names")
-        await self._set(self.sync_names)
+        await self._set_names(self.sync_names)
         if self.sync_names:
-            await checkpointer_has_taken(self.instance, self.session)
-            effective_lsn = await self._move_every_place()
+            await wait_for_checkpointer_reload(self.instance, self.session)
+            effective_lsn = await self._shift_priorities()
         else:
-            effective_lsn = await self._written()
-        await until(lambda: self._senders_know(self.sync_names))
-        await self._have_standbys_reply()
+            effective_lsn = await self._current_lsn()
+        await poll_until(lambda: self._have_senders_loaded(self.sync_names))
+        await self._trigger_standby_replies()
         return effective_lsn
 
-    async def _move_every_place(self) -> int:
+    async def _shift_priorities(self) -> int:
         """Block all commits until every WAL sender has loaded the list, and return the LSN at that moment."""
-        held = (NOBODY, *self.sync_names)
+        blocking_names = (UNUSED_NAME, *self.sync_names)
         try:
-            await self._set(held)
-            await until(lambda: self._senders_know(held))
-            return await self._written()
+            await self._set_names(blocking_names)
+            await poll_until(lambda: self._have_senders_loaded(blocking_names))
+            return await self._current_lsn()
         finally:
-            await self._set(self.sync_names)
+            await self._set_names(self.sync_names)
 
-    async def _have_standbys_reply(self) -> None:
+    async def _trigger_standby_replies(self) -> None:
         """Write some WAL to make the standbys reply. Waiting commits are released only on a reply, which can take 10 s when idle."""
         await self.session.rows("SELECT pg_logical_emit_message(true, 'quorate', '')")
 
-    async def _set(self, names: tuple[str, ...]) -> None:
+    async def _set_names(self, names: tuple[str, ...]) -> None:
         await change_settings(self.instance, self.session, {"synchronous_standby_names": sync_setting(names)})
 
-    async def _senders_know(self, names: tuple[str, ...]) -> bool:
+    async def _have_senders_loaded(self, names: tuple[str, ...]) -> bool:
         """Return whether every WAL sender has loaded the list.
 
         Each sender then sets its standby's sync_priority to its position in the list, or to 0 if it is not listed.
         """
         rows = await self.session.rows("SELECT lower(application_name), sync_priority FROM pg_stat_replication")
-        places = {name.lower(): place for place, name in enumerate(names, start=1)}
-        return all(places.get(str(name), 0) == int(priority) for name, priority in rows)
+        priorities = {name.lower(): position for position, name in enumerate(names, start=1)}
+        return all(priorities.get(str(name), 0) == int(priority) for name, priority in rows)
 
-    async def _written(self) -> int:
+    async def _current_lsn(self) -> int:
         rows = await self.session.rows("SELECT pg_current_wal_lsn()")
         return parse_lsn(str(rows[0][0]))

@@ -21,8 +21,8 @@ from pathlib import Path
 from types import MappingProxyType
 
 from actions.base import ActionError
-from actions.instance_process import until
-from actions.ownership import created
+from actions.instance_process import poll_until
+from actions.ownership import create_file
 from actions.postgres import local_wal
 from actions.postgres.commands import launch
 from actions.postgres.files import SEAL, newest_timeline, read_auto_conf, read_bytes, seal, write_auto_conf
@@ -30,24 +30,24 @@ from actions.postgres.instance import PostgresInstance
 from actions.postgres.offline import ControlState, OfflineFacts, read_offline
 from agent.toolkit.words import format_lsn
 
-LOCK = "superuser_reserved_connections = 262143 # quorate: its recovery is not finished, and nobody else may start it"
+LOCK_SETTING = "superuser_reserved_connections = 262143 # quorate: its recovery is not finished, and nobody else may start it"
 """This exceeds any max_connections, so the server refuses to start. Single-user mode ignores it."""
-NEAR = 1 << 20
+SEARCH_WINDOW_BYTES = 1 << 20
 """How much WAL before a checkpoint record is searched for its running transactions. Other records may lie in between."""
-NOTE = "quorate.primary"
+PRIMARY_MARKER = "quorate.primary"
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
-def note_primary(instance: PostgresInstance) -> None:
+def write_primary_marker(instance: PostgresInstance) -> None:
     """Record that this node started the newest timeline. Errors are ignored, so that no promotion fails because of it.
 
     The marker is not durable, because it is invalid after a reboot anyway.
     """
-    path = instance.data_dir / NOTE
+    path = instance.data_dir / PRIMARY_MARKER
     with contextlib.suppress(OSError):
         path.unlink(missing_ok=True)
-        with created(path, instance.data_dir.stat()) as file:
-            file.write(_note(instance))
+        with create_file(path, instance.data_dir.stat()) as file:
+            file.write(_marker_content(instance))
 
 
 def was_primary(instance: PostgresInstance) -> bool:
@@ -55,15 +55,15 @@ def was_primary(instance: PostgresInstance) -> bool:
     if (instance.data_dir / "backup_label").exists():  # its own backup may have been restored
         return False
     with contextlib.suppress(FileNotFoundError):
-        return read_bytes(instance.data_dir / NOTE) == _note(instance)
+        return read_bytes(instance.data_dir / PRIMARY_MARKER) == _marker_content(instance)
     return False
 
 
-def _note(instance: PostgresInstance) -> bytes:
+def _marker_content(instance: PostgresInstance) -> bytes:
     return f"{instance.node} {newest_timeline(instance.data_dir)} {BOOT_ID.read_text(encoding='ascii')}".encode()
 
 
-async def must_recover_alone(instance: PostgresInstance, safe_beyond: Mapping[int, int] = MappingProxyType({})) -> bool:
+async def needs_single_user_recovery(instance: PostgresInstance, safe_beyond: Mapping[int, int] = MappingProxyType({})) -> bool:
     """Return whether a standby start would never accept connections, and single-user recovery is safe.
 
     Call this before changing the data directory. `safe_beyond` maps each timeline to the LSN that the local WAL has to reach.
@@ -74,8 +74,8 @@ async def must_recover_alone(instance: PostgresInstance, safe_beyond: Mapping[in
         return False
     with contextlib.suppress(ActionError):  # on an error, it is started normally
         facts = await read_offline(instance)
-        is_waiting = await _had_a_large_transaction(instance, facts)
-        return is_waiting and (is_primary or await local_wal.reaches(instance, timeline, facts.redo_lsn, safe_beyond[timeline]))
+        has_overflow = await _had_subtransaction_overflow(instance, facts)
+        return has_overflow and (is_primary or await local_wal.reaches(instance, timeline, facts.redo_lsn, safe_beyond[timeline]))
     return False
 
 
@@ -84,41 +84,41 @@ async def needs_more_wal(instance: PostgresInstance) -> bool:
     with contextlib.suppress(ActionError):
         facts = await read_offline(instance)
         is_unfinished = facts.is_in_backup or await asyncio.to_thread((instance.data_dir / "backup_label").exists)
-        return is_unfinished or await _had_a_large_transaction(instance, facts)
+        return is_unfinished or await _had_subtransaction_overflow(instance, facts)
     return False
 
 
-async def _had_a_large_transaction(instance: PostgresInstance, facts: OfflineFacts) -> bool:
+async def _had_subtransaction_overflow(instance: PostgresInstance, facts: OfflineFacts) -> bool:
     """Return whether the last checkpoint could not list all open subtransactions."""
-    begin = max(facts.redo_lsn, facts.checkpoint_lsn - NEAR)
+    begin = max(facts.redo_lsn, facts.checkpoint_lsn - SEARCH_WINDOW_BYTES)
     end = facts.checkpoint_lsn
     if begin == end:  # a shutdown checkpoint has no open transactions
         return False
-    done = await local_wal.dump(instance, facts.checkpoint_timeline, begin, "-e", format_lsn(end), "-r", "Standby")
-    snapshots = [line for line in done.said.splitlines() if "RUNNING_XACTS" in line]
+    result = await local_wal.run_waldump(instance, facts.checkpoint_timeline, begin, "-e", format_lsn(end), "-r", "Standby")
+    snapshots = [line for line in result.output.splitlines() if "RUNNING_XACTS" in line]
     return bool(snapshots) and "subxid ov" in snapshots[-1]  # "ovf" before 16, "overflowed" since
 
 
 def is_locked(data_dir: Path) -> bool:
     """Return whether recovery in single-user mode is running, or was interrupted."""
-    return LOCK in read_auto_conf(data_dir)
+    return LOCK_SETTING in read_auto_conf(data_dir)
 
 
 def lock(data_dir: Path) -> None:
     """Durably prevent any server that accepts clients from starting, with or without standby.signal."""
     lines = read_auto_conf(data_dir)
-    if LOCK not in lines:
-        write_auto_conf(data_dir, [*lines, LOCK])
+    if LOCK_SETTING not in lines:
+        write_auto_conf(data_dir, [*lines, LOCK_SETTING])
 
 
 def unlock(data_dir: Path) -> None:
     """Remove the lock. standby.signal must already exist, or the server could start writable."""
     lines = read_auto_conf(data_dir)
-    if LOCK in lines:
-        write_auto_conf(data_dir, [line for line in lines if line != LOCK])
+    if LOCK_SETTING in lines:
+        write_auto_conf(data_dir, [line for line in lines if line != LOCK_SETTING])
 
 
-async def recover_alone(instance: PostgresInstance) -> None:
+async def recover_single_user(instance: PostgresInstance) -> None:
     """Run crash recovery and a clean shutdown in single-user mode. The caller must have called `lock`.
 
     standby.signal is restored as soon as Postgres has checked for it. If the caller's deadline passes, replay continues, as with any start,
@@ -127,22 +127,22 @@ async def recover_alone(instance: PostgresInstance) -> None:
     """
     data_dir = instance.data_dir
     control = data_dir / "global" / "pg_control"
-    written = control.stat().st_mtime_ns
+    initial_mtime_ns = control.stat().st_mtime_ns
     config = [] if instance.config_file is None else ["-c", f"config_file={instance.config_file}"]
     arguments = ["--single", "-D", str(data_dir), *config, "-c", "synchronous_standby_names=", instance.database]
     (data_dir / SEAL).unlink(missing_ok=True)
     try:
         server = await asyncio.to_thread(launch, instance, "postgres", *arguments)
 
-        async def has_ended() -> bool:
+        async def has_exited() -> bool:
             return server.poll() is not None
 
-        async def has_looked() -> bool:
-            return control.stat().st_mtime_ns != written or await has_ended()
+        async def has_read_seal() -> bool:
+            return control.stat().st_mtime_ns != initial_mtime_ns or await has_exited()
 
-        await until(has_looked)
+        await poll_until(has_read_seal)
     finally:
         await asyncio.to_thread(seal, data_dir)
-    await until(has_ended)
+    await poll_until(has_exited)
     if (await read_offline(instance)).state is not ControlState.SHUT_DOWN:
         raise ActionError(f"crash recovery in single-user mode did not finish; see {instance.log_file}")

@@ -28,56 +28,58 @@ from psycopg.sql import SQL, Identifier
 
 from actions.base import ActionError, Guard, ReinitRequired
 from actions.instance import Login
-from actions.ownership import give_path
+from actions.ownership import set_path_owner
 from actions.postgres import files, keep, places, replaced_data
 from actions.postgres.action import PostgresAction
 from actions.postgres.archive_gaps import COPY_LABEL
-from actions.postgres.commands import KEPT_BYTES, Finished, run
+from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, run
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, slot_name
 from actions.postgres.lifecycle import Start, Stop, standby_settings
 from actions.postgres.misplaced_data import refuse_nested_cluster
 from actions.postgres.offline import read_offline, read_setting
-from actions.postgres.process import current_postmaster, end_leftovers
+from actions.postgres.process import current_postmaster, kill_leftovers
 from actions.postgres.replication import (
-    UPSTREAM_S,
+    UPSTREAM_TIMEOUT_S,
     Follow,
     StopReceiving,
     UpstreamFacts,
-    ask_upstream,
+    divergence_reason,
     final_position,
-    sends_wal_from,
-    why_not_a_descendant,
+    has_wal_from,
+    query_upstream,
 )
-from actions.postgres.session import PostgresSession, fetch, upstream_connection, within, words_of
-from actions.postgres.settings import replay_is_at_the_end
+from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
+from actions.postgres.settings import wait_for_replay_end
 from actions.program import Tail
-from agent.toolkit.files import sync_folder
+from agent.toolkit.files import sync_directory
 from agent.toolkit.mounts import missing_mount
 from agent.toolkit.words import format_lsn, size_text
 
-WRITES = (b"need to copy", b"%) copied")
+WRITE_MARKERS = (b"need to copy", b"%) copied")
 """pg_rewind prints the first just before it starts writing, and the second once a second. After half an hour, only that is buffered."""
 _PROGRESS = re.compile(rb"(\d+)/(\d+) kB \(")
 PROGRESS_BYTES = 1024
 """How much of the end of a program's output is searched for its progress."""
 CHECKPOINT_POLL_S = 0.2
 SPARE_BYTES = 256 << 20
-SIZE = """
+SIZE_QUERY = """
 SELECT (coalesce(sum(pg_database_size(oid)), 0) - (
   SELECT coalesce(sum(pg_tablespace_size(oid)), 0) FROM pg_tablespace WHERE pg_tablespace_location(oid) <> ''))::bigint FROM pg_database
 """
-TABLESPACES = """
+TABLESPACES_QUERY = """
 SELECT oid, pg_tablespace_location(oid), inet_client_addr() IS NOT DISTINCT FROM inet_server_addr()
 FROM pg_tablespace WHERE starts_with(pg_tablespace_location(oid), '/')
 """
-OWN_STATE = "SELECT pg_is_in_recovery(), current_setting('recovery_min_apply_delay'), system_identifier::text FROM pg_control_system()"
-OTHER_STANDBYS = """
+LOCAL_STATE_QUERY = (
+    "SELECT pg_is_in_recovery(), current_setting('recovery_min_apply_delay'), system_identifier::text FROM pg_control_system()"
+)
+OTHER_STANDBYS_QUERY = """
 SELECT slot_name FROM pg_replication_slots WHERE active AND starts_with(slot_name, %s) AND slot_name <> %s AND restart_lsn >= %s::pg_lsn
 """
-COMPLETE = "quorate-copy-complete"
-MOVING = "quorate-copy-moving"
-DISCARDED = "quorate-discarded"
-INNER_STAGING = "quorate-copy"
+COMPLETE_MARKER = "quorate-copy-complete"
+MOVING_MARKER = "quorate-copy-moving"
+DISCARDED_MARKER = "quorate-discarded"
+STAGING_NAME = "quorate-copy"
 
 
 class _Rejoin(PostgresAction[None]):
@@ -92,30 +94,32 @@ class _Rejoin(PostgresAction[None]):
 
     def progress(self) -> tuple[str, int, int]:
         """Return the current phase, the bytes that its program has copied, and the total to copy (0 if unknown)."""
-        done, total = (_PROGRESS.findall(self._output.content[-PROGRESS_BYTES:]) or [(0, 0)])[-1]
-        return self._phase, int(done) * 1024, int(total) * 1024
+        copied_kb, total_kb = (_PROGRESS.findall(self._output.content[-PROGRESS_BYTES:]) or [(0, 0)])[-1]
+        return self._phase, int(copied_kb) * 1024, int(total_kb) * 1024
 
-    def _begin(self, phase: str) -> Tail:
+    def _begin_phase(self, phase: str) -> Tail:
         """Enter a phase. Returns the buffer for the output of its program."""
         self._phase = phase
-        self._output = Tail(KEPT_BYTES, self.goes_on)
+        self._output = Tail(OUTPUT_LIMIT_BYTES, self.extend_deadline)
         return self._output
 
     async def _require_primary(self) -> None:
         """Raise ActionError unless the upstream accepts the replication login and is a primary."""
         login = self.instance.replication
-        async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_S, replication=True) as source:
+        async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_TIMEOUT_S, replication=True) as source:
             setting = "in_hot_standby" if source.info.server_version >= 140000 else "transaction_read_only"
-            rows = await within(source, fetch(source, SQL("SHOW {}").format(Identifier(setting))), UPSTREAM_S)
+            rows = await with_deadline(source, fetch(source, SQL("SHOW {}").format(Identifier(setting))), UPSTREAM_TIMEOUT_S)
         if rows[0][0] not in ("off", b"off"):
             raise ActionError(f"{self.upstream.node} is not a primary, so the data of this member is kept")
 
-    async def _come_back(self, facts: UpstreamFacts, guard: Guard) -> None:
+    async def _start_and_follow(self, facts: UpstreamFacts, guard: Guard) -> None:
         """Start as a standby of the upstream and stream from it. The data is not consistent until it has the upstream's WAL."""
-        self._begin("starting")
+        self._begin_phase("starting")
         await guard.step("start")
-        patient = replace(self.instance, start_timeout_s=self.timeout_s)  # it accepts connections only after replaying the backlog
-        await Start(patient, self.session, upstream=self.upstream, slot=facts.slot, group=facts.group).apply(guard)
+        with_long_timeout = replace(
+            self.instance, start_timeout_s=self.timeout_s
+        )  # it accepts connections only after replaying the backlog
+        await Start(with_long_timeout, self.session, upstream=self.upstream, slot=facts.slot, group=facts.group).apply(guard)
         await guard.step("follow")
         await Follow(self.instance, self.session, self.upstream).apply(guard)
 
@@ -129,48 +133,48 @@ class Rewind(_Rejoin):
 
     async def _apply(self, guard: Guard) -> None:
         instance = self.instance
-        if keep.rewind_is_unfinished(instance.data_dir):
+        if keep.is_rewind_unfinished(instance.data_dir):
             raise ActionError("an earlier rewind was interrupted, so this member needs a new base backup")
         await self._require_primary()
         await guard.step("recover")
-        if not await self._was_shut_down_in_order():
+        if not await self._was_shut_down_cleanly():
             await self._replay_all(guard)
-            if await self._has_nothing_to_take_back():
+            if await self._is_rewind_unnecessary():
                 await Follow(instance, self.session, self.upstream).apply(guard)
                 return
-            await self._shut_down_in_order(guard)
-        facts = await ask_upstream(instance, self.upstream)
+            await self._shut_down_cleanly(guard)
+        facts = await query_upstream(instance, self.upstream)
         await self._wait_for_checkpoint(facts)
         await self._require_primary()  # again, because the replay takes time, and pg_rewind accepts a standby as its source
         await guard.step("rewind")
-        await asyncio.to_thread(keep.begin_keeping, instance.data_dir)
+        await asyncio.to_thread(keep.save_own_files, instance.data_dir)
         await self._rewind()
         await guard.step("settings")
-        await asyncio.to_thread(self._restore, facts)
-        await self._refuse_without_wal(facts)
-        await asyncio.to_thread(keep.end_keeping, instance.data_dir)
-        await self._come_back(facts, guard)
+        await asyncio.to_thread(self._restore_configuration, facts)
+        await self._require_upstream_wal(facts)
+        await asyncio.to_thread(keep.discard_saved_files, instance.data_dir)
+        await self._start_and_follow(facts, guard)
 
-    async def _was_shut_down_in_order(self) -> bool:
+    async def _was_shut_down_cleanly(self) -> bool:
         return current_postmaster(self.instance.data_dir) is None and (await read_offline(self.instance)).clean
 
     async def _replay_all(self, guard: Guard) -> None:
         """Replay all local WAL, read-only and without an upstream."""
         await Start(self.instance, self.session).apply(guard)
         await StopReceiving(self.instance, self.session).apply(guard)
-        await replay_is_at_the_end(self.instance, self.session, self.goes_on)
+        await wait_for_replay_end(self.instance, self.session, self.extend_deadline)
 
-    async def _has_nothing_to_take_back(self) -> bool:
+    async def _is_rewind_unnecessary(self) -> bool:
         """Return whether this member's history is part of the upstream's after all.
 
         A partly received record looks like a divergence until all complete records have been replayed.
         """
-        own = await final_position(self.instance, self.session, self.goes_on)
-        return not why_not_a_descendant(own, self.upstream, await ask_upstream(self.instance, self.upstream))
+        local_position = await final_position(self.instance, self.session, self.extend_deadline)
+        return not divergence_reason(local_position, self.upstream, await query_upstream(self.instance, self.upstream))
 
-    async def _shut_down_in_order(self, guard: Guard) -> None:
-        patient = replace(self.instance, stop_timeout_s=self.timeout_s)  # the shutdown must write everything that was replayed
-        stopped = await Stop(patient, self.session).apply(guard)
+    async def _shut_down_cleanly(self, guard: Guard) -> None:
+        with_long_timeout = replace(self.instance, stop_timeout_s=self.timeout_s)  # the shutdown must write everything that was replayed
+        stopped = await Stop(with_long_timeout, self.session).apply(guard)
         if not stopped.clean:
             raise ActionError(f"cannot rewind: Postgres did not shut down cleanly (state {stopped.state})")
 
@@ -181,45 +185,45 @@ class Rewind(_Rejoin):
                 if source.info.server_version >= 160000:
                     return
                 with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # then wait for the checkpoint that follows every promotion
-                    await within(source, fetch(source, "CHECKPOINT"), self.timeout_s)
+                    await with_deadline(source, fetch(source, "CHECKPOINT"), self.timeout_s)
                 query = "SELECT timeline_id FROM pg_control_checkpoint()"
-                while int((await within(source, fetch(source, query), self.timeout_s))[0][0]) < facts.timeline:  # noqa: ASYNC110 - polling
+                while int((await with_deadline(source, fetch(source, query), self.timeout_s))[0][0]) < facts.timeline:  # noqa: ASYNC110 - polling
                     await asyncio.sleep(CHECKPOINT_POLL_S)
         except psycopg.Error as error:
-            raise ActionError(f"cannot read the timeline of the last checkpoint on {self.upstream.node}: {words_of(error)}") from None
+            raise ActionError(f"cannot read the timeline of the last checkpoint on {self.upstream.node}: {error_summary(error)}") from None
 
     async def _rewind(self) -> None:
         instance = self.instance
         data_dir = self.instance.data_dir
-        said = self._begin("rewinding")
+        output = self._begin_phase("rewinding")
         source = f"--source-server={instance.remote_conninfo(self.upstream, self._login, instance.database)}"
         arguments = ["-D", str(data_dir), source, "--no-ensure-shutdown", "--progress"]
         try:
-            done = await run(instance, "pg_rewind", *arguments, timeout_s=math.inf, login=self._login, said=said)
-            if done.code != 0:
-                raise ActionError(f"pg_rewind failed: {done.last_words}")
+            result = await run(instance, "pg_rewind", *arguments, timeout_s=math.inf, login=self._login, output=output)
+            if result.code != 0:
+                raise ActionError(f"pg_rewind failed: {result.error_line}")
         except BaseException:
-            if not any(words in said.content for words in WRITES):
-                keep.end_keeping(data_dir)  # nothing was written, so the data is intact
+            if not any(marker in output.content for marker in WRITE_MARKERS):
+                keep.discard_saved_files(data_dir)  # nothing was written, so the data is intact
             raise
 
-    def _restore(self, facts: UpstreamFacts) -> None:
+    def _restore_configuration(self, facts: UpstreamFacts) -> None:
         data_dir = self.instance.data_dir
         files.seal(data_dir)
-        keep.restore_kept(data_dir)
+        keep.restore_own_files(data_dir)
         files.write_role_settings(data_dir, standby_settings(self.instance, self.upstream, facts.slot))
 
-    async def _refuse_without_wal(self, facts: UpstreamFacts) -> None:
+    async def _require_upstream_wal(self, facts: UpstreamFacts) -> None:
         """Raise ReinitRequired if the start would wait forever for WAL. Before 18, pg_rewind removes local WAL that the source lacks."""
-        sends = True
+        has_wal = True
         with contextlib.suppress(ActionError, psycopg.Error):  # only a definite answer justifies a new base backup
             if not await read_setting(self.instance, "restore_command"):
-                lsn = await asyncio.to_thread(files.missing_from, self.instance.data_dir)
-                timeline = next((number for number, switch in facts.history if lsn < switch), facts.timeline)
+                lsn = await asyncio.to_thread(files.first_missing_lsn, self.instance.data_dir)
+                timeline = next((number for number, switch_lsn in facts.history if lsn < switch_lsn), facts.timeline)
                 login = self.instance.replication
-                async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_S, replication=True) as connection:
-                    sends = await sends_wal_from(connection, timeline, lsn)
-        if not sends:
+                async with upstream_connection(self.instance, self.upstream, login, UPSTREAM_TIMEOUT_S, replication=True) as connection:
+                    has_wal = await has_wal_from(connection, timeline, lsn)
+        if not has_wal:
             raise ReinitRequired(
                 f"{self.upstream.node} no longer has the WAL needed after the rewind, so this member needs a new base backup"
             )
@@ -244,93 +248,96 @@ class Copy(_Rejoin):
             raise ActionError(f"{mount} is in /etc/fstab but is not mounted, so no base backup is written to {instance.data_dir}. Mount it")
         await asyncio.to_thread(refuse_nested_cluster, instance.data_dir)
         for program in ("pg_rewind", "pg_basebackup"):
-            await end_leftovers(program, instance.data_dir)
-            await end_leftovers(program, staging_folder(instance.data_dir))
+            await kill_leftovers(program, instance.data_dir)
+            await kill_leftovers(program, staging_directory(instance.data_dir))
         must_discard = False
         await self._require_primary()
-        if not await asyncio.to_thread(swap_is_unfinished, instance.data_dir):
-            must_discard = await self._find_room(may_discard=True)  # before anything is stopped
-            await self._places()
+        if not await asyncio.to_thread(is_swap_unfinished, instance.data_dir):
+            must_discard = await self._check_disk_space(may_discard=True)  # before anything is stopped
+            await self._external_directories()
         await guard.step("stop")
         await self._stop(guard)
-        facts = await ask_upstream(instance, self.upstream)
+        facts = await query_upstream(instance, self.upstream)
         if must_discard:
             await self._require_primary()  # again, because a stop takes time
-            self._begin("deleting")
+            self._begin_phase("deleting")
             await guard.step("discard")
             await asyncio.to_thread(discard, instance.data_dir)
-        if not await asyncio.to_thread(swap_is_unfinished, instance.data_dir):
+        if not await asyncio.to_thread(is_swap_unfinished, instance.data_dir):
             await guard.step("fetch")
             await self._fetch()
-            await asyncio.to_thread(self._complete, facts)
+            await asyncio.to_thread(self._finish_copy, facts)
         await guard.step("swap")
         await asyncio.to_thread(swap, instance.data_dir)
-        await self._come_back(facts, guard)
+        await self._start_and_follow(facts, guard)
 
     async def _stop(self, guard: Guard) -> None:
         """Stop the server, and ignore errors once its processes are gone. The control file may be corrupt or of another major version."""
         try:
             await Stop(self.instance, self.session).apply(guard)
         except ActionError:
-            if not await self._is_over():
+            if not await self._is_stopped():
                 raise
 
     async def _fetch(self) -> None:
         instance = self.instance
-        await self._find_room()
-        tablespaces, wal = await self._places()
-        options = [f"--tablespace-mapping={_escaped(location)}={_escaped(str(place))}" for location, place in tablespaces.items()]
-        fresh = [*tablespaces.values()] if wal is None else [*tablespaces.values(), wal]
-        staging = await asyncio.to_thread(make_staging, instance.data_dir, instance.owner_uid, fresh)
+        await self._check_disk_space()
+        tablespaces, wal = await self._external_directories()
+        options = [
+            f"--tablespace-mapping={_escape_mapping(location)}={_escape_mapping(str(directory))}"
+            for location, directory in tablespaces.items()
+        ]
+        new_directories = [*tablespaces.values()] if wal is None else [*tablespaces.values(), wal]
+        staging = await asyncio.to_thread(make_staging, instance.data_dir, instance.owner_uid, new_directories)
         source = instance.remote_conninfo(self.upstream, instance.replication, None)
         arguments = ["-D", str(staging), "-d", source, "-w", "-X", "stream", "-c", "fast", "-R", "-l", COPY_LABEL, "--progress", *options]
         arguments += [] if wal is None else [f"--waldir={wal}"]
-        done = await self._copy(*arguments)
-        if done.code != 0 and "replication slot" in done.said:
-            await asyncio.to_thread(make_staging, instance.data_dir, instance.owner_uid, fresh)
-            done = await self._copy(*arguments, "--no-slot")
-        if done.code != 0:
-            raise ActionError(f"pg_basebackup failed: {done.last_words}")
+        result = await self._run_basebackup(*arguments)
+        if result.code != 0 and "replication slot" in result.output:
+            await asyncio.to_thread(make_staging, instance.data_dir, instance.owner_uid, new_directories)
+            result = await self._run_basebackup(*arguments, "--no-slot")
+        if result.code != 0:
+            raise ActionError(f"pg_basebackup failed: {result.error_line}")
 
-    async def _copy(self, *arguments: str) -> Finished:
-        said = self._begin("copying")
-        return await run(self.instance, "pg_basebackup", *arguments, timeout_s=math.inf, login=self.instance.replication, said=said)
+    async def _run_basebackup(self, *arguments: str) -> ProgramResult:
+        output = self._begin_phase("copying")
+        return await run(self.instance, "pg_basebackup", *arguments, timeout_s=math.inf, login=self.instance.replication, output=output)
 
-    async def _places(self) -> tuple[dict[str, Path], Path | None]:
+    async def _external_directories(self) -> tuple[dict[str, Path], Path | None]:
         """Return the copy's directories outside the data directory: for tablespaces, by upstream location, and for WAL if it is a link.
 
         Raises ActionError if this member has tablespaces and the upstream cannot be queried, or if both use one directory on one host.
         """
         instance = self.instance
         data_dir = self.instance.data_dir
-        wal = places.place_of(data_dir, places.WAL)
+        wal = places.link_target(data_dir, places.WAL)
         try:
-            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_S) as source:
-                rows = await within(source, fetch(source, TABLESPACES), UPSTREAM_S)
+            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_TIMEOUT_S) as source:
+                rows = await with_deadline(source, fetch(source, TABLESPACES_QUERY), UPSTREAM_TIMEOUT_S)
         except (ActionError, psycopg.Error) as error:
             if places.has_tablespaces(data_dir):
-                raise ActionError(f"cannot read the tablespace locations of {self.upstream.node}: {words_of(error)}") from None
+                raise ActionError(f"cannot read the tablespace locations of {self.upstream.node}: {error_summary(error)}") from None
             rows = []
-        for _, location, is_here in rows:
-            if is_here and places.has_tablespace_in(data_dir, location):
+        for _, location, is_same_host in rows:
+            if is_same_host and places.has_tablespace_in(data_dir, location):
                 raise ActionError(
                     f"{self.upstream.node} and this member share the tablespace directory {location}. Give each member its own directory"
                 )
         locations = {int(oid): str(location) for oid, location, _ in rows}
-        return places.places_of_copy(data_dir, instance.node, locations), wal and places.fresh_place(wal, instance.node)
+        return places.tablespace_mapping(data_dir, instance.node, locations), wal and places.alternate_directory(wal, instance.node)
 
-    async def _find_room(self, *, may_discard: bool = False) -> bool:
+    async def _check_disk_space(self, *, may_discard: bool = False) -> bool:
         """Return whether the old data must be deleted first. Raises ActionError if the copy does not fit. Removes an earlier attempt."""
         instance = self.instance
         data_dir = self.instance.data_dir
-        needed = await self._size_bytes() + SPARE_BYTES
-        await asyncio.to_thread(shutil.rmtree, staging_folder(data_dir), ignore_errors=True)
-        place = backup_place(data_dir)
-        free = shutil.disk_usage(place).free
+        needed = await self._upstream_size_bytes() + SPARE_BYTES
+        await asyncio.to_thread(shutil.rmtree, staging_directory(data_dir), ignore_errors=True)
+        directory = backup_volume(data_dir)
+        free = shutil.disk_usage(directory).free
         may_discard = may_discard and not await asyncio.to_thread(replaced_data.is_protected, data_dir)
         if free >= needed:
             return may_discard and self._deletes_first
-        shortage = f"not enough disk space for a base backup in {place}: {size_text(free)} free, {size_text(needed)} needed"
+        shortage = f"not enough disk space for a base backup in {directory}: {size_text(free)} free, {size_text(needed)} needed"
         can_fit = may_discard and (
             free + await asyncio.to_thread(tables_bytes, data_dir) + await asyncio.to_thread(_wal_bytes, data_dir) >= needed
         )
@@ -352,50 +359,50 @@ class Copy(_Rejoin):
         if _is_discarded(instance.data_dir):
             return True
         with contextlib.suppress(ActionError, psycopg.Error):
-            in_recovery, delay, system_identifier = (await self.session.rows(OWN_STATE))[0]
+            in_recovery, delay, system_identifier = (await self.session.rows(LOCAL_STATE_QUERY))[0]
             if not in_recovery or delay != "0":
                 return False
-            own = await final_position(instance, self.session, self.goes_on)
-            facts = await ask_upstream(instance, self.upstream)
-            history = await asyncio.to_thread(files.read_history, instance.data_dir, own.timeline)
-            is_ancestor = history == facts.history[: len(history)] and not why_not_a_descendant(own, self.upstream, facts)
+            local_position = await final_position(instance, self.session, self.extend_deadline)
+            facts = await query_upstream(instance, self.upstream)
+            history = await asyncio.to_thread(files.read_history, instance.data_dir, local_position.timeline)
+            is_ancestor = history == facts.history[: len(history)] and not divergence_reason(local_position, self.upstream, facts)
             if system_identifier != facts.system_identifier or not is_ancestor:
                 return False
-            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_S) as source:
-                others = fetch(source, OTHER_STANDBYS, (SLOT_PREFIX, slot_name(instance.node), format_lsn(own.lsn)))
-                return bool(await within(source, others, UPSTREAM_S))
+            async with upstream_connection(instance, self.upstream, instance.rewind or instance.replication, UPSTREAM_TIMEOUT_S) as source:
+                others = fetch(source, OTHER_STANDBYS_QUERY, (SLOT_PREFIX, slot_name(instance.node), format_lsn(local_position.lsn)))
+                return bool(await with_deadline(source, others, UPSTREAM_TIMEOUT_S))
         return False
 
-    async def _size_bytes(self) -> int:
+    async def _upstream_size_bytes(self) -> int:
         """Return the size of the upstream's databases, without other tablespaces, or 0 if it cannot be queried."""
         login = self.instance.rewind or self.instance.replication
         try:
             async with upstream_connection(self.instance, self.upstream, login, self.instance.query_timeout_s) as source:
-                return int((await within(source, fetch(source, SIZE), self.instance.follow_timeout_s))[0][0])
+                return int((await with_deadline(source, fetch(source, SIZE_QUERY), self.instance.follow_timeout_s))[0][0])
         except (ActionError, psycopg.Error):
             return 0
 
-    def _complete(self, facts: UpstreamFacts) -> None:
+    def _finish_copy(self, facts: UpstreamFacts) -> None:
         """Give the copy standby.signal and this member's configuration and role settings, and then mark it complete."""
-        staging = staging_folder(self.instance.data_dir)
+        staging = staging_directory(self.instance.data_dir)
         files.seal(staging)
-        kept = keep.keep_folder(self.instance.data_dir)
-        keep.copy_own_files(kept if kept.is_dir() else self.instance.data_dir, staging)
+        saved_files = keep.saved_files_dir(self.instance.data_dir)
+        keep.copy_own_files(saved_files if saved_files.is_dir() else self.instance.data_dir, staging)
         files.write_role_settings(staging, standby_settings(self.instance, self.upstream, facts.slot))
-        files.write_durably(staging / COMPLETE, b"")
+        files.write_durably(staging / COMPLETE_MARKER, b"")
 
 
 def tables_bytes(data_dir: Path) -> int:
     """Return the size of the default tablespace. This can block for a long time if there are many files."""
-    return bytes_of((data_dir / "base").glob("*/*"))
+    return disk_usage_bytes((data_dir / "base").glob("*/*"))
 
 
 def _wal_bytes(data_dir: Path) -> int:
     """Return the size of the WAL, or 0 if it is in a separate directory."""
-    return 0 if (data_dir / places.WAL).is_symlink() else bytes_of((data_dir / places.WAL).glob("*"))
+    return 0 if (data_dir / places.WAL).is_symlink() else disk_usage_bytes((data_dir / places.WAL).glob("*"))
 
 
-def bytes_of(paths: Iterable[Path]) -> int:
+def disk_usage_bytes(paths: Iterable[Path]) -> int:
     total = 0
     for path in paths:
         with contextlib.suppress(OSError):  # the server may still be running
@@ -410,9 +417,9 @@ def discard(data_dir: Path) -> None:
     """
     if not data_dir.is_dir():
         return
-    files.write_durably(data_dir / DISCARDED, b"")
+    files.write_durably(data_dir / DISCARDED_MARKER, b"")
     _remove_control_file(data_dir)
-    places.remove_linked(data_dir)
+    places.remove_linked_files(data_dir)
     for name in ("base", places.WAL):
         shutil.rmtree(data_dir / name, ignore_errors=True)  # does not remove a symbolic link
 
@@ -420,79 +427,79 @@ def discard(data_dir: Path) -> None:
 def _remove_control_file(data_dir: Path) -> None:
     (data_dir / "global" / "pg_control").unlink(missing_ok=True)
     if (data_dir / "global").is_dir():
-        sync_folder(data_dir / "global")
+        sync_directory(data_dir / "global")
 
 
 def _is_discarded(data_dir: Path) -> bool:
     """Return whether an earlier attempt began to remove the old data."""
-    return (data_dir / DISCARDED).exists() and not files.is_initialised(data_dir)
+    return (data_dir / DISCARDED_MARKER).exists() and not files.is_initialised(data_dir)
 
 
-def staging_folder(data_dir: Path) -> Path:
+def staging_directory(data_dir: Path) -> Path:
     """Return the directory in which a copy is made.
 
     It is beside the data directory, or inside it if that is a mount point or its parent is not writable.
     """
     parent = data_dir.parent
-    same_disk = not data_dir.exists() or data_dir.stat().st_dev == parent.stat().st_dev
-    if same_disk and not data_dir.is_mount() and os.access(parent, os.W_OK):
-        return data_dir.with_name(f"{data_dir.name}.{INNER_STAGING}")
-    return data_dir / INNER_STAGING
+    is_same_disk = not data_dir.exists() or data_dir.stat().st_dev == parent.stat().st_dev
+    if is_same_disk and not data_dir.is_mount() and os.access(parent, os.W_OK):
+        return data_dir.with_name(f"{data_dir.name}.{STAGING_NAME}")
+    return data_dir / STAGING_NAME
 
 
-def backup_place(data_dir: Path) -> Path:
+def backup_volume(data_dir: Path) -> Path:
     """Return an existing directory on the file system to which a base backup is written."""
-    parent = staging_folder(data_dir).parent
+    parent = staging_directory(data_dir).parent
     return parent if parent.exists() else parent.parent
 
 
-def _escaped(path: str) -> str:
+def _escape_mapping(path: str) -> str:
     return path.replace("=", "\\=")
 
 
-def make_staging(data_dir: Path, owner_uid: int, fresh: Sequence[Path] = ()) -> Path:
+def make_staging(data_dir: Path, owner_uid: int, new_directories: Sequence[Path] = ()) -> Path:
     """Create an empty directory for the copy, private to the server's user. Also removes `new_directories` left by an earlier attempt."""
-    for place in fresh:
-        shutil.rmtree(place, ignore_errors=True)
-    staging = staging_folder(data_dir)
+    for directory in new_directories:
+        shutil.rmtree(directory, ignore_errors=True)
+    staging = staging_directory(data_dir)
     if staging.exists():
         shutil.rmtree(staging)
     if not data_dir.exists():
         data_dir.mkdir(mode=0o700)
-        give_path(data_dir, owner_uid)
-    keep.make_private_folder(staging, data_dir.stat())
+        set_path_owner(data_dir, owner_uid)
+    keep.make_private_directory(staging, data_dir.stat())
     return staging
 
 
-def swap_is_unfinished(data_dir: Path) -> bool:
+def is_swap_unfinished(data_dir: Path) -> bool:
     """Return whether the copy is complete and the old cluster is already gone, so that the swap must be resumed."""
-    return (staging_folder(data_dir) / COMPLETE).is_file() and not files.is_initialised(data_dir)
+    return (staging_directory(data_dir) / COMPLETE_MARKER).is_file() and not files.is_initialised(data_dir)
 
 
 def swap(data_dir: Path) -> None:
     """Replace the old files with those of the complete copy. If interrupted, the data cannot be started, and a retry finishes the swap."""
-    staging = staging_folder(data_dir)
-    if not (staging / COMPLETE).is_file():
+    staging = staging_directory(data_dir)
+    if not (staging / COMPLETE_MARKER).is_file():
         raise ActionError(f"the base backup in {staging} is incomplete, so the old data was not removed")
-    if not (staging / MOVING).exists():
-        clear_data_dir = replaced_data.set_aside if replaced_data.is_protected(data_dir) else _remove_old
+    if not (staging / MOVING_MARKER).exists():
+        clear_data_dir = replaced_data.set_aside if replaced_data.is_protected(data_dir) else _remove_old_data
         clear_data_dir(data_dir, staging)
-        files.write_durably(staging / MOVING, b"")
+        files.write_durably(staging / MOVING_MARKER, b"")
     replaced_data.release(data_dir)
-    waiting = {entry.name for entry in staging.iterdir()} - {COMPLETE, MOVING, "global"}
-    for name in sorted(waiting):
+    names = {entry.name for entry in staging.iterdir()} - {COMPLETE_MARKER, MOVING_MARKER, "global"}
+    for name in sorted(names):
         (staging / name).rename(data_dir / name)
-    sync_folder(data_dir)
+    sync_directory(data_dir)
     (staging / "global").rename(data_dir / "global")
-    sync_folder(data_dir)
-    keep.end_keeping(data_dir)
+    sync_directory(data_dir)
+    keep.discard_saved_files(data_dir)
     shutil.rmtree(staging)
 
 
-def _remove_old(data_dir: Path, staging: Path) -> None:
+def _remove_old_data(data_dir: Path, staging: Path) -> None:
     """Remove everything except the copy and lost+found. The control file is removed first, durably."""
     _remove_control_file(data_dir)
-    places.remove_linked(data_dir)
+    places.remove_linked_files(data_dir)
     for entry in data_dir.iterdir():
         if entry == staging or entry.name == "lost+found":
             continue
@@ -500,4 +507,4 @@ def _remove_old(data_dir: Path, staging: Path) -> None:
             shutil.rmtree(entry)
         else:
             entry.unlink()
-    sync_folder(data_dir)
+    sync_directory(data_dir)

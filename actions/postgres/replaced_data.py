@@ -13,15 +13,15 @@ from pathlib import Path
 from actions.postgres import files, places
 from actions.relocation import make_directory, move
 
-CONTROL = "global"
+CONTROL_DIRECTORY = "global"
 
 
-def kept_directory(data_dir: Path, identity: str) -> Path:
-    return data_dir.with_name(f"{data_dir.name}.before-{identity}")
+def kept_directory(data_dir: Path, restore_id: str) -> Path:
+    return data_dir.with_name(f"{data_dir.name}.before-{restore_id}")
 
 
-def protect(data_dir: Path, identity: str) -> None:
-    files.write_durably(_marker(data_dir), identity.encode(), like=data_dir)
+def protect(data_dir: Path, restore_id: str) -> None:
+    files.write_durably(_marker(data_dir), restore_id.encode(), owner_of=data_dir)
 
 
 def release(data_dir: Path) -> None:
@@ -32,24 +32,24 @@ def is_protected(data_dir: Path) -> bool:
     return _marker(data_dir).exists()
 
 
-def set_aside(data_dir: Path, excepted: Path) -> None:
+def set_aside(data_dir: Path, excluded: Path) -> None:
     """Empty the data directory, whose server must be down. The control file goes first, so that the remainder cannot be started."""
-    kept = kept_directory(data_dir, files.read_bytes(_marker(data_dir)).decode())
+    target = kept_directory(data_dir, files.read_bytes(_marker(data_dir)).decode())
     if files.is_initialised(data_dir):
         files.seal(data_dir)
-    make_directory(kept, data_dir.stat())
-    for entry in sorted(data_dir.iterdir(), key=lambda each: each.name != CONTROL):
+    make_directory(target, data_dir.stat())
+    for entry in sorted(data_dir.iterdir(), key=lambda path: path.name != CONTROL_DIRECTORY):
         if entry.name == places.WAL and entry.is_symlink():
-            make_directory(kept / places.WAL, data_dir.stat())
+            make_directory(target / places.WAL, data_dir.stat())
             for file in list(entry.iterdir()):
-                if not file.name.startswith(places.OURS) and file.name != "lost+found":
-                    move(file, kept / places.WAL / file.name)
+                if not file.name.startswith(places.DIRECTORY_PREFIX) and file.name != "lost+found":
+                    move(file, target / places.WAL / file.name)
             entry.unlink()
-        elif entry != excepted and entry.name != "lost+found":
-            move(entry, kept / entry.name)
+        elif entry != excluded and entry.name != "lost+found":
+            move(entry, target / entry.name)
 
 
-def is_possible(data_dir: Path) -> bool:
+def can_keep(data_dir: Path) -> bool:
     return os.access(data_dir.parent, os.W_OK)
 
 

@@ -28,34 +28,34 @@ from actions.postgres.action import PostgresAction
 from actions.postgres.archive import ArchiveHangs
 from actions.postgres.instance import SLOT_PREFIX, PostgresInstance, Upstream, parse_lsn, slot_name
 from actions.postgres.lifecycle import GroupHistory, Start, Stop
-from actions.postgres.session import PostgresSession, fetch, upstream_connection, within, words_of
+from actions.postgres.session import PostgresSession, error_summary, fetch, upstream_connection, with_deadline
 from actions.postgres.settings import (
     GRACE_POLLS,
     change_settings,
     has_replayed_all,
+    is_replay_delayed,
+    is_startup_idle,
     read_recovery_status,
-    refuse_target,
-    replay_is_at_the_end,
-    replay_is_delayed,
-    startup_has_taken,
-    startup_is_idle,
+    reject_recovery_target,
+    wait_for_replay_end,
+    wait_for_startup_reload,
 )
 from actions.postgres.slots import drop_slots
 from agent.toolkit.words import format_lsn
 
-UPSTREAM_S = 2.0
-LOOKS = 60
+UPSTREAM_TIMEOUT_S = 2.0
+RECEIVER_POLLS = 60
 """How many times `is_done` polls, POLL_S apart. A receiver that is writing or flushing is briefly not in its main loop's wait."""
-ASK_AGAIN_S = 0.1
-CALM_POLLS = 30
+RETRY_DELAY_S = 0.1
+IDLE_POLLS = 30
 """About 0.2 s. If the upstream refuses to stream, it does so within milliseconds."""
-FIRST_WAL_S = 1.0
-FILE_IS_GONE = b"58P01"
-NUDGE_POLLS = 50
+FIRST_WAL_TIMEOUT_S = 1.0
+UNDEFINED_FILE = b"58P01"
+RELOAD_POLLS = 50
 """About 0.25 s. A reload wakes the startup process from wal_retrieve_retry_interval (5 s by default)."""
 ARCHIVE_POLLS = 300
 """About 2 s for a restore_command that finds nothing."""
-LEFT_SLOTS = """
+ABANDONED_SLOTS_QUERY = """
 SELECT slot_name FROM pg_replication_slots AS slot, to_jsonb(slot) AS its
 WHERE pg_is_in_recovery() AND NOT active AND CASE
   WHEN slot_type = 'physical' THEN starts_with(slot_name, %s)
@@ -67,7 +67,7 @@ WHERE pg_is_in_recovery() AND NOT active AND CASE
 Of the clients' logical slots, it selects only those that block slot synchronisation, which creates slots with the same names. The others
 may be used again after a switchover back.
 """
-STRANDED_NUDGES = 6
+MAX_STALLED_RELOADS = 6
 """About 2 s without replay progress, although each reload made the startup process retry the archive."""
 
 
@@ -90,46 +90,46 @@ class StopReceiving(PostgresAction[FinalPosition]):
     def __init__(self, instance: PostgresInstance, session: PostgresSession) -> None:
         super().__init__(instance, session)
         self.timeout_s = instance.stop_receiving_timeout_s
-        self._starts_anew = False
+        self._is_restarting = False
 
     async def _apply(self, guard: Guard) -> FinalPosition:
         if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError("cannot stop replication: Postgres is a primary")
-        await refuse_target(self.instance, self.session)
+        await reject_recovery_target(self.instance, self.session)
         await guard.step("stop_receiving")
         await change_settings(self.instance, self.session, {"primary_conninfo": "", "primary_slot_name": ""})
         try:
-            await startup_has_taken(self.instance, self.session)
+            await wait_for_startup_reload(self.instance, self.session)
         except ArchiveHangs:
-            await self._start_anew(guard, has_archive=False)
-        reached = (await read_recovery_status(self.session)).position_lsn
-        await asyncio.to_thread(files.complete_first_segment, self.instance.data_dir, reached)
+            await self._restart(guard, has_archive=False)
+        reached_lsn = (await read_recovery_status(self.session)).position_lsn
+        await asyncio.to_thread(files.complete_first_segment, self.instance.data_dir, reached_lsn)
         position = await self._position()
-        futures = await asyncio.to_thread(files.unreached_futures, self.instance.data_dir, position.timeline, position.lsn)
-        if futures:
-            await self._start_anew(guard, futures)
+        unreached_timelines = await asyncio.to_thread(files.unreached_timelines, self.instance.data_dir, position.timeline, position.lsn)
+        if unreached_timelines:
+            await self._restart(guard, unreached_timelines)
             position = await self._position()
         return position
 
     async def _position(self) -> FinalPosition:
-        return await final_position(self.instance, self.session, self.goes_on, GRACE_POLLS)
+        return await final_position(self.instance, self.session, self.extend_deadline, GRACE_POLLS)
 
-    async def _start_anew(self, guard: Guard, futures: tuple[int, ...] = (), *, has_archive: bool = True) -> None:
+    async def _restart(self, guard: Guard, unreached_timelines: tuple[int, ...] = (), *, has_archive: bool = True) -> None:
         """Restart the server without the history files of `unreached_timelines`. The deadline is extended for the replay at startup."""
-        self._starts_anew = True
+        self._is_restarting = True
         await Stop(self.instance, self.session).apply(guard)
-        await asyncio.to_thread(files.forget_futures, self.instance.data_dir, futures)
-        self.goes_on()
+        await asyncio.to_thread(files.remove_history_files, self.instance.data_dir, unreached_timelines)
+        self.extend_deadline()
         await Start(self.instance, self.session, has_archive=has_archive).apply(guard)
 
-    def lateness(self) -> str:
-        if self._starts_anew:
+    def timeout_reason(self) -> str:
+        if self._is_restarting:
             return "Postgres is restarting to get past a hung archive or the history of a timeline that it never reached"
         return "WAL replay is busy or blocked, so the WAL receiver has not stopped"
 
 
 async def final_position(
-    instance: PostgresInstance, session: PostgresSession, goes_on: Callable[[], None], archive_polls: int = ARCHIVE_POLLS
+    instance: PostgresInstance, session: PostgresSession, on_progress: Callable[[], None], archive_polls: int = ARCHIVE_POLLS
 ) -> FinalPosition:
     """Return a standby's position. The timeline comes from WAL file names, because pg_control changes only at the next restartpoint.
 
@@ -137,12 +137,12 @@ async def final_position(
     could follow a leader that it is ahead of, and its flush reports would release commits that it does not have. Its replay is therefore
     awaited, and `on_progress` is called as it advances.
     """
-    standing = await read_recovery_status(session)
-    if standing.in_recovery and not standing.received_lsn:
-        await replay_is_at_the_end(instance, session, goes_on)
-        standing = await read_recovery_status(session)
-    lsn = standing.position_lsn
-    if lsn > standing.replayed_lsn and await has_replayed_all(instance, session, archive_polls):
+    status = await read_recovery_status(session)
+    if status.in_recovery and not status.received_lsn:
+        await wait_for_replay_end(instance, session, on_progress)
+        status = await read_recovery_status(session)
+    lsn = status.position_lsn
+    if lsn > status.replayed_lsn and await has_replayed_all(instance, session, archive_polls):
         lsn = (await read_recovery_status(session)).replayed_lsn
     return FinalPosition(await asyncio.to_thread(files.newest_timeline, instance.data_dir), lsn)
 
@@ -170,25 +170,25 @@ class UpstreamFacts:
         return GroupHistory(frozenset({self.timeline, *(timeline for timeline, _ in self.history)}))
 
 
-async def ask_upstream(instance: PostgresInstance, upstream: Upstream, timeout_s: float = UPSTREAM_S) -> UpstreamFacts:
+async def query_upstream(instance: PostgresInstance, upstream: Upstream, timeout_s: float = UPSTREAM_TIMEOUT_S) -> UpstreamFacts:
     """Read the upstream's identity, position and history, and create this node's slot there if possible. Raises ActionError."""
     try:
         async with upstream_connection(instance, upstream, instance.replication, timeout_s, replication=True) as connection:
-            return await within(connection, _ask(connection, slot_name(instance.node)), timeout_s)
+            return await with_deadline(connection, _query_facts(connection, slot_name(instance.node)), timeout_s)
     except psycopg.Error as error:
-        raise ActionError(f"cannot read the replication position of {upstream.node}: {words_of(error)}") from None
+        raise ActionError(f"cannot read the replication position of {upstream.node}: {error_summary(error)}") from None
 
 
-async def _ask(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> UpstreamFacts:
-    system, timeline, lsn = (_text(value) for value in (await fetch(connection, "IDENTIFY_SYSTEM"))[0][:3])
+async def _query_facts(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> UpstreamFacts:
+    system_identifier, timeline, lsn = (_text(value) for value in (await fetch(connection, "IDENTIFY_SYSTEM"))[0][:3])
     history = b""
     if int(timeline) > 1:
         content = (await fetch(connection, SQL("TIMELINE_HISTORY {}").format(SQL(str(int(timeline))))))[0][1]
         history = content.encode() if isinstance(content, str) else bytes(content)
-    return UpstreamFacts(system, int(timeline), parse_lsn(lsn), history, await _make_slot(connection, slot))
+    return UpstreamFacts(system_identifier, int(timeline), parse_lsn(lsn), history, await _ensure_slot(connection, slot))
 
 
-async def _make_slot(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> str:
+async def _ensure_slot(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> str:
     """Create the slot with reserved WAL unless a valid one exists, and return its name.
 
     Return an empty string if no slot is free or the permission is missing. Streaming works without a slot.
@@ -198,7 +198,7 @@ async def _make_slot(connection: psycopg.AsyncConnection[TupleRow], slot: str) -
         try:
             await fetch(connection, create)
         except psycopg.errors.DuplicateObject:
-            if await _was_given_up(connection, slot):
+            if await _is_slot_invalidated(connection, slot):
                 await fetch(connection, SQL("DROP_REPLICATION_SLOT {}").format(Identifier(slot)))
                 await fetch(connection, create)
     except psycopg.Error:
@@ -206,7 +206,7 @@ async def _make_slot(connection: psycopg.AsyncConnection[TupleRow], slot: str) -
     return slot
 
 
-async def _was_given_up(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> bool:
+async def _is_slot_invalidated(connection: psycopg.AsyncConnection[TupleRow], slot: str) -> bool:
     """Return whether the upstream has invalidated a slot, because it retained too much WAL or was idle for too long.
 
     From 18 on, such a slot cannot be used again. Earlier versions allow it, but retain no WAL until it is used, and before 15 its state
@@ -229,33 +229,33 @@ def _text(value: object) -> str:
     return value.decode() if isinstance(value, bytes) else str(value)
 
 
-def why_not_a_descendant(own: FinalPosition, upstream: Upstream, facts: UpstreamFacts) -> str:
+def divergence_reason(local: FinalPosition, upstream: Upstream, facts: UpstreamFacts) -> str:
     """Return why a standby cannot stream from `upstream`, or an empty string if it can. `local` must have been read before `facts`."""
-    if facts.timeline < own.timeline:
-        return f"{upstream.node} is on timeline {facts.timeline}, which is older than the local timeline {own.timeline}"
-    if facts.timeline == own.timeline:
-        ahead = f"{upstream.node} is at {format_lsn(facts.lsn)}, behind this standby at {format_lsn(own.lsn)}"
-        return ahead if own.lsn > facts.lsn else ""
-    switch = dict(facts.history).get(own.timeline)
-    if switch is None:
+    if facts.timeline < local.timeline:
+        return f"{upstream.node} is on timeline {facts.timeline}, which is older than the local timeline {local.timeline}"
+    if facts.timeline == local.timeline:
+        message = f"{upstream.node} is at {format_lsn(facts.lsn)}, behind this standby at {format_lsn(local.lsn)}"
+        return message if local.lsn > facts.lsn else ""
+    switch_lsn = dict(facts.history).get(local.timeline)
+    if switch_lsn is None:
         return (
-            f"the local timeline {own.timeline} is not an ancestor of timeline {facts.timeline} of {upstream.node}, so this standby "
+            f"the local timeline {local.timeline} is not an ancestor of timeline {facts.timeline} of {upstream.node}, so this standby "
             "must rejoin"
         )
-    if own.lsn > switch:
-        left = f"{upstream.node} left timeline {own.timeline} at {format_lsn(switch)}"
-        return f"{left}, but this standby continued to {format_lsn(own.lsn)} and needs a rewind"
+    if local.lsn > switch_lsn:
+        fork = f"{upstream.node} left timeline {local.timeline} at {format_lsn(switch_lsn)}"
+        return f"{fork}, but this standby continued to {format_lsn(local.lsn)} and needs a rewind"
     return ""
 
 
-class Receiver(Enum):
+class ReceiverState(Enum):
     """The state of the local WAL receiver at one poll."""
 
     ABSENT = "absent"
     """No receiver for this upstream has the status `streaming`."""
     BUSY = "busy"
     """Its status is `streaming`, which proves nothing yet: it may still be requesting WAL, or be writing what it received."""
-    STREAMS = "streams"
+    STREAMING = "streams"
 
 
 class Follow(PostgresAction[None]):
@@ -270,85 +270,85 @@ class Follow(PostgresAction[None]):
         super().__init__(instance, session)
         self.upstream = upstream
         self.timeout_s = instance.follow_timeout_s
-        self._why = ""
-        self._flushed = 0
-        self._calm_polls = 0
+        self._timeout_reason = ""
+        self._flushed_lsn = 0
+        self._idle_polls = 0
         self._timeline = 0
         self._upstream_lsn = 0
-        self._replayed = 0
-        self._vain_nudges = 0
+        self._replayed_lsn = 0
+        self._stalled_reloads = 0
 
     async def is_done(self) -> bool:
         settings = await asyncio.to_thread(files.read_role_settings, self.instance.data_dir)
         if settings["primary_conninfo"] != self.instance.primary_conninfo(self.upstream):
             return False
-        for _ in range(LOOKS):
-            if (seen := await self._look_at_receiver()) is not Receiver.BUSY:
-                return seen is Receiver.STREAMS
+        for _ in range(RECEIVER_POLLS):
+            if (state := await self._poll_receiver()) is not ReceiverState.BUSY:
+                return state is ReceiverState.STREAMING
             await asyncio.sleep(POLL_S)
         return False
 
     async def _apply(self, guard: Guard) -> None:
         if not (await read_recovery_status(self.session)).in_recovery:
             raise ActionError(f"cannot follow {self.upstream.node}: the local Postgres is a primary")
-        await refuse_target(self.instance, self.session)
-        async with guard.patience.lasts():
-            facts = await self._look()
+        await reject_recovery_target(self.instance, self.session)
+        async with guard.wait.scope():
+            facts = await self._check_upstream()
             while facts is None:  # the upstream's identity and position must be checked before any WAL is received
-                await asyncio.sleep(ASK_AGAIN_S)
-                facts = await self._look()
+                await asyncio.sleep(RETRY_DELAY_S)
+                facts = await self._check_upstream()
         if await self.is_done():
             return
         await guard.step("follow")
-        await self._leave_half_a_record(facts, guard)
+        await self._skip_partial_record(facts, guard)
         await asyncio.to_thread(self._prepare)
         settings = {"primary_conninfo": self.instance.primary_conninfo(self.upstream), "primary_slot_name": facts.slot}
         await change_settings(self.instance, self.session, settings)
-        async with guard.patience.lasts():
-            await self._wait()
-        await drop_slots(self.session, LEFT_SLOTS, (SLOT_PREFIX,))
+        async with guard.wait.scope():
+            await self._wait_until_streaming()
+        await drop_slots(self.session, ABANDONED_SLOTS_QUERY, (SLOT_PREFIX,))
 
-    async def _leave_half_a_record(self, facts: UpstreamFacts, guard: Guard) -> None:
+    async def _skip_partial_record(self, facts: UpstreamFacts, guard: Guard) -> None:
         """Restart on the upstream's timeline if Postgres would wait for the rest of a record that the upstream's history lacks."""
         data_dir = self.instance.data_dir
-        own = await asyncio.to_thread(files.newest_timeline, data_dir)
-        switch = dict(facts.history).get(own)
-        if switch is None or not await asyncio.to_thread(half_record.leaves_its_file, data_dir, own, switch):
+        local_timeline = await asyncio.to_thread(files.newest_timeline, data_dir)
+        switch_lsn = dict(facts.history).get(local_timeline)
+        if switch_lsn is None or not await asyncio.to_thread(half_record.record_spans_segments, data_dir, local_timeline, switch_lsn):
             return
         await Stop(self.instance, self.session).apply(guard)
-        child = next((timeline for timeline, _ in facts.history if timeline > own), facts.timeline)
+        child = next((timeline for timeline, _ in facts.history if timeline > local_timeline), facts.timeline)
         await asyncio.to_thread(files.write_durably, files.history_path(data_dir, facts.timeline), facts.history_file)
         # This is done last, because a retry that finds the segment skips this method.
-        await asyncio.to_thread(half_record.begin_timeline, data_dir, own, switch, child)
-        self.goes_on()
+        await asyncio.to_thread(half_record.create_first_segment, data_dir, local_timeline, switch_lsn, child)
+        self.extend_deadline()
         await Start(self.instance, self.session, group=facts.group).apply(guard)
 
     def _prepare(self) -> None:
         files.remove_placeholders(self.instance.data_dir)
         files.write_passfile(self.instance)
 
-    async def _look(self) -> UpstreamFacts | None:
+    async def _check_upstream(self) -> UpstreamFacts | None:
         """Query the upstream, and raise ActionError if this standby cannot follow it.
 
         If it does not respond, store the reason and return None.
         """
         before = await self._position()
         try:
-            facts = await ask_upstream(self.instance, self.upstream)
+            facts = await query_upstream(self.instance, self.upstream)
         except ActionError as error:
-            self._why = str(error)
+            self._timeout_reason = str(error)
             return None
-        own_system = (await self.session.rows("SELECT system_identifier::text FROM pg_control_system()"))[0][0]
-        if own_system != facts.system_identifier:
+        local_identifier = (await self.session.rows("SELECT system_identifier::text FROM pg_control_system()"))[0][0]
+        if local_identifier != facts.system_identifier:
             raise ActionError(
-                f"{self.upstream.node} belongs to a different cluster: its system identifier is {facts.system_identifier}, not {own_system}"
+                f"{self.upstream.node} belongs to a different cluster: its system identifier is {facts.system_identifier}, not {local_identifier}"
             )
-        own = await self._position()
-        if refusal := why_not_a_descendant(before if facts.timeline == own.timeline else own, self.upstream, facts):
-            raise ActionError(refusal)
+        local = await self._position()
+        if reason := divergence_reason(before if facts.timeline == local.timeline else local, self.upstream, facts):
+            raise ActionError(reason)
         self._timeline = facts.timeline
         self._upstream_lsn = self._upstream_lsn or facts.lsn
-        self._why = f"{self.upstream.node} is reachable, but this standby is not streaming from it. See the Postgres log"
+        self._timeout_reason = f"{self.upstream.node} is reachable, but this standby is not streaming from it. See the Postgres log"
         return facts
 
     async def _position(self) -> FinalPosition:
@@ -356,91 +356,93 @@ class Follow(PostgresAction[None]):
 
         A receiver may be running by then, and a partial record from before would look like complete WAL.
         """
-        own = await final_position(self.instance, self.session, self.goes_on)
+        local = await final_position(self.instance, self.session, self.extend_deadline)
         if not self._timeline:
-            return own
-        return replace(own, lsn=min(own.lsn, (await read_recovery_status(self.session)).replayed_lsn))
+            return local
+        return replace(local, lsn=min(local.lsn, (await read_recovery_status(self.session)).replayed_lsn))
 
-    async def _wait(self) -> None:
+    async def _wait_until_streaming(self) -> None:
         polls = 0
-        while await self._look_at_receiver() is not Receiver.STREAMS:
+        while await self._poll_receiver() is not ReceiverState.STREAMING:
             await asyncio.sleep(POLL_S)
             polls += 1
-            if polls % NUDGE_POLLS == 0:
-                await self._look_at_replay()
-                await self._look()
+            if polls % RELOAD_POLLS == 0:
+                await self._poll_replay()
+                await self._check_upstream()
                 await self.session.rows("SELECT pg_reload_conf()")
 
-    async def _look_at_replay(self) -> None:
+    async def _poll_replay(self) -> None:
         """Extend the deadline while replay advances towards the upstream's initial position. Raises ReinitRequired if WAL is missing."""
-        before = self._replayed
-        self._replayed = (await read_recovery_status(self.session)).replayed_lsn
-        self._vain_nudges = 0 if self._replayed > before else self._vain_nudges + 1
-        if before < self._replayed <= self._upstream_lsn or await replay_is_delayed(self.session):
-            self.goes_on()
-        if self._vain_nudges >= STRANDED_NUDGES and await startup_is_idle(self.session):
-            await self._refuse_when_stranded()
+        before = self._replayed_lsn
+        self._replayed_lsn = (await read_recovery_status(self.session)).replayed_lsn
+        self._stalled_reloads = 0 if self._replayed_lsn > before else self._stalled_reloads + 1
+        if before < self._replayed_lsn <= self._upstream_lsn or await is_replay_delayed(self.session):
+            self.extend_deadline()
+        if self._stalled_reloads >= MAX_STALLED_RELOADS and await is_startup_idle(self.session):
+            await self._require_upstream_wal()
 
-    async def _refuse_when_stranded(self) -> None:
+    async def _require_upstream_wal(self) -> None:
         """Raise ReinitRequired if the upstream has removed the next WAL segment. The caller has seen that the archive lacks it too."""
-        own = await final_position(self.instance, self.session, self.goes_on)
-        segment = int((await self.session.rows("SELECT setting FROM pg_settings WHERE name = 'wal_segment_size'"))[0][0])
-        async with upstream_connection(self.instance, self.upstream, self.instance.replication, UPSTREAM_S, replication=True) as connection:
-            if await sends_wal_from(connection, own.timeline, own.lsn - own.lsn % segment):
+        local = await final_position(self.instance, self.session, self.extend_deadline)
+        segment_bytes = int((await self.session.rows("SELECT setting FROM pg_settings WHERE name = 'wal_segment_size'"))[0][0])
+        async with upstream_connection(
+            self.instance, self.upstream, self.instance.replication, UPSTREAM_TIMEOUT_S, replication=True
+        ) as connection:
+            if await has_wal_from(connection, local.timeline, local.lsn - local.lsn % segment_bytes):
                 return
         raise ReinitRequired(
-            f"{self.upstream.node} no longer has the WAL after {format_lsn(own.lsn)}, so this standby needs a new base backup"
+            f"{self.upstream.node} no longer has the WAL after {format_lsn(local.lsn)}, so this standby needs a new base backup"
         )
 
-    async def _look_at_receiver(self) -> Receiver:
+    async def _poll_receiver(self) -> ReceiverState:
         rows = await self.session.rows(
             "SELECT r.conninfo, r.received_tli, r.flushed_lsn, a.wait_event, r.written_lsn > r.receive_start_lsn"
             " FROM pg_stat_wal_receiver AS r JOIN pg_stat_activity AS a USING (pid)"
             " WHERE r.status = 'streaming' AND current_setting('primary_slot_name') IN ('', r.slot_name)"
         )
-        if not rows or not self._is_asked_for(str(rows[0][0])):
-            self._calm_polls = 0
-            return Receiver.ABSENT
+        if not rows or not self._has_current_conninfo(str(rows[0][0])):
+            self._idle_polls = 0
+            return ReceiverState.ABSENT
         _, received_timeline, flushed_lsn, wait_event, has_received = rows[0]
         flushed = 0 if flushed_lsn is None else parse_lsn(str(flushed_lsn))
-        moved = 0 < self._flushed < flushed
-        self._flushed = flushed
-        is_calm = wait_event == "WalReceiverMain" and int(received_timeline or 0) >= self._timeline
-        self._calm_polls += is_calm
-        is_settled = is_calm and (has_received or self._calm_polls >= CALM_POLLS)
-        return Receiver.STREAMS if moved or is_settled else Receiver.BUSY
+        has_advanced = 0 < self._flushed_lsn < flushed
+        self._flushed_lsn = flushed
+        is_idle = wait_event == "WalReceiverMain" and int(received_timeline or 0) >= self._timeline
+        self._idle_polls += is_idle
+        is_settled = is_idle and (has_received or self._idle_polls >= IDLE_POLLS)
+        return ReceiverState.STREAMING if has_advanced or is_settled else ReceiverState.BUSY
 
-    def _is_asked_for(self, conninfo: str) -> bool:
+    def _has_current_conninfo(self, conninfo: str) -> bool:
         """Return whether the receiver uses the current settings. An older one keeps streaming until the startup process stops it.
 
         Postgres shows the values without quotes, so they cannot be parsed. Once the receiver has switched timelines within its connection,
         it shows the setting itself instead. A receiver's database is always "replication".
         """
-        asked = self.instance.primary_conninfo(self.upstream)
-        wanted = {key: value for key, value in conninfo_to_dict(asked).items() if key != "dbname"}
-        return conninfo == asked or all(f" {key}={value} " in f" {conninfo} " for key, value in wanted.items())
+        expected = self.instance.primary_conninfo(self.upstream)
+        parameters = {key: value for key, value in conninfo_to_dict(expected).items() if key != "dbname"}
+        return conninfo == expected or all(f" {key}={value} " in f" {conninfo} " for key, value in parameters.items())
 
-    def lateness(self) -> str:
-        return self._why
+    def timeout_reason(self) -> str:
+        return self._timeout_reason
 
 
-async def sends_wal_from(connection: psycopg.AsyncConnection[TupleRow], timeline: int, lsn: int) -> bool:
+async def has_wal_from(connection: psycopg.AsyncConnection[TupleRow], timeline: int, lsn: int) -> bool:
     """Return whether an upstream still has this WAL, by requesting it as a receiver does. False only if it reports a missing file.
 
     psycopg does not support streaming replication, so libpq is used directly. The connection is unusable afterwards.
     """
-    wire = connection.pgconn
+    pgconn = connection.pgconn
     command = f"START_REPLICATION PHYSICAL {format_lsn(lsn)} TIMELINE {timeline}"
-    wire.send_query(command.encode())
+    pgconn.send_query(command.encode())
     with contextlib.suppress(TimeoutError):  # neither WAL nor an error: the upstream is waiting for new WAL
-        async with asyncio.timeout(FIRST_WAL_S):
+        async with asyncio.timeout(FIRST_WAL_TIMEOUT_S):
             while True:
-                wire.consume_input()
-                if not wire.is_busy():
-                    result = wire.get_result()
+                pgconn.consume_input()
+                if not pgconn.is_busy():
+                    result = pgconn.get_result()
                     if result is None or result.status != ExecStatus.COPY_BOTH:
-                        return result is None or result.error_field(DiagnosticField.SQLSTATE) != FILE_IS_GONE
-                    size, _ = wire.get_copy_data(1)
+                        return result is None or result.error_field(DiagnosticField.SQLSTATE) != UNDEFINED_FILE
+                    size, _ = pgconn.get_copy_data(1)
                     if size > 0:
                         return True
                 await asyncio.sleep(POLL_S)

@@ -16,7 +16,7 @@ MAX_ATTEMPTS = 4
 
 
 async def restore_best(
-    stage: Stage, search: Search, first: Source, highest_timeline: int, tell: Callable[[str], None], *, maps_tablespaces: bool = True
+    stage: Stage, search: Search, first: Source, highest_timeline: int, report: Callable[[str], None], *, maps_tablespaces: bool = True
 ) -> StagedCopy:
     """Restore from `first`, and fall back to other sources, but not to one that would restore less. Raises ActionError."""
     source = first
@@ -27,25 +27,25 @@ async def restore_best(
         except (DamagedBackup, DamagedArchive, TargetNotReached, TargetBeforeBackup) as error:
             if search.target.needs_search and isinstance(error, TargetNotReached | TargetBeforeBackup):
                 search = replace(search, before_lsn=source.backup.stop_lsn)
-                errors.append(_not_after(source))
-                earlier = ", or name an earlier backup with --backup" if len(errors) == MAX_ATTEMPTS else ""
-                failure = f"{errors[-1]}. Check the target{earlier}"
+                errors.append(_target_not_found_message(source))
+                hint = ", or name an earlier backup with --backup" if len(errors) == MAX_ATTEMPTS else ""
+                failure = f"{errors[-1]}. Check the target{hint}"
             else:
-                search = _without(search, source, error)
+                search = _exclude_failed(search, source, error)
                 errors.append(f"repository {source.repository}: {error}")
                 failure = "; ".join(errors)
-        following = await _next_source(stage, search, first) if len(errors) < MAX_ATTEMPTS else None
-        if following is None:
+        next_source = await _next_source(stage, search, first) if len(errors) < MAX_ATTEMPTS else None
+        if next_source is None:
             raise ActionError(failure)
-        source = following
-        tell(f"{errors[-1]}. Trying backup {source.backup.label} from repository {source.repository}")
+        source = next_source
+        report(f"{errors[-1]}. Trying backup {source.backup.label} from repository {source.repository}")
 
 
-def _not_after(source: Source) -> str:
+def _target_not_found_message(source: Source) -> str:
     return f"the target is not in the WAL that follows backup {source.backup.label}, of {format_time(source.backup.ended_wall_s)}"
 
 
-def _without(search: Search, source: Source, error: ActionError) -> Search:
+def _exclude_failed(search: Search, source: Source, error: ActionError) -> Search:
     if isinstance(error, DamagedBackup | TargetBeforeBackup):
         return replace(search, damaged_backups=(*search.damaged_backups, (source.repository, source.backup.label)))
     return replace(search, damaged_archives=(*search.damaged_archives, source.repository))

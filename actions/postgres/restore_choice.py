@@ -21,7 +21,7 @@ from actions.postgres.restore_target import Target
 from agent.toolkit.time_text import format_time
 from agent.toolkit.words import format_lsn
 
-STRAGGLER_S = 60.0
+LATE_WAL_S = 60.0
 """How long after a promotion the previous primary's last WAL may still arrive."""
 
 
@@ -53,7 +53,11 @@ def choose_history(backups: Sequence[Backup], archived: Mapping[str, float], his
     newest = max(histories, key=lambda history: history.timeline)
     ends = {history.timeline: max(name for name in archived if _is_segment_of(name, history.timeline)) for history in histories}
     forks = dict(newest.ancestors)
-    has_ended = all(own in forks and segment_number(end, size) < forks[own] // size for own, end in ends.items() if own != newest.timeline)
+    has_ended = all(
+        timeline in forks and segment_number(end, size) < forks[timeline] // size
+        for timeline, end in ends.items()
+        if timeline != newest.timeline
+    )
     if has_ended and newest.includes(backups[-1]):
         return newest
     choices = "; ".join(f"{_describe(history)}, archived until {format_time(archived[ends[history.timeline]])}" for history in histories)
@@ -64,8 +68,12 @@ def candidate_timelines(backups: Sequence[Backup], archived: Mapping[str, float]
     """Return the timelines that `choose_history` needs: those from the newest backup's on, and earlier ones that have continued."""
     timelines = timelines_in(archived)
     size = segment_bytes_of(backups)
-    earlier = (own for own, later in pairwise(timelines) if own < backups[-1].timeline and _has_continued(archived, own, later, size))
-    return (*earlier, *(own for own in timelines if own >= backups[-1].timeline))
+    earlier = (
+        timeline
+        for timeline, later in pairwise(timelines)
+        if timeline < backups[-1].timeline and _has_continued(archived, timeline, later, size)
+    )
+    return (*earlier, *(timeline for timeline in timelines if timeline >= backups[-1].timeline))
 
 
 def _has_continued(archived: Mapping[str, float], timeline: int, later: int, segment_bytes: int) -> bool:
@@ -73,7 +81,7 @@ def _has_continued(archived: Mapping[str, float], timeline: int, later: int, seg
     last = max(name for name in archived if _is_segment_of(name, timeline))
     first = min(name for name in archived if _is_segment_of(name, later))
     began_wall_s = archived.get(history_name(later), archived[first])
-    return segment_number(last, segment_bytes) >= segment_number(first, segment_bytes) and archived[last] > began_wall_s + STRAGGLER_S
+    return segment_number(last, segment_bytes) >= segment_number(first, segment_bytes) and archived[last] > began_wall_s + LATE_WAL_S
 
 
 def choose_source(
@@ -95,7 +103,9 @@ def choose_source(
     if not newest.backup.has_damaged_pages:
         return newest
     try:
-        return _newest_source(repository, [each for each in backups if not each.has_damaged_pages], archived, history, target)
+        return _newest_source(
+            repository, [candidate for candidate in backups if not candidate.has_damaged_pages], archived, history, target
+        )
     except ActionError:
         damaged = newest.backup.label
         raise ActionError(
@@ -105,7 +115,7 @@ def choose_source(
 
 def most_complete(sources: Sequence[tuple[Source, History]]) -> Source:
     """Return the source whose archive continues all the others, the first among equals. Raises ActionError if there is none."""
-    best, history = max(sources, key=lambda each: (each[0].last_segment, each[1].timeline))
+    best, history = max(sources, key=lambda candidate: (candidate[0].last_segment, candidate[1].timeline))
     for source, other in sources:
         last = source.last_segment
         if history.segment(last, source.segment_bytes) != other.segment(last, source.segment_bytes):
@@ -117,18 +127,20 @@ def most_complete(sources: Sequence[tuple[Source, History]]) -> Source:
 
 
 def _newest_source(repository: int, backups: Sequence[Backup], archived: Mapping[str, float], history: History, target: Target) -> Source:
-    found = coverage(backups, archived, history)
+    covered = coverage(backups, archived, history)
     size = segment_bytes_of(backups)
-    if not found.backups:
+    if not covered.backups:
         raise ActionError(f"no backup with its WAL belongs to the history of timeline {history.timeline}")
     if target.wall_s is not None:
-        backup = _backup_before_time(found, target.wall_s)
+        backup = _backup_before_time(covered, target.wall_s)
     elif target.lsn is not None:
-        backup = _backup_before_lsn(found, archived, history, target.lsn)
-    elif target.is_latest and found.is_broken:
-        raise ActionError(f"the WAL segment {found.missing[0]} is missing after the newest backup; it can restore only {_periods(found)}")
+        backup = _backup_before_lsn(covered, archived, history, target.lsn)
+    elif target.is_latest and covered.is_broken:
+        raise ActionError(
+            f"the WAL segment {covered.missing[0]} is missing after the newest backup; it can restore only {_describe_periods(covered)}"
+        )
     else:
-        backup = found.backups[-1]
+        backup = covered.backups[-1]
     numbers = ((segment_number(name, size), name) for name in archived if len(name) == 24)
     last = max((number for number, name in numbers if name == history.segment(number, size)), default=backup.start_lsn // size)
     has_history = f"{history.timeline:08X}.history" in archived or not history.ancestors
@@ -136,35 +148,35 @@ def _newest_source(repository: int, backups: Sequence[Backup], archived: Mapping
     return Source(repository, backup, max(timeline, backup.timeline), size, last, highest_timeline(archived))
 
 
-def _backup_before_time(found: Coverage, wall_s: float) -> Backup:
+def _backup_before_time(covered: Coverage, wall_s: float) -> Backup:
     """Return the backup from which to restore to a time, or raise ActionError.
 
     The repository's times are rounded down, so a backup may have ended, and a segment been archived, up to a second later.
     """
-    backup = found.backup_for(wall_s - 1) or found.backup_for(wall_s)
+    backup = covered.backup_for(wall_s - 1) or covered.backup_for(wall_s)
     if backup is not None:
         return backup
-    where = "in a hole of the WAL archive"
-    if wall_s < found.restorable[0].from_wall_s:
-        where = "before the end of the first backup"
-    elif wall_s > found.restorable[-1].to_wall_s and not any(hole.from_wall_s <= wall_s <= hole.to_wall_s for hole in found.holes):
-        where = "after the end of the WAL archive"
-    raise ActionError(f"{format_time(wall_s)} is {where}; it can restore {_periods(found)}")
+    position = "in a hole of the WAL archive"
+    if wall_s < covered.restorable[0].from_wall_s:
+        position = "before the end of the first backup"
+    elif wall_s > covered.restorable[-1].to_wall_s and not any(hole.from_wall_s <= wall_s <= hole.to_wall_s for hole in covered.holes):
+        position = "after the end of the WAL archive"
+    raise ActionError(f"{format_time(wall_s)} is {position}; it can restore {_describe_periods(covered)}")
 
 
-def _backup_before_lsn(found: Coverage, archived: Mapping[str, float], history: History, lsn: int) -> Backup:
-    backup = next((each for each in reversed(found.backups) if each.stop_lsn <= lsn), None)
+def _backup_before_lsn(covered: Coverage, archived: Mapping[str, float], history: History, lsn: int) -> Backup:
+    backup = next((candidate for candidate in reversed(covered.backups) if candidate.stop_lsn <= lsn), None)
     if backup is None:
-        raise ActionError(f"LSN {format_lsn(lsn)} is before the end of the first backup, at {format_lsn(found.backups[0].stop_lsn)}")
-    size = segment_bytes_of(found.backups)
+        raise ActionError(f"LSN {format_lsn(lsn)} is before the end of the first backup, at {format_lsn(covered.backups[0].stop_lsn)}")
+    size = segment_bytes_of(covered.backups)
     for number in range(backup.stop_lsn // size, lsn // size + 1):
         if history.segment(number, size) not in archived:
             raise ActionError(f"the WAL archive does not reach LSN {format_lsn(lsn)}; it lacks the segment {history.segment(number, size)}")
     return backup
 
 
-def _periods(found: Coverage) -> str:
-    return " and ".join(f"from {format_time(each.from_wall_s)} to {format_time(each.to_wall_s)}" for each in found.restorable[-3:])
+def _describe_periods(covered: Coverage) -> str:
+    return " and ".join(f"from {format_time(period.from_wall_s)} to {format_time(period.to_wall_s)}" for period in covered.restorable[-3:])
 
 
 def _is_segment_of(name: str, timeline: int) -> bool:

@@ -32,7 +32,7 @@ class Search:
     before_lsn: int | None = None
     """Only backups that ended before this LSN are used."""
 
-    def admits(self, repository: int, backup: Backup) -> bool:
+    def allows(self, repository: int, backup: Backup) -> bool:
         return (repository, backup.label) not in self.damaged_backups and (self.before_lsn is None or backup.stop_lsn < self.before_lsn)
 
 
@@ -69,7 +69,7 @@ async def _repositories(stanza: Stanza, search: Search) -> list[int]:
     if search.repository is not None and search.repository not in numbers:
         raise ActionError(f"pgBackRest has no repository {search.repository}; repositories: {', '.join(map(str, numbers))}")
     failures = [number for number, _ in search.damaged_backups]
-    return sorted((each for each in numbers if search.repository in (None, each)), key=failures.count)
+    return sorted((number for number in numbers if search.repository in (None, number)), key=failures.count)
 
 
 async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Source, History]:
@@ -81,7 +81,7 @@ async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Sourc
     if search.system_identifier not in (None, str(repository.system_id)):
         raise ActionError(f"it belongs to another cluster, with the system identifier {repository.system_id}")
     _refuse_earlier_cluster(repository, search)
-    backups = [backup for backup in repository.backups if search.admits(number, backup)]
+    backups = [backup for backup in repository.backups if search.allows(number, backup)]
     if not backups:
         raise ActionError("it has no other backup" if repository.backups else "it has no backup")
     archived = await stanza.archived(repository)
@@ -90,7 +90,7 @@ async def _source_in(stanza: Stanza, number: int, search: Search) -> tuple[Sourc
         candidates = candidate_timelines(repository.backups, archived)[-MAX_TIMELINES:]
         if not candidates:
             raise ActionError("the WAL of its newest backup is missing")
-        timeline = choose_history(repository.backups, archived, [await stanza.history(repository, each) for each in candidates])
+        timeline = choose_history(repository.backups, archived, [await stanza.history(repository, candidate) for candidate in candidates])
     elif isinstance(timeline, int):
         if timeline != 1 and history_name(timeline) not in archived:
             raise ActionError(f"it has no timeline {timeline}")

@@ -11,7 +11,7 @@ from agent.toolkit.words import clean, format_lsn
 MAX_NAME_BYTES = 63
 FIRST_XID = 3
 """Lower transaction IDs are reserved."""
-FORMS = "a time, backup:LABEL, name:RESTORE_POINT, lsn:LSN, xid:ID or before-xid:ID"
+TARGET_FORMS = "a time, backup:LABEL, name:RESTORE_POINT, lsn:LSN, xid:ID or before-xid:ID"
 _LABEL = re.compile(r"\d{8}-\d{6}F(?:_\d{8}-\d{6}[DI])?", re.ASCII)
 _LSN = re.compile(r"([0-9A-Fa-f]{1,8})/([0-9A-Fa-f]{1,8})")
 _XID = re.compile(r"\d{1,19}", re.ASCII)
@@ -62,20 +62,20 @@ def parse_target(text: str) -> Target:
         value = text
     if kind == "backup":
         if not _LABEL.fullmatch(value):
-            raise _expected("a label from `quorate backup list`, such as backup:20270103-010002F", text)
+            raise _parse_error("a label from `quorate backup list`, such as backup:20270103-010002F", text)
         return Target(backup=value)
     if kind == "name":
         if not value.isprintable() or not 0 < len(value.encode()) <= MAX_NAME_BYTES:
-            raise _expected(f"the name of a restore point, of 1 to {MAX_NAME_BYTES} bytes", text)
+            raise _parse_error(f"the name of a restore point, of 1 to {MAX_NAME_BYTES} bytes", text)
         return Target(restore_point=value)
     if kind == "lsn":
         return _lsn_target(value)
     if kind in ("xid", "before-xid"):
         if not _XID.fullmatch(value) or int(value) % (1 << 32) < FIRST_XID:
-            raise _expected(f"a transaction ID, such as {kind}:7412", text)
+            raise _parse_error(f"a transaction ID, such as {kind}:7412", text)
         return Target(xid=int(value), is_inclusive=kind == "xid")
     if not text[:1].isdecimal() or text.isdecimal():
-        raise _expected(FORMS, text)
+        raise _parse_error(TARGET_FORMS, text)
     return Target(parse_time(text))
 
 
@@ -83,9 +83,9 @@ def _lsn_target(text: str) -> Target:
     """Return a target that excludes the record at the LSN. pg_current_wal_lsn() and pg_waldump show where the unwanted change begins."""
     match = _LSN.fullmatch(text)
     if match is None:
-        raise _expected("an LSN, such as lsn:16/B374D848", text)
+        raise _parse_error("an LSN, such as lsn:16/B374D848", text)
     return Target(lsn=(int(match[1], 16) << 32) + int(match[2], 16), is_inclusive=False)
 
 
-def _expected(what: str, text: str) -> ValueError:
-    return ValueError(f'expected {what}, but got "{clean(text, 60)}"')
+def _parse_error(expected: str, text: str) -> ValueError:
+    return ValueError(f'expected {expected}, but got "{clean(text, 60)}"')

@@ -30,34 +30,34 @@ def exit_cause(instance: PostgresInstance) -> str:
         for log in (_collector_log(instance.data_dir), instance.log_file):
             if log is None or not log.is_file() or log.stat().st_mtime_ns < last_run_ns:
                 continue
-            if cause := cause_in(last_lines(log)):
+            if cause := find_cause(last_lines(log)):
                 return cause
     return ""
 
 
-def start_error(instance: PostgresInstance, since: int = 0) -> str:
+def start_error(instance: PostgresInstance, offset: int = 0) -> str:
     """Return why a start failed, from the log after byte `offset`, or the last line if there is no error. Blocks."""
-    lines = last_lines(instance.log_file, since)
+    lines = last_lines(instance.log_file, offset)
     if lines and "Future log output will" in lines[-1]:  # logging_collector has the rest
         return exit_cause(instance) or lines[-1]
-    return cause_in(lines) or _last_fatal(_last_run(lines)) or (lines or [""])[-1]
+    return find_cause(lines) or _last_fatal(_last_run(lines)) or (lines or [""])[-1]
 
 
-def cause_in(lines: Sequence[str]) -> str:
+def find_cause(lines: Sequence[str]) -> str:
     """Return the PANIC, the startup process's error or the signal that killed a process since the server last started, if any."""
     messages = _last_run(lines)
     if panic := next((message for message in messages if message.startswith("PANIC:")), ""):
         return panic
-    for at, message in enumerate(messages):
+    for index, message in enumerate(messages):
         if _STARTUP_FAILED.match(message):
-            return _last_fatal(messages[:at]) or message
+            return _last_fatal(messages[:index]) or message
     return next((message for message in messages if _KILLED.match(message)), "")
 
 
 def _last_run(lines: Sequence[str]) -> list[str]:
     """Return the messages, without log_line_prefix, since the server last started or began to accept connections."""
-    messages = [found[0] for line in lines if (found := _MESSAGE.search(line))]
-    return messages[max((at for at, message in enumerate(messages) if message.startswith(_STARTED)), default=0) :]
+    messages = [match[0] for line in lines if (match := _MESSAGE.search(line))]
+    return messages[max((index for index, message in enumerate(messages) if message.startswith(_STARTED)), default=0) :]
 
 
 def _last_fatal(messages: Sequence[str]) -> str:
@@ -66,6 +66,6 @@ def _last_fatal(messages: Sequence[str]) -> str:
 
 def _collector_log(data_dir: Path) -> Path | None:
     """Return the file that logging_collector wrote last, or None if it is off."""
-    listed = data_dir / "current_logfiles"
-    lines = last_lines(listed) if listed.is_file() else []
+    index_file = data_dir / "current_logfiles"
+    lines = last_lines(index_file) if index_file.is_file() else []
     return next((data_dir / line.removeprefix("stderr ") for line in lines if line.startswith("stderr ")), None)

@@ -27,8 +27,8 @@ from actions.postgres.instance import PostgresInstance, Upstream
 Connection = psycopg.AsyncConnection[TupleRow]
 T = TypeVar("T")
 
-_CUT_GRACE_S = 1.0
-_NO_WAIT = "-c synchronous_commit=local"
+_ABORT_GRACE_S = 1.0
+_LOCAL_COMMIT = "-c synchronous_commit=local"
 """The admin session never waits for a standby to acknowledge."""
 
 
@@ -38,20 +38,20 @@ class PostgresSession:
     def __init__(self, instance: PostgresInstance) -> None:
         self._instance = instance
         self._connection: Connection | None = None
-        self._opening = asyncio.Lock()
+        self._connect_lock = asyncio.Lock()
 
     async def connection(self, timeout_s: float) -> Connection:
         """Return the open connection (autocommit), or open a new one. Raises ActionTimeout or ActionError.
 
         A dead connection is detected only when it is used.
         """
-        async with self._opening:
+        async with self._connect_lock:
             if self._connection is None or self._connection.closed:
                 self._connection = await self._open(timeout_s)
             return self._connection
 
     async def _open(self, timeout_s: float) -> Connection:
-        options = f"{_NO_WAIT} -c statement_timeout={round(max(1.0, self._instance.query_timeout_s) * 1000)}"
+        options = f"{_LOCAL_COMMIT} -c statement_timeout={round(max(1.0, self._instance.query_timeout_s) * 1000)}"
         conninfo = self._instance.local_conninfo
         try:
             async with asyncio.timeout(timeout_s):
@@ -59,7 +59,7 @@ class PostgresSession:
         except TimeoutError:
             raise ActionTimeout(f"Postgres on port {self._instance.port} did not respond within {timeout_s:g} s") from None
         except psycopg.Error as error:
-            raise ActionError(f"cannot connect to Postgres on port {self._instance.port}: {words_of(error)}") from None
+            raise ActionError(f"cannot connect to Postgres on port {self._instance.port}: {error_summary(error)}") from None
 
     async def rows(
         self, query: LiteralString | Composed, parameters: Sequence[object] = (), *, timeout_s: float | None = None, once: bool = False
@@ -69,23 +69,23 @@ class PostgresSession:
         Raises ActionTimeout, ActionError if it cannot connect, and psycopg.Error for an error from the server.
         """
         limit_s = self._instance.query_timeout_s if timeout_s is None else timeout_s
-        kept = self._connection
+        previous = self._connection
         connection = await self.connection(limit_s)
         try:
-            return await self._ask(connection, query, parameters, limit_s)
+            return await self._execute(connection, query, parameters, limit_s)
         except psycopg.OperationalError:
-            await self.drop()
-            if once or connection is not kept:
+            await self.disconnect()
+            if once or connection is not previous:
                 raise
-        return await self._ask(await self.connection(limit_s), query, parameters, limit_s)
+        return await self._execute(await self.connection(limit_s), query, parameters, limit_s)
 
-    async def _ask(
+    async def _execute(
         self, connection: Connection, query: LiteralString | Composed, parameters: Sequence[object], timeout_s: float
     ) -> list[TupleRow]:
         try:
-            return await within(connection, fetch(connection, query, parameters), timeout_s)
+            return await with_deadline(connection, fetch(connection, query, parameters), timeout_s)
         except (ActionTimeout, asyncio.CancelledError):
-            await self.drop()
+            await self.disconnect()
             raise
 
     async def live_connection(self, timeout_s: float) -> Connection:
@@ -93,7 +93,7 @@ class PostgresSession:
         await self.rows("SELECT 1", timeout_s=timeout_s)
         return await self.connection(timeout_s)
 
-    async def drop(self) -> None:
+    async def disconnect(self) -> None:
         """Close the connection. The next query opens a new one."""
         connection = self._connection
         self._connection = None
@@ -101,13 +101,13 @@ class PostgresSession:
             await connection.close()
 
 
-async def _connect(conninfo: str, login: Login, **more: str) -> Connection:
+async def _connect(conninfo: str, login: Login, **parameters: str) -> Connection:
     """Open a connection. psycopg's own cancellation is safe here, because no query has been sent yet.
 
     The client encoding is set because a SQL_ASCII cluster would otherwise return bytes.
     """
-    full = make_conninfo(conninfo, client_encoding="UTF8", **more)
-    return await psycopg.AsyncConnection.connect(full, autocommit=True, prepare_threshold=None, password=login.password)
+    full_conninfo = make_conninfo(conninfo, client_encoding="UTF8", **parameters)
+    return await psycopg.AsyncConnection.connect(full_conninfo, autocommit=True, prepare_threshold=None, password=login.password)
 
 
 @asynccontextmanager
@@ -115,15 +115,15 @@ async def upstream_connection(
     instance: PostgresInstance, upstream: Upstream, login: Login, timeout_s: float, *, replication: bool = False
 ) -> AsyncIterator[Connection]:
     """Open a short-lived connection to `upstream`. Raises ActionTimeout or ActionError if it cannot connect."""
-    where = f"{upstream.node} at {upstream.host}:{upstream.port}"
+    server = f"{upstream.node} at {upstream.host}:{upstream.port}"
     try:
         async with asyncio.timeout(timeout_s):
             conninfo = instance.remote_conninfo(upstream, login, None if replication else instance.database)
             connection = await _connect(conninfo, login, **({"replication": "true"} if replication else {}))
     except TimeoutError:
-        raise ActionTimeout(f"{where} did not respond within {timeout_s:g} s") from None
+        raise ActionTimeout(f"{server} did not respond within {timeout_s:g} s") from None
     except psycopg.Error as error:
-        raise ActionError(f"cannot connect to {where} as {login.user}: {words_of(error)}") from None
+        raise ActionError(f"cannot connect to {server} as {login.user}: {error_summary(error)}") from None
     try:
         yield connection
     finally:
@@ -136,30 +136,30 @@ async def fetch(connection: Connection, query: LiteralString | Composed, paramet
     return [] if cursor.description is None else await cursor.fetchall()
 
 
-async def within(connection: Connection, question: Coroutine[object, object, T], timeout_s: float) -> T:
+async def with_deadline(connection: Connection, operation: Coroutine[object, object, T], timeout_s: float) -> T:
     """Await `operation` on `connection`. On timeout or cancellation, shut down the socket, so that nothing waits for the server."""
-    task = asyncio.ensure_future(question)
+    task = asyncio.ensure_future(operation)
     try:
         done, _ = await asyncio.wait({task}, timeout=timeout_s)
     except asyncio.CancelledError:
-        await _cut(connection, task)
+        await _abort(connection, task)
         raise
     if not done:
-        await _cut(connection, task)
+        await _abort(connection, task)
         raise ActionTimeout(f"Postgres did not respond within {timeout_s:g} s")
     return task.result()
 
 
-async def _cut(connection: Connection, task: asyncio.Future[T]) -> None:
-    with contextlib.suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(connection.pgconn.socket)) as handle:
-        handle.shutdown(socket.SHUT_RDWR)
-    await asyncio.wait({task}, timeout=_CUT_GRACE_S)
+async def _abort(connection: Connection, task: asyncio.Future[T]) -> None:
+    with contextlib.suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(connection.pgconn.socket)) as sock:
+        sock.shutdown(socket.SHUT_RDWR)
+    await asyncio.wait({task}, timeout=_ABORT_GRACE_S)
     if task.done() and not task.cancelled():
         task.exception()
 
 
-def words_of(error: BaseException) -> str:
+def error_summary(error: BaseException) -> str:
     """Return the first line of an error, without libpq's prefix."""
     lines = [line.strip() for line in str(error).splitlines() if line.strip()]
-    first = lines[0] if lines else type(error).__name__
-    return first.rpartition("FATAL:  ")[2].removeprefix("connection failed: ")
+    first_line = lines[0] if lines else type(error).__name__
+    return first_line.rpartition("FATAL:  ")[2].removeprefix("connection failed: ")

@@ -20,14 +20,14 @@ import psycopg
 from psycopg.sql import SQL, Identifier, Literal
 
 from actions.base import ActionError
-from actions.instance_process import POLL_S, signal_process, until
+from actions.instance_process import POLL_S, poll_until, signal_process
 from actions.postgres import local_wal
-from actions.postgres.archive import HELD_UP_S, ArchiveHangs, restoring_s
-from actions.postgres.files import ROLE_SETTINGS, standing_role_settings, write_role_settings
+from actions.postgres.archive import FAILOVER_RESTORE_TIMEOUT_S, ArchiveHangs, restore_command_age_s
+from actions.postgres.files import ROLE_SETTINGS, read_explicit_role_settings, write_role_settings
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.offline import read_setting
-from actions.postgres.process import current_postmaster, nap, signal_member
-from actions.postgres.session import PostgresSession, words_of
+from actions.postgres.process import current_postmaster, signal_server_process, sleep_count
+from actions.postgres.session import PostgresSession, error_summary
 
 STARTUP_IDLE = "RecoveryRetrieveRetryInterval"
 """The wait event of a startup process that found no more WAL in any source, has no receiver, and is waiting to retry."""
@@ -35,12 +35,12 @@ RESTORING = "RestoreCommand"
 """The wait event of a startup process that is running restore_command. Before Postgres 15, it reports no event for that."""
 CHECKPOINTER_IDLE = ("CheckpointerMain", "CheckpointWriteDelay")
 """The checkpointer is idle, or pausing between two pages of a spread checkpoint. It reloads the settings before either sleep."""
-DELAYED = "RecoveryApplyDelay"
+APPLY_DELAY = "RecoveryApplyDelay"
 GRACE_POLLS = 20
 """About 0.1 s. A startup process that is not busy stops its receiver within 5 ms."""
 STUCK_POLLS = 50
 """About 0.3 s without replay progress, after which a client's query is suspected of blocking it."""
-END_WHO_HOLDS_REPLAY_UP = """
+TERMINATE_REPLAY_BLOCKERS = """
 SELECT pg_terminate_backend(client.pid)
 FROM pg_stat_activity AS startup, pg_stat_activity AS client
 WHERE startup.backend_type = 'startup' AND client.backend_type = 'client backend' AND client.pid <> pg_backend_pid()
@@ -50,12 +50,12 @@ WHERE startup.backend_type = 'startup' AND client.backend_type = 'client backend
     ELSE client.xact_start IS NOT NULL AND (startup.wait_event_type = 'BufferPin' OR startup.wait_event LIKE 'RecoveryConflict%') END
 """
 """Terminates the sessions that block replay. pg_blocking_pids does not work for the startup process."""
-ELSEWHERE = frozenset({"command line", "environment variable", "database", "user", "database user"})
+OVERRIDING_SOURCES = frozenset({"command line", "environment variable", "database", "user", "database user"})
 """Sources of a setting that no file overrides."""
-SURE_LOOKS = 20
+SOURCE_CHECK_POLLS = 20
 SLOW_ARCHIVE_S = 0.2
-TARGETS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
-NO_TARGET = {**dict.fromkeys(TARGETS, ""), "recovery_target_timeline": "latest"}
+TARGET_SETTINGS = tuple(f"recovery_target{kind}" for kind in ("", "_lsn", "_name", "_time", "_xid"))
+NO_TARGET = {**dict.fromkeys(TARGET_SETTINGS, ""), "recovery_target_timeline": "latest"}
 """Overrides the settings that a point-in-time restore leaves in a configuration.
 
 A standby obeys them: replay pauses at the target indefinitely, or the server promotes itself. A promotion there loses all later data.
@@ -68,8 +68,8 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
     Each must be in postgresql.auto.conf, even if empty, because only there does it override the other configuration files.
     """
     assert set(settings) <= set(ROLE_SETTINGS), f"not quorate's to set: {settings.keys()}"
-    standing = await asyncio.to_thread(standing_role_settings, instance.data_dir)
-    changed = {name: value for name, value in settings.items() if standing.get(name) != value}
+    current = await asyncio.to_thread(read_explicit_role_settings, instance.data_dir)
+    changed = {name: value for name, value in settings.items() if current.get(name) != value}
     if changed and (await session.rows("SELECT current_setting('allow_alter_system', true)"))[0][0] == "off":
         await asyncio.to_thread(write_role_settings, instance.data_dir, changed)  # without ALTER SYSTEM, the server does not write it
         changed = {}
@@ -77,47 +77,50 @@ async def change_settings(instance: PostgresInstance, session: PostgresSession, 
         await session.rows(SQL("ALTER SYSTEM SET {} = {}").format(Identifier(name), Literal(value)))
     await session.rows("SELECT pg_reload_conf()")
     for name, value in settings.items():
-        await _until_seen(session, name, value)
+        await _wait_for_setting(session, name, value)
 
 
 async def configured_target(instance: PostgresInstance) -> str:
     """Return the recovery target in the configuration files as `name = 'value'`, or an empty string. Raises ActionError."""
-    values = await asyncio.gather(*(read_setting(instance, name) for name in TARGETS))
-    return next((f"{name} = '{value}'" for name, value in zip(TARGETS, values, strict=True) if value), "")
+    values = await asyncio.gather(*(read_setting(instance, name) for name in TARGET_SETTINGS))
+    return next((f"{name} = '{value}'" for name, value in zip(TARGET_SETTINGS, values, strict=True) if value), "")
 
 
-async def refuse_target(instance: PostgresInstance, session: PostgresSession) -> None:
+async def reject_recovery_target(instance: PostgresInstance, session: PostgresSession) -> None:
     """Stop a standby that was started with a recovery target outside quorate, and raise ActionError. quorate restarts it without one."""
     query = "SELECT name FROM unnest(%s::text[], %s::text[]) AS own (name, value) WHERE current_setting(name) <> value"
-    found = await session.rows(query, (list(NO_TARGET), list(NO_TARGET.values())))
-    running = current_postmaster(instance.data_dir)
-    if found and running is not None:
-        signal_process(running, signal.SIGINT)
+    mismatches = await session.rows(query, (list(NO_TARGET), list(NO_TARGET.values())))
+    postmaster = current_postmaster(instance.data_dir)
+    if mismatches and postmaster is not None:
+        signal_process(postmaster, signal.SIGINT)
         raise ActionError(
-            f"Postgres was started with {found[0][0]}, which would end its replay. It is being stopped so that it can be started without it"
+            f"Postgres was started with {mismatches[0][0]}, which would end its replay. It is being stopped so that it can be started without it"
         )
 
 
-async def _until_seen(session: PostgresSession, name: str, value: str) -> None:
+async def _wait_for_setting(session: PostgresSession, name: str, value: str) -> None:
     """Wait until this session has the new value, which proves that the postmaster has it. Raises ActionError if it is overridden."""
-    for look in range(1000):
+    for poll in range(1000):
         rows = await session.rows("SELECT current_setting(%s)", (name,))
         if rows[0][0] == value:
             return
-        if look == SURE_LOOKS and (await session.rows("SELECT source FROM pg_settings WHERE name = %s", (name,)))[0][0] in ELSEWHERE:
+        if (
+            poll == SOURCE_CHECK_POLLS
+            and (await session.rows("SELECT source FROM pg_settings WHERE name = %s", (name,)))[0][0] in OVERRIDING_SOURCES
+        ):
             break
         await asyncio.sleep(POLL_S / 5)
     raise ActionError(f"cannot change {name}: it is overridden on the command line, or by ALTER ROLE or ALTER DATABASE")
 
 
-async def checkpointer_has_taken(instance: PostgresInstance, session: PostgresSession) -> None:
+async def wait_for_checkpointer_reload(instance: PostgresInstance, session: PostgresSession) -> None:
     """Wait until the checkpointer has reloaded the configuration after this call. From then on, commits know whether to wait."""
-    pid = (await _where(session, "checkpointer"))[0]
-    signal_member(pid, instance.data_dir, signal.SIGHUP)
-    await until(lambda: _sleeps_in(session, "checkpointer", *CHECKPOINTER_IDLE))
+    pid = (await _pid_and_wait_event(session, "checkpointer"))[0]
+    signal_server_process(pid, instance.data_dir, signal.SIGHUP)
+    await poll_until(lambda: _is_asleep_in(session, "checkpointer", *CHECKPOINTER_IDLE))
 
 
-async def startup_has_taken(instance: PostgresInstance, session: PostgresSession) -> None:
+async def wait_for_startup_reload(instance: PostgresInstance, session: PostgresSession) -> None:
     """Wait until the startup process has reloaded the configuration after this call and no receiver is left.
 
     It checks for a reload before each record and each sleep, so any of these proves it: it is asleep in a wait that SIGHUP interrupts; it
@@ -127,39 +130,39 @@ async def startup_has_taken(instance: PostgresInstance, session: PostgresSession
     Postgres would wait for max_standby_streaming_delay, and a failover cannot. Raises ArchiveHangs if the startup process is waiting for a
     hung restore_command, during which it does not reload.
     """
-    startup, _ = await _where(session, "startup")
-    signal_member(startup, instance.data_dir, signal.SIGHUP)
-    replayed = await _replayed(session)
-    turns = 0
-    naps = nap(startup) or 0
+    startup, _ = await _pid_and_wait_event(session, "startup")
+    signal_server_process(startup, instance.data_dir, signal.SIGHUP)
+    replayed = await _read_replayed_lsn(session)
+    advances = 0
+    initial_sleeps = sleep_count(startup) or 0
     for polls in itertools.count():
-        asleep = await _sleeps_in(session, "startup", STARTUP_IDLE, DELAYED)
-        now = await _replayed(session)
-        turns = turns + (now > replayed)
-        replayed = now
-        woke_twice = await _sleeps_in(session, "startup", "RecoveryPause") and (nap(startup) or 0) >= naps + 2
-        receiver, _ = await _where(session, "walreceiver")
-        if receiver == 0 and (asleep or turns >= 2 or woke_twice):
+        is_asleep = await _is_asleep_in(session, "startup", STARTUP_IDLE, APPLY_DELAY)
+        current = await _read_replayed_lsn(session)
+        advances = advances + (current > replayed)
+        replayed = current
+        woke_twice = await _is_asleep_in(session, "startup", "RecoveryPause") and (sleep_count(startup) or 0) >= initial_sleeps + 2
+        receiver, _ = await _pid_and_wait_event(session, "walreceiver")
+        if receiver == 0 and (is_asleep or advances >= 2 or woke_twice):
             return
         if receiver and polls >= GRACE_POLLS:
-            signal_member(receiver, instance.data_dir, signal.SIGTERM)
-        if polls % STUCK_POLLS == STUCK_POLLS - 1 and turns == 0:
-            await session.rows(END_WHO_HOLDS_REPLAY_UP)
-            if await asyncio.to_thread(restoring_s, instance.data_dir) > HELD_UP_S:
+            signal_server_process(receiver, instance.data_dir, signal.SIGTERM)
+        if polls % STUCK_POLLS == STUCK_POLLS - 1 and advances == 0:
+            await session.rows(TERMINATE_REPLAY_BLOCKERS)
+            if await asyncio.to_thread(restore_command_age_s, instance.data_dir) > FAILOVER_RESTORE_TIMEOUT_S:
                 raise ArchiveHangs("restore_command is hanging")
         await asyncio.sleep(POLL_S)
 
 
-async def replay_is_at_the_end(instance: PostgresInstance, session: PostgresSession, goes_on: Callable[[], None]) -> None:
+async def wait_for_replay_end(instance: PostgresInstance, session: PostgresSession, on_progress: Callable[[], None]) -> None:
     """Wait until all local WAL has been replayed, and call `on_progress` as replay advances.
 
     A running receiver also proves that, because it is started only afterwards. With a busy upstream, the startup process is never idle
     again.
     """
-    progress = ReplayProgress(session, goes_on)
+    progress = ReplayProgress(session, on_progress)
     end = ReplayEnd(instance, session)
-    while not await end.is_reached() and not (await _where(session, "walreceiver"))[0]:
-        await progress.look()
+    while not await end.is_reached() and not (await _pid_and_wait_event(session, "walreceiver"))[0]:
+        await progress.poll()
         await asyncio.sleep(POLL_S)
 
 
@@ -169,28 +172,28 @@ async def has_replayed_all(instance: PostgresInstance, session: PostgresSession,
     Between two sleeps, the startup process also tries the archive. `polls` limits the wait for that.
     """
     end = ReplayEnd(instance, session)
-    replayed = await _replayed(session)
+    replayed = await _read_replayed_lsn(session)
     for poll in range(max(polls, GRACE_POLLS)):
         if await end.is_reached():
             return True
         if await session.rows("SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'"):
             return False
-        if poll >= GRACE_POLLS and not end.is_near:
-            is_held = (await _where(session, "startup"))[1] not in ("", RESTORING, STARTUP_IDLE)
-            if is_held or await _replayed(session) > replayed:
+        if poll >= GRACE_POLLS and not end.was_idle:
+            is_blocked = (await _pid_and_wait_event(session, "startup"))[1] not in ("", RESTORING, STARTUP_IDLE)
+            if is_blocked or await _read_replayed_lsn(session) > replayed:
                 return False
         await asyncio.sleep(POLL_S)
     return False
 
 
-async def startup_is_idle(session: PostgresSession) -> bool:
+async def is_startup_idle(session: PostgresSession) -> bool:
     """Return whether the startup process found no more WAL in pg_wal, in the archive or on an upstream."""
-    return await _sleeps_in(session, "startup", STARTUP_IDLE)
+    return await _is_asleep_in(session, "startup", STARTUP_IDLE)
 
 
-async def replay_is_delayed(session: PostgresSession) -> bool:
+async def is_replay_delayed(session: PostgresSession) -> bool:
     """Return whether replay is waiting for recovery_min_apply_delay. That is deliberate, and does not count as a stall."""
-    return await _sleeps_in(session, "startup", DELAYED)
+    return await _is_asleep_in(session, "startup", APPLY_DELAY)
 
 
 class ReplayEnd:
@@ -208,70 +211,70 @@ class ReplayEnd:
         self._polls = 0
 
     @property
-    def is_near(self) -> bool:
+    def was_idle(self) -> bool:
         """Whether the startup process has been seen idle at least once."""
         return self._woken_at is not None
 
     async def is_reached(self) -> bool:
         """Return whether the end of the local WAL has been reached. Call this once per poll."""
-        if not await startup_is_idle(self._session):
+        if not await is_startup_idle(self._session):
             self._polls += 1
-            return self._polls % STUCK_POLLS == 0 and await self._only_asks_the_archive()
-        standing = await read_recovery_status(self._session)
-        if standing == self._woken_at:
+            return self._polls % STUCK_POLLS == 0 and await self._is_only_polling_archive()
+        status = await read_recovery_status(self._session)
+        if status == self._woken_at:
             return True
-        self._woken_at = standing
-        signal_member((await _where(self._session, "startup"))[0], self._instance.data_dir, signal.SIGHUP)
+        self._woken_at = status
+        signal_server_process((await _pid_and_wait_event(self._session, "startup"))[0], self._instance.data_dir, signal.SIGHUP)
         return False
 
-    async def _only_asks_the_archive(self) -> bool:
-        if await asyncio.to_thread(restoring_s, self._instance.data_dir) < SLOW_ARCHIVE_S:
+    async def _is_only_polling_archive(self) -> bool:
+        if await asyncio.to_thread(restore_command_age_s, self._instance.data_dir) < SLOW_ARCHIVE_S:
             return False
         with contextlib.suppress(ActionError):
-            return await local_wal.ends_at(self._instance, await _replayed(self._session))
+            return await local_wal.ends_at(self._instance, await _read_replayed_lsn(self._session))
         return False
 
 
 class ReplayProgress:
     """Monitors a replay that an action waits for: it reports progress and terminates the sessions that block replay."""
 
-    def __init__(self, session: PostgresSession, goes_on: Callable[[], None]) -> None:
+    def __init__(self, session: PostgresSession, on_progress: Callable[[], None]) -> None:
         self._session = session
-        self._goes_on = goes_on
-        self._replayed = -1
+        self._on_progress = on_progress
+        self._replayed_lsn = -1
         self._stuck_polls = 0
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Report progress, or terminate the sessions that block a stalled replay. Call this once per poll."""
-        before = self._replayed
-        replayed = await _replayed(self._session)
+        before = self._replayed_lsn
+        replayed = await _read_replayed_lsn(self._session)
         if replayed > before:
-            self._replayed = replayed
+            self._replayed_lsn = replayed
             self._stuck_polls = 0
             if before >= 0:  # the first poll only sets the baseline
-                self._goes_on()
+                self._on_progress()
             return
         self._stuck_polls += 1
         if self._stuck_polls % STUCK_POLLS == 0:
-            await self._session.rows(END_WHO_HOLDS_REPLAY_UP)
-            if await replay_is_delayed(self._session):
-                self._goes_on()
+            await self._session.rows(TERMINATE_REPLAY_BLOCKERS)
+            if await is_replay_delayed(self._session):
+                self._on_progress()
 
 
-async def _where(session: PostgresSession, kind: str) -> tuple[int, str]:
+async def _pid_and_wait_event(session: PostgresSession, backend_type: str) -> tuple[int, str]:
     """Return the pid and wait event of a background process, or (0, "") if it is not running."""
-    rows = await session.rows("SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type = %s", (kind,))
+    rows = await session.rows("SELECT pid, wait_event FROM pg_stat_activity WHERE backend_type = %s", (backend_type,))
     return (int(rows[0][0]), str(rows[0][1] or "")) if rows else (0, "")
 
 
-async def _sleeps_in(session: PostgresSession, kind: str, *events: str) -> bool:
-    pid, _ = await _where(session, kind)
-    before = nap(pid)
-    again, seen = await _where(session, kind)
-    return before is not None and again == pid and seen in events and nap(pid) == before
+async def _is_asleep_in(session: PostgresSession, backend_type: str, *events: str) -> bool:
+    pid, _ = await _pid_and_wait_event(session, backend_type)
+    before = sleep_count(pid)
+    current_pid, event = await _pid_and_wait_event(session, backend_type)
+    return before is not None and current_pid == pid and event in events and sleep_count(pid) == before
 
 
-async def _replayed(session: PostgresSession) -> int:
+async def _read_replayed_lsn(session: PostgresSession) -> int:
     rows = await session.rows("SELECT pg_last_wal_replay_lsn()")
     return 0 if not rows or rows[0][0] is None else parse_lsn(str(rows[0][0]))
 
@@ -299,6 +302,6 @@ async def read_recovery_status(session: PostgresSession) -> RecoveryStatus:
             " FROM (SELECT pg_is_in_recovery() AS recovering OFFSET 0) AS r"
         )
     except psycopg.Error as error:
-        raise ActionError(f"cannot read the recovery status of Postgres: {words_of(error)}") from None
+        raise ActionError(f"cannot read the recovery status of Postgres: {error_summary(error)}") from None
     recovering, received, replayed = rows[0]
     return RecoveryStatus(bool(recovering), *(0 if lsn is None else parse_lsn(str(lsn)) for lsn in (received, replayed)))

@@ -21,7 +21,7 @@ from psycopg.rows import TupleRow
 from actions.base import ActionError, Guard
 from actions.disk_space import RESERVE_BYTES, require_space
 from actions.instance_process import last_lines
-from actions.ownership import give_path
+from actions.ownership import set_path_owner
 from actions.postgres import files, places
 from actions.postgres.archive_history import segment_number
 from actions.postgres.commands import launch
@@ -32,15 +32,15 @@ from actions.postgres.process import current_postmaster, remove_stale_locks
 from actions.postgres.restore_choice import Source
 from actions.postgres.restore_target import Target
 from actions.postgres.server_log import start_error
-from actions.postgres.session import PostgresSession, words_of
+from actions.postgres.session import PostgresSession, error_summary
 from actions.relocation import delete, make_directory
 from agent.toolkit.words import format_lsn, size_text
 
 T = TypeVar("T")
 
 POLL_S = 0.1
-WATCH_S = 0.5
-STALL_S = 1800.0
+WATCH_INTERVAL_S = 0.5
+STALL_TIMEOUT_S = 1800.0
 """How long a staged server may log nothing, and how long its last checkpoint may take."""
 MAX_STARTS = 20
 MAX_SOCKET_DIR_BYTES = 90
@@ -61,7 +61,7 @@ SETTINGS: Mapping[str, str] = {
     "timezone": "UTC",
     "recovery_target_action": "pause",
 }
-STATE = """
+STATE_QUERY = """
 SELECT pg_is_in_recovery(), CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() END,
   extract(epoch FROM pg_last_xact_replay_timestamp())::float8, (pg_last_wal_replay_lsn() - '0/0')::bigint
 """
@@ -72,7 +72,7 @@ _LAST_COMMIT = re.compile(r"last completed transaction was at log time (.*)")
 
 
 @dataclass(frozen=True, slots=True)
-class Replayed:
+class ReplayResult:
     """How far a staged server has replayed. `last_commit_wall_s` is None if no commit followed the start of the backup."""
 
     is_promoted: bool
@@ -137,18 +137,18 @@ class Stage:
             query_timeout_s=30.0,
         )
 
-    async def restore(self, source: Source, target: Target, *, maps_tablespaces: bool = True) -> Replayed:
+    async def restore(self, source: Source, target: Target, *, maps_tablespaces: bool = True) -> ReplayResult:
         """Replace whatever is in the directory, and leave the server running at the target.
 
         Without `maps_tablespaces`, tablespaces return to their original locations, which must be empty.
         """
         await self._restore_files(source, target.settings, maps_tablespaces=maps_tablespaces)
-        replayed = await self._watched(self._replay(source))
+        replayed = await self._supervise(self._replay(source))
         if target.is_latest and replayed.lsn < source.last_segment * source.segment_bytes:
             raise DamagedArchive(f"the replay stopped at LSN {format_lsn(replayed.lsn)}, before the end of the archive; its WAL is damaged")
         return replayed
 
-    async def restore_to_commit(self, source: Source, commit_wall_s: float | None, *, maps_tablespaces: bool = True) -> Replayed:
+    async def restore_to_commit(self, source: Source, commit_wall_s: float | None, *, maps_tablespaces: bool = True) -> ReplayResult:
         """Like `restore`, but stop after the commit with exactly this time, or at the end of the backup if it is None.
 
         Postgres can stop after a commit only by its transaction ID, which it logs when it stops just before that commit.
@@ -159,7 +159,7 @@ class Stage:
         before_commit = Target(commit_wall_s, is_inclusive=False)
         await self._restore_files(source, before_commit.settings, maps_tablespaces=maps_tablespaces)
         try:
-            replayed = await self._watched(self._replay(source))
+            replayed = await self._supervise(self._replay(source))
         except TargetBeforeBackup:
             return await self._continue_to(source, end_of_backup)
         xids = _STOPPED_BEFORE.findall("\n".join(await asyncio.to_thread(last_lines, self.instance.log_file)))
@@ -167,36 +167,36 @@ class Stage:
             raise ActionError("the replay could not be stopped at the last commit before the target. Choose another time")
         return await self._continue_to(source, Target(xid=int(xids[-1])))
 
-    async def _continue_to(self, source: Source, target: Target) -> Replayed:
+    async def _continue_to(self, source: Source, target: Target) -> ReplayResult:
         await self.close()
         await asyncio.to_thread(self._write_target, target.settings)
-        return await self._watched(self._replay(source))
+        return await self._supervise(self._replay(source))
 
     async def _restore_files(self, source: Source, target: Mapping[str, str], *, maps_tablespaces: bool) -> None:
         await self.discard()
         await asyncio.to_thread(self._make_directory)
         needed_bytes = staged_bytes(source.backup.size_bytes) + self._supervision.reserve_bytes
         await asyncio.to_thread(require_space, self.directory.parent, needed_bytes, "the restored copy")
-        await self._watched(self._fetch(source, maps_tablespaces=maps_tablespaces))
+        await self._supervise(self._fetch(source, maps_tablespaces=maps_tablespaces))
         await asyncio.to_thread(self._refuse_new_tablespaces)
-        await asyncio.to_thread(self._prepare, source, target, await self._libraries())
+        await asyncio.to_thread(self._prepare, source, target, await self._preload_libraries())
 
-    async def resume(self) -> Replayed:
+    async def resume(self) -> ReplayResult:
         """Start the server again if it is down, as after a restart of the agent."""
-        return await self._watched(self._replay(None))
+        return await self._supervise(self._replay(None))
 
     async def promote(self, highest_timeline: int) -> None:
         """Promote the server to a timeline above `highest_timeline` and those of the repository, unless it is already promoted."""
         if not (await self.resume()).is_promoted:
             await asyncio.to_thread(self._reserve_timelines, highest_timeline)
-            await self._watched(self._promote())
+            await self._supervise(self._promote())
 
     async def finish(self, highest_timeline: int) -> None:
         """Promote the server, and shut it down cleanly."""
         if not await self.is_finished():
             await self.promote(highest_timeline)
             await self.stop()
-        await asyncio.to_thread(self._tidy)
+        await asyncio.to_thread(self._restore_normal_files)
 
     async def is_finished(self) -> bool:
         is_down = current_postmaster(self.instance.data_dir) is None
@@ -204,24 +204,24 @@ class Stage:
 
     async def stop(self) -> None:
         """Shut down cleanly, and leave the data directory as that of an ordinary server."""
-        patient = replace(self.instance, stop_timeout_s=STALL_S)
-        if not (await Stop(patient, PostgresSession(patient)).apply(Guard())).clean:
+        with_long_timeout = replace(self.instance, stop_timeout_s=STALL_TIMEOUT_S)
+        if not (await Stop(with_long_timeout, PostgresSession(with_long_timeout)).apply(Guard())).clean:
             raise ActionError(f"the restored copy did not shut down cleanly: {await asyncio.to_thread(start_error, self.instance)}")
-        await asyncio.to_thread(self._tidy)
+        await asyncio.to_thread(self._restore_normal_files)
 
     async def close(self) -> None:
         """Stop the server immediately."""
-        hurried = replace(self.instance, stop_timeout_s=1.0)
-        if current_postmaster(hurried.data_dir) is not None:
+        with_short_timeout = replace(self.instance, stop_timeout_s=1.0)
+        if current_postmaster(with_short_timeout.data_dir) is not None:
             with contextlib.suppress(ActionError):
-                await Stop(hurried, PostgresSession(hurried)).apply(Guard())
-        if await asyncio.to_thread(hurried.data_dir.exists):
-            await Fence(hurried, PostgresSession(hurried), 5.0).apply(Guard())
+                await Stop(with_short_timeout, PostgresSession(with_short_timeout)).apply(Guard())
+        if await asyncio.to_thread(with_short_timeout.data_dir.exists):
+            await Fence(with_short_timeout, PostgresSession(with_short_timeout), 5.0).apply(Guard())
 
     async def discard(self) -> None:
         """Stop the server and delete the directory."""
         await self.close()
-        await self.stanza.end_restore(self.instance.data_dir)
+        await self.stanza.kill_restore(self.instance.data_dir)
         await asyncio.to_thread(delete, self.directory)
 
     def session(self, database: str | None = None, timeout_s: float = 30.0) -> PostgresSession:
@@ -236,14 +236,14 @@ class Stage:
             return await session.rows(statement, parameters, once=True)
         except (ActionError, psycopg.Error) as error:
             name = database or self.instance.database
-            raise ActionError(f"a query failed in database {name} of the restored copy: {words_of(error)}") from None
+            raise ActionError(f"a query failed in database {name} of the restored copy: {error_summary(error)}") from None
         finally:
-            await session.drop()
+            await session.disconnect()
 
     @property
     def socket_dir(self) -> Path:
         """The stage's directory, or a shorter path to it through /proc if its own path is unsuitable for a socket."""
-        postmaster = None if self._is_short else current_postmaster(self.instance.data_dir)
+        postmaster = None if self._fits_socket_path else current_postmaster(self.instance.data_dir)
         return self.directory if postmaster is None else Path(f"/proc/{postmaster.pid}/cwd/..")
 
     @property
@@ -252,7 +252,7 @@ class Stage:
         return f"--host={self.socket_dir}", f"--port={self.instance.port}", f"--username={self.instance.admin.user}"
 
     @property
-    def _is_short(self) -> bool:
+    def _fits_socket_path(self) -> bool:
         return len(os.fsencode(self.directory)) <= MAX_SOCKET_DIR_BYTES and not re.search(r"[,\s]", str(self.directory))
 
     # ------------------------------------------------------------------ the files
@@ -260,11 +260,11 @@ class Stage:
     def _make_directory(self) -> None:
         make_directory(self.directory, self.directory.parent.stat())
         if os.geteuid() == 0:
-            give_path(self.directory, self.instance.owner_uid)
+            set_path_owner(self.directory, self.instance.owner_uid)
 
     async def _fetch(self, source: Source, *, maps_tablespaces: bool) -> None:
-        doing = f"restoring backup {source.backup.label} ({size_text(source.backup.size_bytes)}) from repository {source.repository}"
-        self._supervision.progress(doing, 0.0)
+        message = f"restoring backup {source.backup.label} ({size_text(source.backup.size_bytes)}) from repository {source.repository}"
+        self._supervision.progress(message, 0.0)
         try:
             await self._listed_stanza.restore(
                 source.repository,
@@ -272,7 +272,7 @@ class Stage:
                 source.timeline,
                 self.instance.data_dir,
                 self.directory / "tablespaces" if maps_tablespaces else None,
-                lambda fraction: self._supervision.progress(doing, fraction),
+                lambda fraction: self._supervision.progress(message, fraction),
             )
         except ActionError as error:
             raise DamagedBackup(f"cannot restore the files of backup {source.backup.label}: {error}") from error
@@ -287,11 +287,13 @@ class Stage:
 
         The WAL record that creates a tablespace contains its location, so replaying it would write into the member's own files.
         """
-        own, staged = (set((each.data_dir / places.TABLESPACES).glob("*")) for each in (self.stanza.instance, self.instance))
-        if new := sorted({link.name for link in own} - {link.name for link in staged}):
+        member_links, staged = (
+            set((instance.data_dir / places.TABLESPACES).glob("*")) for instance in (self.stanza.instance, self.instance)
+        )
+        if new := sorted({link.name for link in member_links} - {link.name for link in staged}):
             raise ActionError(f"the tablespace with OID {new[0]} is newer than the backup, and cannot be relocated. Take a new backup")
 
-    async def _libraries(self) -> str:
+    async def _preload_libraries(self) -> str:
         """Return shared_preload_libraries from the member's configuration or, on a new host, from the backup's.
 
         Some extensions make their databases unusable unless they are preloaded.
@@ -312,15 +314,15 @@ class Stage:
         files.write_durably(self.directory / "pg_hba.conf", b"local all all trust\n")  # only the owner can enter the directory
         files.write_durably(self.directory / "pg_ident.conf", b"")
         files.write_durably(self.instance.log_file, b"")
-        own = {
+        stage_settings = {
             "hba_file": str(self.directory / "pg_hba.conf"),
             "ident_file": str(self.directory / "pg_ident.conf"),
-            "unix_socket_directories": str(self.directory) if self._is_short else "..",
+            "unix_socket_directories": str(self.directory) if self._fits_socket_path else "..",
             "shared_preload_libraries": libraries,
             "restore_command": self.stanza.restore_command(source.repository, data_dir),
             "recovery_target_timeline": str(source.timeline),
         }
-        _write_settings(self.directory / "postgresql.conf", {**SETTINGS, **own, "include": TARGET_FILE})
+        _write_settings(self.directory / "postgresql.conf", {**SETTINGS, **stage_settings, "include": TARGET_FILE})
         self._write_target(target)
         files.write_durably(self.directory / "timeline", str(source.timeline).encode())
         self._reserve_timelines(source.highest_timeline)
@@ -336,13 +338,15 @@ class Stage:
         for number in range(target + 1, highest + 1):
             files.write_durably(files.history_path(self.instance.data_dir, number), files.PLACEHOLDER.encode())
 
-    def _tidy(self) -> None:
+    def _restore_normal_files(self) -> None:
         """Turn the staged data into an ordinary, sealed data directory.
 
         The placeholders are removed because they must never reach the archive, which may have real files with their names.
         """
         data_dir = self.instance.data_dir
-        files.forget_futures(data_dir, tuple(each for each in files.known_histories(data_dir) if files.is_placeholder(data_dir, each)))
+        files.remove_history_files(
+            data_dir, tuple(timeline for timeline in files.known_histories(data_dir) if files.is_placeholder(data_dir, timeline))
+        )
         files.write_durably(data_dir / files.AUTO_CONF, files.read_bytes(self.directory / files.AUTO_CONF))
         for name in (files.RECOVERY_SIGNAL, "postmaster.opts", "backup_label.old", "tablespace_map.old"):
             (data_dir / name).unlink(missing_ok=True)
@@ -350,7 +354,7 @@ class Stage:
 
     # ------------------------------------------------------------------ the server
 
-    async def _replay(self, source: Source | None) -> Replayed:
+    async def _replay(self, source: Source | None) -> ReplayResult:
         """Run the server until it reaches its target.
 
         The WAL may raise a limit such as max_connections, which stops the replay. The control file then has the new value, and the server
@@ -360,10 +364,10 @@ class Stage:
         for _ in range(MAX_STARTS):
             settings = await self._primary_settings()
             is_alive = await self._start(settings)
-            replayed = await self._wait(source, is_alive)
+            replayed = await self._wait_for_target(source, is_alive)
             if await self._primary_settings() == settings or (replayed is not None and replayed.is_promoted):
                 if replayed is None:
-                    raise await asyncio.to_thread(self._error)
+                    raise await asyncio.to_thread(self._classify_failure)
                 return replayed
             await self.close()
             await asyncio.to_thread(remove_stale_locks, data_dir, self.directory, PORT)
@@ -371,7 +375,7 @@ class Stage:
 
     async def _primary_settings(self) -> dict[str, str]:
         facts = await read_offline(self.instance)
-        return {**{name: str(value) for name, value in facts.floors.items()}, **facts.wal_settings}
+        return {**{name: str(value) for name, value in facts.minimum_settings.items()}, **facts.wal_settings}
 
     async def _start(self, settings: Mapping[str, str]) -> Callable[[], bool]:
         """Start the server unless it is running. Return a function that reports whether it is still running."""
@@ -390,10 +394,10 @@ class Stage:
         await self._supervision.adopt(server.pid)
         return lambda: server.poll() is None
 
-    async def _wait(self, source: Source | None, is_alive: Callable[[], bool]) -> Replayed | None:
+    async def _wait_for_target(self, source: Source | None, is_alive: Callable[[], bool]) -> ReplayResult | None:
         """Wait until the server has reached its target, and report progress. Return None if it has exited."""
         while is_alive():
-            if (replayed := await self._state()) is not None:
+            if (replayed := await self._read_result()) is not None:
                 return replayed
             restored = _RESTORED.findall("\n".join(await asyncio.to_thread(last_lines, self.instance.log_file)))
             if restored and source is not None:
@@ -404,7 +408,7 @@ class Stage:
             await asyncio.sleep(POLL_S)
         return None
 
-    async def _state(self) -> Replayed | None:
+    async def _read_result(self) -> ReplayResult | None:
         """Return the result, or None while the server is replaying.
 
         Postgres cannot pause before it accepts connections, and promotes itself instead.
@@ -413,14 +417,14 @@ class Stage:
             return None
         session = self.session()
         try:
-            in_recovery, is_paused, last_commit_wall_s, lsn = (await session.rows(STATE))[0]
+            in_recovery, is_paused, last_commit_wall_s, lsn = (await session.rows(STATE_QUERY))[0]
         except (ActionError, psycopg.Error) as error:
             if "does not exist" in str(error) and await asyncio.to_thread(self._has_stopped_replaying):
                 raise ActionError(f"cannot use the restored copy: {error}") from error
             return None
         finally:
-            await session.drop()
-        return Replayed(not in_recovery, last_commit_wall_s, int(lsn or 0)) if is_paused or not in_recovery else None
+            await session.disconnect()
+        return ReplayResult(not in_recovery, last_commit_wall_s, int(lsn or 0)) if is_paused or not in_recovery else None
 
     def _accepts_connections(self) -> bool:
         """Check the status in postmaster.pid. Refused connections would fill the log, whose growth is the sign of progress."""
@@ -437,39 +441,39 @@ class Stage:
             while (await session.rows("SELECT pg_is_in_recovery()"))[0][0]:  # noqa: ASYNC110 - another process changes it
                 await asyncio.sleep(POLL_S)
         except psycopg.Error as error:
-            raise ActionError(f"cannot promote the restored copy: {await asyncio.to_thread(self._error)}") from error
+            raise ActionError(f"cannot promote the restored copy: {await asyncio.to_thread(self._classify_failure)}") from error
         finally:
-            await session.drop()
+            await session.disconnect()
 
-    def _error(self) -> ActionError:
+    def _classify_failure(self) -> ActionError:
         cause = start_error(self.instance)
         lines = last_lines(self.instance.log_file)
         if "before consistent recovery point" in cause:
             return TargetBeforeBackup("the target is before the end of the backup. Choose a later time")
         if "recovery ended before configured recovery target" in cause:
             commits = _LAST_COMMIT.findall("\n".join(lines))
-            found = f"its last commit is of {commits[-1]}" if commits else "it has no commit after the backup"
-            return TargetNotReached(f"the usable WAL ends before the target; {found}")
+            detail = f"its last commit is of {commits[-1]}" if commits else "it has no commit after the backup"
+            return TargetNotReached(f"the usable WAL ends before the target; {detail}")
         if missing := re.search(r'could not restore file "([^"]+)"', cause):
             reason = next((line.partition("ERROR: ")[2] for line in reversed(lines) if "ERROR: [" in line), cause)
             return DamagedArchive(f"cannot read {missing[1]} from the WAL archive: {self._listed_stanza.explain(reason)}")
         return ActionError(f"the restored copy failed to start: {cause}")
 
-    async def _watched(self, work: Awaitable[T]) -> T:
+    async def _supervise(self, work: Awaitable[T]) -> T:
         """Await the work, and cancel it if it fills the disk or stalls, or if the caller's check raises."""
         task = asyncio.ensure_future(work)
         logged_bytes = 0
-        silent_s = 0.0
+        stalled_s = 0.0
         try:
-            while not (await asyncio.wait({task}, timeout=WATCH_S))[0]:
+            while not (await asyncio.wait({task}, timeout=WATCH_INTERVAL_S))[0]:
                 self._supervision.check()
                 await asyncio.to_thread(require_space, self.directory.parent, self._supervision.reserve_bytes, "the restore to continue")
                 with contextlib.suppress(FileNotFoundError):  # pgBackRest has timeouts of its own
                     size = (await asyncio.to_thread(self.instance.log_file.stat)).st_size
-                    silent_s = silent_s + WATCH_S if size == logged_bytes else 0.0
+                    stalled_s = stalled_s + WATCH_INTERVAL_S if size == logged_bytes else 0.0
                     logged_bytes = size
-                if silent_s > STALL_S:
-                    raise ActionError(f"the restored copy has made no progress for {STALL_S / 60:.0f} min")
+                if stalled_s > STALL_TIMEOUT_S:
+                    raise ActionError(f"the restored copy has made no progress for {STALL_TIMEOUT_S / 60:.0f} min")
             return task.result()
         finally:
             task.cancel()

@@ -13,13 +13,13 @@ from actions.program import Tail
 from agent.toolkit.words import clean
 
 TIMEOUT_S = 7 * 24 * 3600.0
-FEATURES = "SELECT current_setting('data_checksums') = 'on', EXISTS (SELECT FROM pg_available_extensions WHERE name = 'amcheck')"
+FEATURES_QUERY = "SELECT current_setting('data_checksums') = 'on', EXISTS (SELECT FROM pg_available_extensions WHERE name = 'amcheck')"
 _PROGRESS = re.compile(r"^\s*\d+/\d+ .*\((\d+)%\).*$", re.MULTILINE)
 
 
 async def check_integrity(stage: Stage, progress: Callable[[str, float | None], None]) -> tuple[str, ...]:
     """Run the available checking programs and return their names. May leave the server stopped. Raises ActionError on damage."""
-    ((has_checksums, has_amcheck),) = await stage.rows(FEATURES)
+    ((has_checksums, has_amcheck),) = await stage.rows(FEATURES_QUERY)
     used = []
     if has_amcheck and await asyncio.to_thread(_is_installed, stage, "pg_amcheck"):
         databases = (f"--maintenance-db={stage.instance.database}", "--all")
@@ -44,10 +44,12 @@ async def _run(stage: Stage, progress: Callable[[str, float | None], None], prog
         if percentages := _PROGRESS.findall(output.text):
             progress(f"reading the restored copy with {program}", int(percentages[-1]) / 100)
 
-    output = Tail(commands.KEPT_BYTES, report)
+    output = Tail(commands.OUTPUT_LIMIT_BYTES, report)
     progress(f"reading the restored copy with {program}", 0.0)
     environment = {"PGOPTIONS": "-c default_transaction_read_only=off"}
-    done = await commands.run(stage.instance, program, *arguments, "--progress", timeout_s=TIMEOUT_S, said=output, more=environment)
-    if done.code != 0:
-        findings = " ".join(_PROGRESS.sub("", done.said).split())
+    result = await commands.run(
+        stage.instance, program, *arguments, "--progress", timeout_s=TIMEOUT_S, output=output, extra_environment=environment
+    )
+    if result.code != 0:
+        findings = " ".join(_PROGRESS.sub("", result.output).split())
         raise ActionError(f"the restored copy has failed {program}: {clean(findings, 400)}")

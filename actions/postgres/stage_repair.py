@@ -15,14 +15,14 @@ from psycopg import sql
 
 from actions.base import ActionError
 from actions.instance import Login
-from actions.postgres.passwords import is_stored_as, scram_verifier
+from actions.postgres.passwords import matches_stored_hash, scram_verifier
 from actions.postgres.restore_choice import Source
 from actions.postgres.restore_target import Target
-from actions.postgres.session import words_of
-from actions.postgres.stage import Replayed, Stage
+from actions.postgres.session import error_summary
+from actions.postgres.stage import ReplayResult, Stage
 
-DATABASES = "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1"
-ROLE = "SELECT rolpassword, rolcanlogin AND coalesce(rolvaliduntil > now(), true) FROM pg_authid WHERE rolname = %s"
+DATABASES_QUERY = "SELECT datname FROM pg_database WHERE datallowconn ORDER BY 1"
+ROLE_QUERY = "SELECT rolpassword, rolcanlogin AND coalesce(rolvaliduntil > now(), true) FROM pg_authid WHERE rolname = %s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class StagedCopy:
     """A promoted copy. `unreadable` has the error of each database that accepts no connection."""
 
     source: Source
-    replayed: Replayed
+    replayed: ReplayResult
     unreadable: Mapping[str, str]
 
     @property
@@ -52,7 +52,7 @@ async def restore_readable(
 
 async def unreadable_databases(stage: Stage) -> dict[str, str]:
     errors = {}
-    for (database,) in await stage.rows(DATABASES):
+    for (database,) in await stage.rows(DATABASES_QUERY):
         try:
             await stage.rows("SELECT 1", database=database)
         except ActionError as error:
@@ -61,7 +61,7 @@ async def unreadable_databases(stage: Stage) -> dict[str, str]:
 
 
 async def missing_roles(stage: Stage, logins: Iterable[Login]) -> list[str]:
-    return [login.user for login in logins if not await stage.rows(ROLE, (login.user,))]
+    return [login.user for login in logins if not await stage.rows(ROLE_QUERY, (login.user,))]
 
 
 async def set_logins(stage: Stage, logins: Iterable[Login]) -> list[str]:
@@ -69,8 +69,8 @@ async def set_logins(stage: Stage, logins: Iterable[Login]) -> list[str]:
     changed = []
     for login in logins:
         password = login.password
-        for verifier, can_log_in in await stage.rows(ROLE, (login.user,)):
-            is_current = not password or (verifier is not None and await asyncio.to_thread(is_stored_as, login, verifier))
+        for verifier, can_log_in in await stage.rows(ROLE_QUERY, (login.user,)):
+            is_current = not password or (verifier is not None and await asyncio.to_thread(matches_stored_hash, login, verifier))
             if not is_current or not can_log_in:
                 await _alter_role(stage, login.user, verifier if is_current else scram_verifier(password or ""))
                 changed.append(login.user)
@@ -84,6 +84,6 @@ async def _alter_role(stage: Stage, user: str, verifier: str | None) -> None:
         await session.rows("SET default_transaction_read_only = off")
         await session.rows(statement, once=True)
     except psycopg.Error as error:
-        raise ActionError(f'cannot set the password of the role "{user}" in the restored copy: {words_of(error)}') from None
+        raise ActionError(f'cannot set the password of the role "{user}" in the restored copy: {error_summary(error)}') from None
     finally:
-        await session.drop()
+        await session.disconnect()

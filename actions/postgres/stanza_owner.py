@@ -15,14 +15,14 @@ from pathlib import Path
 from typing import ClassVar
 
 from actions.base import ActionError
-from actions.ownership import give_path
+from actions.ownership import set_path_owner
 from actions.postgres.pgbackrest import Repository, Stanza
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.words import clean
 
 OWNER_FILE = "quorate.owner"
-RENEW_S = 30.0
-SILENCE_S = 3 * RENEW_S
+RENEW_INTERVAL_S = 30.0
+OWNER_TIMEOUT_S = 3 * RENEW_INTERVAL_S
 """A group that has written nothing for this long is considered lost."""
 
 
@@ -61,9 +61,9 @@ async def read_claim(stanza: Stanza, repository: Repository) -> Claim | None:
         return None
 
 
-async def other_owner(stanza: Stanza, repository: Repository, own: Claim) -> Claim | None:
+async def other_owner(stanza: Stanza, repository: Repository, local_claim: Claim) -> Claim | None:
     claim = await read_claim(stanza, repository)
-    return None if claim is None or claim.is_same_group(own) else claim
+    return None if claim is None or claim.is_same_group(local_claim) else claim
 
 
 async def write_claim(stanza: Stanza, number: int, claim: Claim) -> None:
@@ -81,7 +81,7 @@ def _write(file: Path, claim: Claim, owner_uid: int) -> None:
     file.write_bytes(dumps(claim))
     if os.geteuid() == 0:
         for path in (file, file.parent):
-            give_path(path, owner_uid)
+            set_path_owner(path, owner_uid)
 
 
 async def last_write_wall_s(stanza: Stanza, repositories: Sequence[Repository]) -> float:

@@ -25,10 +25,10 @@ if TYPE_CHECKING:
 
 CONFLICT = 409
 FORBIDDEN = 403
-GOOD = range(200, 300)
+SUCCESS_STATUSES = range(200, 300)
 ATTEMPTS = 3
 """How many times a write is tried if its compare-and-set fails."""
-FILTERED = "X-Consul-Results-Filtered-By-ACLs"
+ACL_FILTERED_HEADER = "X-Consul-Results-Filtered-By-ACLs"
 """The response header that is set if Consul omitted results that the token may not read."""
 
 T = TypeVar("T")
@@ -45,12 +45,12 @@ class Entry:
     value: str
 
     @classmethod
-    def of(cls, raw: dict[str, Any]) -> Entry:
+    def from_json(cls, raw: dict[str, Any]) -> Entry:
         """Build an entry from Consul's JSON."""
         return cls(str(raw["Key"]), int(raw["ModifyIndex"]), base64.b64decode(raw["Value"] or "").decode("utf-8", "replace"))
 
 
-class ConsulRefused(Exception):
+class CasConflict(Exception):
     """A transaction was rejected because a value changed after it was read."""
 
 
@@ -65,37 +65,43 @@ class ConsulClient:
 
     async def read(self, path: str) -> Any:
         """Read an API path with a consistent read, through Consul's leader."""
-        return self._parsed(await self._ask("GET", f"/v1/{quote(path)}?consistent=1", None))
+        return self._parse_response(await self._request("GET", f"/v1/{quote(path)}?consistent=1", None))
 
-    async def read_keys(self, first: str, folder: str) -> tuple[Entry, tuple[Entry, ...]]:
+    async def read_keys(self, key_name: str, prefix: str) -> tuple[Entry, tuple[Entry, ...]]:
         """Read one key and all keys under a prefix in one transaction. A missing key is returned as an empty entry with index 0."""
-        answer = await self._ask("PUT", "/v1/txn?consistent=1", (key("get-or-empty", first), key("get-tree", folder)))
-        found = [Entry.of(each["KV"]) for each in self._parsed(answer)["Results"] or ()]
-        if not found:  # without permission, Consul returns nothing instead of an error
-            raise self._denied()
-        return found[0], tuple(found[1:])
+        response = await self._request(
+            "PUT", "/v1/txn?consistent=1", (kv_operation("get-or-empty", key_name), kv_operation("get-tree", prefix))
+        )
+        entries = [Entry.from_json(result["KV"]) for result in self._parse_response(response)["Results"] or ()]
+        if not entries:  # without permission, Consul returns nothing instead of an error
+            raise self._access_denied()
+        return entries[0], tuple(entries[1:])
 
     async def write(self, operations: Sequence[Operation]) -> None:
         """Apply all operations atomically. Raises CasConflict if a compare-and-set fails."""
-        answer = await self._ask("PUT", "/v1/txn", operations)
-        if answer.status == CONFLICT and "stale" in answer.text:
-            raise ConsulRefused
-        self._parsed(answer)
+        response = await self._request("PUT", "/v1/txn", operations)
+        if response.status == CONFLICT and "stale" in response.text:
+            raise CasConflict
+        self._parse_response(response)
 
-    def _denied(self) -> ActionError:
+    def _access_denied(self) -> ActionError:
         return ActionError(f"{self._name} denied access: the token is invalid or lacks a permission")
 
-    def _parsed(self, answer: HttpResponse) -> Any:
-        if answer.status == FORBIDDEN or answer.headers.get(FILTERED) == "true" or "Permission denied" in answer.text[:1000]:
-            raise self._denied()
-        if answer.status not in GOOD:
-            raise ActionError(f"{self._name} returned HTTP {answer.status}: {clean(answer.text)}")
+    def _parse_response(self, response: HttpResponse) -> Any:
+        if (
+            response.status == FORBIDDEN
+            or response.headers.get(ACL_FILTERED_HEADER) == "true"
+            or "Permission denied" in response.text[:1000]
+        ):
+            raise self._access_denied()
+        if response.status not in SUCCESS_STATUSES:
+            raise ActionError(f"{self._name} returned HTTP {response.status}: {clean(response.text)}")
         try:
-            return json.loads(answer.text)
+            return json.loads(response.text)
         except ValueError:
             raise ActionError(f"{self._name} sent an invalid response") from None
 
-    async def _ask(self, method: str, path: str, body: object) -> HttpResponse:
+    async def _request(self, method: str, path: str, body: object) -> HttpResponse:
         from actions.http_exchange import Request, exchange  # noqa: PLC0415 - validating a configuration must not import aiohttp
 
         options = self._options
@@ -116,15 +122,15 @@ def token_header(options: ConsulAccess, variable: str = "") -> dict[str, str]:
     return {} if token is None else {"X-Consul-Token": token}
 
 
-async def insist(turn: Callable[[], Awaitable[T]], what: str) -> T:
+async def retry_cas(attempt: Callable[[], Awaitable[T]], label: str) -> T:
     """Run `attempt`, and retry it if its compare-and-set fails. Raises ActionError if every attempt fails that way."""
     for _ in range(ATTEMPTS):
-        with contextlib.suppress(ConsulRefused):
-            return await turn()
-    raise ActionError(f"cannot update {what}: another client changed it during each of {ATTEMPTS} attempts")
+        with contextlib.suppress(CasConflict):
+            return await attempt()
+    raise ActionError(f"cannot update {label}: another client changed it during each of {ATTEMPTS} attempts")
 
 
-def key(verb: str, name: str, value: str | None = None, index: int | None = None) -> Operation:
+def kv_operation(verb: str, name: str, value: str | None = None, index: int | None = None) -> Operation:
     """Build one KV operation. `index` is the ModifyIndex to compare with, or 0 for a key that must not exist."""
     raw: dict[str, Any] = {"Verb": verb, "Key": name}
     if value is not None:

@@ -14,9 +14,9 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.consul_client import ConsulClient, Operation, insist
+from actions.proxies.consul_client import ConsulClient, Operation, retry_cas
 from actions.proxies.options import ConsulConfig, Port
-from actions.proxies.parts import Mark, join_address, may_turn, port_of
+from actions.proxies.parts import UpdateMark, check_epoch, join_address, port_of
 
 TAG: Final = "primary"
 
@@ -31,13 +31,13 @@ class ConsulServiceOptions(ConsulConfig):
 
 
 @dataclass(frozen=True, slots=True)
-class Instance:
+class ServiceInstance:
     """The instance that quorate registered in the catalogue. `index` is 0 if there is none."""
 
     index: int = 0
-    where: str = ""
+    address: str = ""
     tags: tuple[str, ...] = ()
-    mark: Mark | None = None
+    mark: UpdateMark | None = None
 
 
 class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
@@ -45,7 +45,7 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
 
     kind: ClassVar[str] = "consul_service"
     options_model: ClassVar[type[BaseModel]] = ConsulServiceOptions
-    leads_by: ClassVar[str] = "a service in Consul's catalogue, resolved as NAME.service.consul"
+    description: ClassVar[str] = "a service in Consul's catalogue, resolved as NAME.service.consul"
     example: ClassVar[str] = """\
 - consul_service:               # a Consul service whose only instance is the leader: NAME.service.consul
     name: pg-main
@@ -68,41 +68,39 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
         return f"consul_service {self._options.name}"
 
     async def read_state(self, leader: Leader) -> EndpointState:
-        own, strangers = await self._read()
-        epoch = None if own.mark is None else own.mark.epoch
-        if strangers:
-            return EndpointState(here=False, epoch=epoch, sentence=self._complaint(strangers))
-        here = self._is_right(own, leader)
-        return EndpointState(here, epoch, f"Consul service {self._options.name} points to {own.where or 'nothing'}")
+        instance, other_nodes = await self._read()
+        epoch = None if instance.mark is None else instance.mark.epoch
+        if other_nodes:
+            return EndpointState(is_current=False, epoch=epoch, sentence=self._foreign_instances_message(other_nodes))
+        is_current = self._is_current(instance, leader)
+        return EndpointState(is_current, epoch, f"Consul service {self._options.name} points to {instance.address or 'nothing'}")
 
     async def update(self, leader: Leader, guard: Guard) -> None:
-        if strangers := await insist(lambda: self._turn(leader, guard), f"Consul service {self._options.name}"):
-            raise ActionError(self._complaint(strangers))
+        if other_nodes := await retry_cas(lambda: self._update_once(leader, guard), f"Consul service {self._options.name}"):
+            raise ActionError(self._foreign_instances_message(other_nodes))
 
-    async def _turn(self, leader: Leader, guard: Guard) -> tuple[str, ...]:
+    async def _update_once(self, leader: Leader, guard: Guard) -> tuple[str, ...]:
         """Update the instance if necessary, and return the other nodes that have a service of the same name."""
-        own, strangers = await self._read()
-        may_turn(leader, own.mark, f"Consul service {self._options.name}")
-        if not self._is_right(own, leader):
+        instance, other_nodes = await self._read()
+        check_epoch(leader, instance.mark, f"Consul service {self._options.name}")
+        if not self._is_current(instance, leader):
             guard.permit()
-            await self._client.write(self._registration(leader, own.index))
-        return strangers
+            await self._client.write(self._registration(leader, instance.index))
+        return other_nodes
 
-    async def _read(self) -> tuple[Instance, tuple[str, ...]]:
+    async def _read(self) -> tuple[ServiceInstance, tuple[str, ...]]:
         """Return quorate's instance, and the other nodes that have a service of the same name."""
-        found = await self._client.read(f"catalog/service/{self._options.name}")
-        own = next((each for each in found if each["Node"] == self._node), None)
-        strangers = tuple(sorted({str(each["Node"]) for each in found} - {self._node}))
-        return (Instance() if own is None else _instance(own)), strangers
+        entries = await self._client.read(f"catalog/service/{self._options.name}")
+        instance = next((entry for entry in entries if entry["Node"] == self._node), None)
+        other_nodes = tuple(sorted({str(entry["Node"]) for entry in entries} - {self._node}))
+        return (ServiceInstance() if instance is None else _parse_instance(instance)), other_nodes
 
-    def _is_right(self, own: Instance, leader: Leader) -> bool:
-        where = join_address(leader.address, port_of(leader, self._options.port))
-        return (own.where, own.tags, own.mark) == (where, (TAG,), Mark.of(leader))
+    def _is_current(self, instance: ServiceInstance, leader: Leader) -> bool:
+        address = join_address(leader.address, port_of(leader, self._options.port))
+        return (instance.address, instance.tags, instance.mark) == (address, (TAG,), UpdateMark.of(leader))
 
-    def _complaint(self, strangers: tuple[str, ...]) -> str:
-        return (
-            f"Consul service {self._options.name} also routes clients to instances that quorate did not register, on {', '.join(strangers)}"
-        )
+    def _foreign_instances_message(self, other_nodes: tuple[str, ...]) -> str:
+        return f"Consul service {self._options.name} also routes clients to instances that quorate did not register, on {', '.join(other_nodes)}"
 
     def _registration(self, leader: Leader, index: int) -> tuple[Operation, ...]:
         """Return the operations that register the node and its service, provided that the service still has `index`."""
@@ -123,9 +121,9 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
         )
 
 
-def _instance(raw: dict[str, Any]) -> Instance:
+def _parse_instance(raw: dict[str, Any]) -> ServiceInstance:
     meta = raw["ServiceMeta"] or {}
     epoch = str(meta.get("epoch", ""))
-    mark = Mark(str(meta.get("group")), int(epoch), str(meta.get("node"))) if epoch.isdecimal() else None
-    where = join_address(str(raw["ServiceAddress"]), int(raw["ServicePort"]))
-    return Instance(int(raw["ModifyIndex"]), where, tuple(raw["ServiceTags"] or ()), mark)
+    mark = UpdateMark(str(meta.get("group")), int(epoch), str(meta.get("node"))) if epoch.isdecimal() else None
+    address = join_address(str(raw["ServiceAddress"]), int(raw["ServicePort"]))
+    return ServiceInstance(int(raw["ModifyIndex"]), address, tuple(raw["ServiceTags"] or ()), mark)

@@ -17,11 +17,11 @@ from pydantic import BaseModel, Field
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.options import EndpointOptions, Socket, Word
-from actions.proxies.parts import asking, look_at_all, split_socket, turn_all
+from actions.proxies.options import EndpointOptions, Identifier, Socket
+from actions.proxies.parts import read_all, request_deadline, split_socket, update_all
 from agent.toolkit.words import clean
 
-ANSWER_LIMIT_BYTES = 1 << 20
+RESPONSE_LIMIT_BYTES = 1 << 20
 _MAINT = 0x01 | 0x02 | 0x20
 """The srv_admin_state bits for maintenance: set through the socket, inherited from a tracked server, or for a DNS failure."""
 _DRAIN = 0x08 | 0x10
@@ -42,9 +42,9 @@ class HAProxyOptions(EndpointOptions):
 
     sockets: Annotated[tuple[Socket, ...], Field(min_length=1)]
     """The runtime socket of every HAProxy that clients use, with `level admin`: /run/haproxy/admin.sock or 192.0.2.13:9999."""
-    backend: Word
+    backend: Identifier
     """The backend whose servers are exactly the group's members."""
-    servers: Mapping[Word, Word] = {}
+    servers: Mapping[Identifier, Identifier] = {}
     """The server name of each node whose server is not named after it."""
     others: Others = Others.MAINT
     """The state for the servers other than the leader: maint or drain."""
@@ -59,20 +59,20 @@ class Server:
     """One line of `show servers state`."""
 
     name: str
-    running: bool
+    is_up: bool
     """Whether HAProxy considers it up. Its health check may mark it down."""
     admin_state: int
     weight: int
-    own_weight: int
+    configured_weight: int
     """The weight in HAProxy's configuration."""
 
     @property
     def is_ready(self) -> bool:
         return not self.admin_state & (_MAINT | _DRAIN)
 
-    def is_out(self, how: Others) -> bool:
+    def is_out_of_service(self, state: Others) -> bool:
         """Return whether the server is out of service as `state` requires. Maintenance also satisfies `drain`."""
-        return bool(self.admin_state & (_MAINT if how is Others.MAINT else _DRAIN | _MAINT))
+        return bool(self.admin_state & (_MAINT if state is Others.MAINT else _DRAIN | _MAINT))
 
 
 class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
@@ -80,7 +80,7 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
 
     kind: ClassVar[str] = "haproxy"
     options_model: ClassVar[type[BaseModel]] = HAProxyOptions
-    leads_by: ClassVar[str] = "an HAProxy backend, through the runtime socket"
+    description: ClassVar[str] = "an HAProxy backend, through the runtime socket"
     example: ClassVar[str] = """\
 - haproxy:                      # enables only the leader's server, through the runtime socket
     sockets: [/run/haproxy/admin.sock, "192.0.2.13:9999"]   # one for every HAProxy that clients use, with `level admin`
@@ -98,71 +98,72 @@ class HAProxyEndpoint(LeaderEndpoint[HAProxyOptions]):
         return f"haproxy {self._options.backend}"
 
     async def read_state(self, leader: Leader) -> EndpointState:
-        return await look_at_all(self._look(socket, leader) for socket in self._options.sockets)
+        return await read_all(self._read_one(socket, leader) for socket in self._options.sockets)
 
     async def update(self, leader: Leader, guard: Guard) -> None:
-        await turn_all(self._turn(socket, leader, guard) for socket in self._options.sockets)
+        await update_all(self._update_one(socket, leader, guard) for socket in self._options.sockets)
 
-    async def _look(self, socket: str, leader: Leader) -> EndpointState:
-        async with asking(named(socket), self._options.timeout):
-            return self._judge(socket, await read_servers(socket, self._options.backend), self._server_of(leader))
+    async def _read_one(self, socket: str, leader: Leader) -> EndpointState:
+        async with request_deadline(label_of(socket), self._options.timeout):
+            return self._evaluate(socket, await read_servers(socket, self._options.backend), self._server_of(leader))
 
-    async def _turn(self, socket: str, leader: Leader, guard: Guard) -> None:
-        async with asking(named(socket), self._options.timeout):
+    async def _update_one(self, socket: str, leader: Leader, guard: Guard) -> None:
+        async with request_deadline(label_of(socket), self._options.timeout):
             server = self._server_of(leader)
             commands = tuple(self._commands(await read_servers(socket, self._options.backend), server))
             if not commands:
                 return
             guard.permit()
-            if refusal := clean(await ask(socket, *commands)):
-                raise ActionError(f"{named(socket)} rejected the command: {refusal}")
-            now = self._judge(socket, await read_servers(socket, self._options.backend), server)
-            if not now.here:
-                raise ActionError(f"{now.sentence} even after the update")
+            if error := clean(await send_commands(socket, *commands)):
+                raise ActionError(f"{label_of(socket)} rejected the command: {error}")
+            state = self._evaluate(socket, await read_servers(socket, self._options.backend), server)
+            if not state.is_current:
+                raise ActionError(f"{state.sentence} even after the update")
 
     def _server_of(self, leader: Leader) -> str:
         return self._options.servers.get(leader.node, leader.node)
 
-    def _judge(self, socket: str, servers: Sequence[Server], wanted: str) -> EndpointState:
+    def _evaluate(self, socket: str, servers: Sequence[Server], leader_name: str) -> EndpointState:
         """Return where one HAProxy routes clients."""
         ready = [server.name for server in servers if server.is_ready and server.weight]
-        if any(self._commands(servers, wanted)):
-            return EndpointState(here=False, sentence=f"{named(socket)} routes clients to {', '.join(ready) or 'no server'}")
-        down = any(server.name == wanted and not server.running for server in servers)
+        if any(self._commands(servers, leader_name)):
+            return EndpointState(is_current=False, sentence=f"{label_of(socket)} routes clients to {', '.join(ready) or 'no server'}")
+        is_down = any(server.name == leader_name and not server.is_up for server in servers)
         return EndpointState(
-            here=True, sentence=f"{named(socket)} has {wanted} ready{', but its health check reports DOWN' if down else ''}"
+            is_current=True,
+            sentence=f"{label_of(socket)} has {leader_name} ready{', but its health check reports DOWN' if is_down else ''}",
         )
 
-    def _commands(self, servers: Sequence[Server], wanted: str) -> Iterator[str]:
+    def _commands(self, servers: Sequence[Server], leader_name: str) -> Iterator[str]:
         """Yield the commands that are still needed. The leader is enabled before the others are disabled, so a server is always ready."""
         options = self._options
-        leading = next((server for server in servers if server.name == wanted), None)
-        if leading is None:
+        leader_server = next((server for server in servers if server.name == leader_name), None)
+        if leader_server is None:
             raise ActionError(
-                f"HAProxy backend {options.backend} has no server {wanted}. Add it to the backend, or map the node in `servers`"
+                f"HAProxy backend {options.backend} has no server {leader_name}. Add it to the backend, or map the node in `servers`"
             )
-        if leading.weight != (options.weight or leading.own_weight):
-            yield f"set server {options.backend}/{wanted} weight {options.weight or '100%'}"
-        if not leading.is_ready:
-            yield f"set server {options.backend}/{wanted} state ready"
+        if leader_server.weight != (options.weight or leader_server.configured_weight):
+            yield f"set server {options.backend}/{leader_name} weight {options.weight or '100%'}"
+        if not leader_server.is_ready:
+            yield f"set server {options.backend}/{leader_name} state ready"
         for server in servers:
-            if server is not leading and not server.is_out(options.others):
+            if server is not leader_server and not server.is_out_of_service(options.others):
                 yield f"set server {options.backend}/{server.name} state {options.others}"
                 if options.close_sessions:
                     yield f"shutdown sessions server {options.backend}/{server.name}"
 
 
 async def read_servers(socket: str, backend: str) -> tuple[Server, ...]:
-    answer = await ask(socket, f"show servers state {backend}")
+    response = await send_commands(socket, f"show servers state {backend}")
     try:
-        return parse_servers(answer)
+        return parse_servers(response)
     except (ValueError, KeyError):
-        raise ActionError(f"{named(socket)} did not return the state of backend {backend}: {clean(answer)}") from None
+        raise ActionError(f"{label_of(socket)} did not return the state of backend {backend}: {clean(response)}") from None
 
 
-def parse_servers(answer: str) -> tuple[Server, ...]:
+def parse_servers(response: str) -> tuple[Server, ...]:
     """Parse the output of `show servers state` by its column names. Raises ValueError or KeyError for any other text."""
-    version, header, *lines = answer.strip().splitlines()
+    version, header, *lines = response.strip().splitlines()
     if version != "1":
         raise ValueError("another format")
     columns = header.removeprefix("# ").split()
@@ -179,11 +180,11 @@ def parse_servers(answer: str) -> tuple[Server, ...]:
     )
 
 
-def named(socket: str) -> str:
+def label_of(socket: str) -> str:
     return f"HAProxy at {socket}"
 
 
-async def ask(socket: str, *commands: str) -> str:
+async def send_commands(socket: str, *commands: str) -> str:
     """Send commands on one line and return the response, which is blank if changes succeed. Raises OSError if HAProxy is unreachable."""
     if socket.startswith("/"):
         reader, writer = await asyncio.open_unix_connection(socket)
@@ -191,9 +192,9 @@ async def ask(socket: str, *commands: str) -> str:
         reader, writer = await asyncio.open_connection(*split_socket(socket))
     try:
         writer.write(f"{';'.join(commands)}\n".encode())
-        answer = bytearray()
-        while len(answer) < ANSWER_LIMIT_BYTES and (part := await reader.read(1 << 16)):
-            answer += part
-        return answer.decode("utf-8", "replace")
+        response = bytearray()
+        while len(response) < RESPONSE_LIMIT_BYTES and (chunk := await reader.read(1 << 16)):
+            response += chunk
+        return response.decode("utf-8", "replace")
     finally:
         writer.transport.abort()

@@ -26,16 +26,26 @@ from typing import Annotated, ClassVar, NamedTuple, Self
 from pydantic import AfterValidator, BaseModel, Field, model_validator
 
 from actions.base import ActionError, Guard
-from actions.command import ended_badly, kept_environment, run_command
+from actions.command import exit_error, inherited_environment, run_command
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
 from actions.proxies.options import Command, EndpointOptions, Port
-from actions.proxies.parts import Mark, MarkedFile, WholeFile, asking, join_address, look_until, may_turn, port_of, split_socket
+from actions.proxies.parts import (
+    AtomicFile,
+    MarkedFile,
+    UpdateMark,
+    check_epoch,
+    join_address,
+    poll_with_timeout,
+    port_of,
+    request_deadline,
+    split_socket,
+)
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.words import clean
 
-ANSWER_LIMIT_BYTES = 4096
+RESPONSE_LIMIT_BYTES = 4096
 POLL_S = 0.05
-RELOAD = ("/usr/sbin/nginx", "-s", "reload")
+DEFAULT_RELOAD = ("/usr/sbin/nginx", "-s", "reload")
 _HTTP_ONLY = frozenset({"ip_hash", "ntlm", "queue", "sticky"})
 
 
@@ -46,25 +56,25 @@ class Block(StrEnum):
     HTTP = "http"
 
 
-def _own_address(text: str) -> str:
+def _validate_listen_address(text: str) -> str:
     host, _, port = text.rpartition(":")
     try:
         is_bracketed = ip_address(host.removeprefix("[").removesuffix("]")).version == 6
-        fits = host.startswith("[") is is_bracketed and port.isascii() and port.isdigit() and 1 <= int(port) <= 65535
+        is_valid = host.startswith("[") is is_bracketed and port.isascii() and port.isdigit() and 1 <= int(port) <= 65535
     except ValueError:
-        fits = False
-    if not fits:
+        is_valid = False
+    if not is_valid:
         raise ValueError("expected an IP address of this host with a free port, such as 127.0.0.1:8099")
     return text
 
 
-def _two(places: tuple[str, ...]) -> tuple[str, ...]:
-    if len(set(places)) != 2 or len(places) != 2:
+def _require_two_addresses(addresses: tuple[str, ...]) -> tuple[str, ...]:
+    if len(set(addresses)) != 2 or len(addresses) != 2:
         raise ValueError("expected two different addresses, such as [127.0.0.1:8098, 127.0.0.1:8099]")
-    return places
+    return addresses
 
 
-OwnAddress = Annotated[str, AfterValidator(_own_address)]
+ListenAddress = Annotated[str, AfterValidator(_validate_listen_address)]
 UpstreamName = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+$")]
 Settings = Mapping[Annotated[str, Field(pattern=r"^[a-z_]+$")], Annotated[str, Field(pattern=r"^[A-Za-z0-9_. =:-]+$")]]
 
@@ -78,9 +88,9 @@ class NginxOptions(EndpointOptions):
     """A dedicated file that nginx includes; it must contain nothing else. The agent's user needs write access to its directory."""
     block: Block = Block.STREAM
     """The block that includes the file: stream or http."""
-    listen: Annotated[tuple[OwnAddress, ...], AfterValidator(_two)]
+    listen: Annotated[tuple[ListenAddress, ...], AfterValidator(_require_two_addresses)]
     """Two free IP:PORT addresses on this host. nginx reports the loaded file on one of them, alternating with each change."""
-    reload: Command = RELOAD
+    reload: Command = DEFAULT_RELOAD
     """The command that reloads nginx. The agent's user must be permitted to run it."""
     port: Port | None = None
     """The leader's port. Defaults to the port of the group's service."""
@@ -88,7 +98,7 @@ class NginxOptions(EndpointOptions):
     """Additional directives for the upstream, such as `keepalive: 16` with `block: http`."""
 
     @model_validator(mode="after")
-    def _settings_fit(self) -> Self:
+    def _check_settings(self) -> Self:
         if "server" in self.settings:
             raise ValueError("expected no server in settings: the leader is the only one")
         for name in self.settings if self.block is Block.STREAM else ():
@@ -101,10 +111,10 @@ class LoadedUpstream(NamedTuple):
     """The running nginx's report of the file that it has loaded."""
 
     text: str
-    mark: Mark | None
+    mark: UpdateMark | None
 
 
-Answers = Mapping[str, LoadedUpstream]
+Reports = Mapping[str, LoadedUpstream]
 
 
 class NginxEndpoint(LeaderEndpoint[NginxOptions]):
@@ -112,7 +122,7 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
 
     kind: ClassVar[str] = "nginx"
     options_model: ClassVar[type[BaseModel]] = NginxOptions
-    leads_by: ClassVar[str] = "an nginx upstream (stream or http), through an included file"
+    description: ClassVar[str] = "an nginx upstream (stream or http), through an included file"
     example: ClassVar[str] = """\
 - nginx:                        # an upstream of this host's nginx whose only server is the leader
     upstream: pg-main           # the name used in `proxy_pass`
@@ -131,7 +141,7 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
     def __init__(self, options: NginxOptions) -> None:
         super().__init__(options)
         self._file = MarkedFile(options.path, "#", options.timeout)
-        self._begin = f"quorate {options.upstream}: "
+        self._report_prefix = f"quorate {options.upstream}: "
 
     @property
     def name(self) -> str:
@@ -139,31 +149,31 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
 
     async def read_state(self, leader: Leader) -> EndpointState:
         text, mark = await self._file.read()
-        answers = await self._answers()
-        marks = (mark, *(answer.mark for answer in answers.values()))
-        epoch = max((each.epoch for each in marks if each is not None), default=None)
-        if not self._is_taken(leader, answers):
-            return EndpointState(here=False, epoch=epoch, sentence=self._said(answers))
-        here = text == self._text(leader, *answers)
-        return EndpointState(here, epoch, self._said(answers) if here else f"{self._options.path} was changed manually")
+        reports = await self._read_reports()
+        marks = (mark, *(report.mark for report in reports.values()))
+        epoch = max((marker.epoch for marker in marks if marker is not None), default=None)
+        if not self._is_loaded(leader, reports):
+            return EndpointState(is_current=False, epoch=epoch, sentence=self._describe(reports))
+        is_current = text == self._file_text(leader, *reports)
+        return EndpointState(is_current, epoch, self._describe(reports) if is_current else f"{self._options.path} was changed manually")
 
     async def update(self, leader: Leader, guard: Guard) -> None:
-        before, _ = await self._file.read()
-        answers = await self._until(lambda answers: len(answers) < 2)
-        for listen, answer in answers.items():
-            may_turn(leader, answer.mark, f"the upstream that nginx reports at {listen}")
-        if self._is_taken(leader, answers) and before == self._text(leader, *answers):
+        previous_text, _ = await self._file.read()
+        reports = await self._poll_until(lambda reports: len(reports) < 2)
+        for listen, report in reports.items():
+            check_epoch(leader, report.mark, f"the upstream that nginx reports at {listen}")
+        if self._is_loaded(leader, reports) and previous_text == self._file_text(leader, *reports):
             return
-        free = [each for each in self._options.listen if each not in answers]
+        free = [address for address in self._options.listen if address not in reports]
         if not free:
             raise ActionError(f"{self.name} still has workers from an earlier reload that accept clients")
         await self._file.update(leader, self._body(leader, free[0]), guard)
         guard.permit()
-        await self._reload(before, self._text(leader, free[0]), runs=bool(answers))
-        answers = await self._until(lambda answers: free[0] in answers and self._is_taken(leader, answers))
-        if free[0] not in answers or not self._is_taken(leader, answers):
-            late = f"nginx did not load {self._options.path} within {self._options.timeout:g} s (see its error log)"
-            raise ActionError(f"{late}; {self._said(answers)}")
+        await self._reload(previous_text, self._file_text(leader, free[0]), is_running=bool(reports))
+        reports = await self._poll_until(lambda reports: free[0] in reports and self._is_loaded(leader, reports))
+        if free[0] not in reports or not self._is_loaded(leader, reports):
+            timeout_message = f"nginx did not load {self._options.path} within {self._options.timeout:g} s (see its error log)"
+            raise ActionError(f"{timeout_message}; {self._describe(reports)}")
 
     # ------------------------------------------------------------------ the file
 
@@ -173,88 +183,88 @@ class NginxEndpoint(LeaderEndpoint[NginxOptions]):
         lines = (f"server {server}", *(f"{name} {value}" for name, value in options.settings.items()))
         return "\n".join((f"upstream {options.upstream} {{", *(f"    {line};" for line in lines), "}"))
 
-    def _answer(self, leader: Leader) -> str:
+    def _expected_report(self, leader: Leader) -> str:
         """Return the response that nginx gives once it has loaded this upstream."""
-        return f"{self._begin}{Mark.of(leader).text} {sha256(self._upstream(leader).encode()).hexdigest()[:16]}"
+        return f"{self._report_prefix}{UpdateMark.of(leader).text} {sha256(self._upstream(leader).encode()).hexdigest()[:16]}"
 
     def _body(self, leader: Leader, listen: str) -> str:
         is_http = self._options.block is Block.HTTP
-        said = f"return {'200 ' if is_http else ''}'{self._answer(leader)}';"
-        lines = (f"listen {listen};", *(("access_log off;",) if is_http else ()), said)
+        return_directive = f"return {'200 ' if is_http else ''}'{self._expected_report(leader)}';"
+        lines = (f"listen {listen};", *(("access_log off;",) if is_http else ()), return_directive)
         return "\n".join((self._upstream(leader), "server {", *(f"    {line}" for line in lines), "}", ""))
 
-    def _text(self, leader: Leader, listen: str) -> str:
+    def _file_text(self, leader: Leader, listen: str) -> str:
         return self._file.text(leader, self._body(leader, listen))
 
     # ------------------------------------------------------------------ the running nginx
 
-    async def _reload(self, before: str, text: str, *, runs: bool) -> None:
+    async def _reload(self, previous_text: str, text: str, *, is_running: bool) -> None:
         """Reload nginx. Raises ActionError if the command fails.
 
         If nginx rejected the configuration, the previous file is restored. If it is not running yet, the new file is kept for its start.
         """
-        what = "the nginx reload command"
-        ended = await run_command(what, self._options.reload, kept_environment(), self._options.timeout)
-        if ended.code == 0:
+        label = "the nginx reload command"
+        result = await run_command(label, self._options.reload, inherited_environment(), self._options.timeout)
+        if result.code == 0:
             return
-        if not runs and "[emerg]" not in ended.last_words:
-            raise ended_badly(what, ended)
+        if not is_running and "[emerg]" not in result.last_line:
+            raise exit_error(label, result)
         if (await self._file.read())[0] == text:
-            await WholeFile(self._options.path, self._options.timeout).write(before)
-        raise ActionError(f"{ended_badly(what, ended)}; nginx keeps its previous configuration, and {self._options.path} was restored")
+            await AtomicFile(self._options.path, self._options.timeout).write(previous_text)
+        raise ActionError(f"{exit_error(label, result)}; nginx keeps its previous configuration, and {self._options.path} was restored")
 
-    async def _until(self, wanted: Callable[[Answers], bool]) -> Answers:
+    async def _poll_until(self, condition: Callable[[Reports], bool]) -> Reports:
         """Poll nginx until its reports satisfy `condition` or `timeout` has passed, and return the last reports."""
-        return await look_until(self._answers, wanted, self._options.timeout, POLL_S)
+        return await poll_with_timeout(self._read_reports, condition, self._options.timeout, POLL_S)
 
-    def _is_taken(self, leader: Leader, answers: Answers) -> bool:
+    def _is_loaded(self, leader: Leader, reports: Reports) -> bool:
         """Return whether all workers that accept clients use this leader's upstream."""
-        return [answer.text for answer in answers.values()] == [self._answer(leader)]
+        return [report.text for report in reports.values()] == [self._expected_report(leader)]
 
-    def _said(self, answers: Answers) -> str:
+    def _describe(self, reports: Reports) -> str:
         """Describe where nginx routes clients."""
         options = self._options
-        if not answers:
+        if not reports:
             missing = f"nginx is not running, or its {options.block} block does not include the file"
             return f"nothing is listening on {' or '.join(options.listen)}: {missing}"
-        nodes = sorted({"an unknown server" if answer.mark is None else answer.mark.node for answer in answers.values()})
+        nodes = sorted({"an unknown server" if report.mark is None else report.mark.node for report in reports.values()})
         return f"{self.name} routes clients to {' and '.join(nodes)}"
 
-    async def _answers(self) -> Answers:
+    async def _read_reports(self) -> Reports:
         """Return the reports by listen address: none if nginx has not loaded quorate's file, two while old workers are exiting."""
-        return {listen: answer for listen in self._options.listen if (answer := await self._ask(listen)) is not None}
+        return {listen: report for listen in self._options.listen if (report := await self._read_report(listen)) is not None}
 
-    async def _ask(self, listen: str) -> LoadedUpstream | None:
+    async def _read_report(self, listen: str) -> LoadedUpstream | None:
         """Return the report at one address, or None if nothing listens there. Raises ActionError for another server or a timeout."""
-        said = await ask(listen, "GET / HTTP/1.0\r\n\r\n" * (self._options.block is Block.HTTP), self._options.timeout)
-        if said is None:
+        response = await query_listener(listen, "GET / HTTP/1.0\r\n\r\n" * (self._options.block is Block.HTTP), self._options.timeout)
+        if response is None:
             return None
-        if said and not said.startswith(self._begin):
-            raise ActionError(f"`listen` needs free ports, but another server responds on {listen}: {clean(said)}")
-        return LoadedUpstream(said, Mark.read(said.removeprefix(self._begin).rpartition(" ")[0]))
+        if response and not response.startswith(self._report_prefix):
+            raise ActionError(f"`listen` needs free ports, but another server responds on {listen}: {clean(response)}")
+        return LoadedUpstream(response, UpdateMark.parse(response.removeprefix(self._report_prefix).rpartition(" ")[0]))
 
 
-async def ask(listen: str, request: str, timeout_s: float) -> str | None:
+async def query_listener(listen: str, request: str, timeout_s: float) -> str | None:
     """Return the last line of the response. It is empty from a worker that is exiting, and None if nothing is listening."""
-    found = bytearray()
-    async with asking(f"nginx at {listen}", timeout_s):
+    response = bytearray()
+    async with request_deadline(f"nginx at {listen}", timeout_s):
         try:
-            reader, writer = await asyncio.open_connection(*_reached(listen))
+            reader, writer = await asyncio.open_connection(*_connect_address(listen))
         except ConnectionRefusedError:
             return None
         try:
             writer.write(request.encode())
-            while len(found) < ANSWER_LIMIT_BYTES and (part := await reader.read(ANSWER_LIMIT_BYTES)):
-                found += part
+            while len(response) < RESPONSE_LIMIT_BYTES and (chunk := await reader.read(RESPONSE_LIMIT_BYTES)):
+                response += chunk
         except ConnectionResetError:
-            found.clear()
+            response.clear()
         finally:
             writer.transport.abort()
-    return found.decode("utf-8", "replace").rstrip().rpartition("\n")[2]
+    return response.decode("utf-8", "replace").rstrip().rpartition("\n")[2]
 
 
-def _reached(listen: str) -> tuple[str, int]:
+def _connect_address(listen: str) -> tuple[str, int]:
     """Return the host and port for connecting to a listen address. A wildcard address, as in a container, becomes loopback."""
     host, port = split_socket(listen)
-    everywhere = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - this does not bind a socket
-    return everywhere.get(host, host), port
+    wildcard_to_loopback = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - this does not bind a socket
+    return wildcard_to_loopback.get(host, host), port

@@ -21,20 +21,20 @@ from agent.toolkit.option_types import AbsolutePath, Duration
 from agent.toolkit.tls_options import TlsOptions
 
 
-def _socket(value: str) -> str:
+def _validate_socket(value: str) -> str:
     host, _, port = value.rpartition(":")
     if not value.startswith("/") and not (host and port.isascii() and port.isdigit() and 1 <= int(port) <= 65535):
         raise ValueError("expected HOST:PORT or the path of a socket, such as 192.0.2.13:9999 or /run/haproxy/admin.sock")
     return value
 
 
-def _program(command: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_command(command: tuple[str, ...]) -> tuple[str, ...]:
     if command and not command[0].startswith("/"):
         raise ValueError("expected the absolute path of the program as the first argument")
     return command
 
 
-def _base_url(text: str) -> str:
+def _validate_base_url(text: str) -> str:
     try:
         parts = urlsplit(text)
         is_url = parts.scheme in {"http", "https"} and bool(parts.hostname) and (parts.port or 80) > 0
@@ -46,14 +46,16 @@ def _base_url(text: str) -> str:
 
 
 Port = Annotated[int, Field(ge=1, le=65535)]
-Socket = Annotated[str, AfterValidator(_socket)]
+Socket = Annotated[str, AfterValidator(_validate_socket)]
 """Where a server listens: `host:port`, `[v6]:port`, or the path of a Unix socket."""
-BaseUrl = Annotated[str, AfterValidator(_base_url)]
-Command = Annotated[tuple[Annotated[str, Field(min_length=1, max_length=4096)], ...], Field(min_length=1), AfterValidator(_program)]
+BaseUrl = Annotated[str, AfterValidator(_validate_base_url)]
+Command = Annotated[
+    tuple[Annotated[str, Field(min_length=1, max_length=4096)], ...], Field(min_length=1), AfterValidator(_validate_command)
+]
 """A program and its arguments. No shell is used."""
-Word = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.:-]+$")]
+Identifier = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.:-]+$")]
 """A name in another system. It contains no character that could end a command or a path."""
-Folder = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*$")]
+KeyPrefix = Annotated[str, Field(pattern=r"^[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*$")]
 """A prefix of Consul keys."""
 
 
@@ -79,7 +81,7 @@ class ConsulAccess(TlsOptions):
     """A file whose first line is the ACL token. It is read on every use. config/consul/signposts.hcl lists the required permissions."""
 
     @model_validator(mode="after")
-    def _one_token(self) -> Self:
+    def _check_single_token(self) -> Self:
         if self.token is not None and self.token_file is not None:
             raise ValueError("token and token_file are mutually exclusive")
         return self

@@ -23,7 +23,7 @@ from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.parts import MarkedFile, addresses_of, join_address, look_at_all, look_until, port_of, turn_all
+from actions.proxies.parts import MarkedFile, join_address, poll_with_timeout, port_of, read_all, resolve_host, update_all
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ POLL_S = 0.1
 class DatabaseTargets:
     """Where one PgBouncer routes the clients of each database, by database name."""
 
-    astray: Mapping[str, str]
+    misrouted: Mapping[str, str]
     """The databases that are routed elsewhere, with their targets."""
     paused: tuple[str, ...]
     """The databases whose clients are waiting, after a KILL or a manual PAUSE."""
@@ -46,16 +46,16 @@ class DatabaseTargets:
     """Whether a global PAUSE is in effect, which no database shows. None before PgBouncer 1.19, which does not report it."""
 
     @property
-    def here(self) -> bool:
-        return not (self.astray or self.paused or self.lingering or self.all_paused)
+    def is_current(self) -> bool:
+        return not (self.misrouted or self.paused or self.lingering or self.all_paused)
 
     @property
     def sentence(self) -> str:
         """A description of what differs from the desired state."""
-        said = [f"routes {name} to {where}" for name, where in self.astray.items()]
-        said += [f"has {name} paused" for name in (*self.paused, *(["all databases"] if self.all_paused else []))]
-        said += [f"still has clients of {name} on the old leader" for name in self.lingering]
-        return ", ".join(said) or "routes clients to the leader"
+        problems = [f"routes {name} to {target}" for name, target in self.misrouted.items()]
+        problems += [f"has {name} paused" for name in (*self.paused, *(["all databases"] if self.all_paused else []))]
+        problems += [f"still has clients of {name} on the old leader" for name in self.lingering]
+        return ", ".join(problems) or "routes clients to the leader"
 
 
 class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
@@ -63,7 +63,7 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
 
     kind: ClassVar[str] = "pgbouncer"
     options_model: ClassVar[type[BaseModel]] = PgBouncerOptions
-    leads_by: ClassVar[str] = "PgBouncer databases, through the admin console"
+    description: ClassVar[str] = "PgBouncer databases, through the admin console"
     example: ClassVar[str] = """\
 - pgbouncer:                    # moves clients to the new leader, keeping them connected where possible
     consoles: ["192.0.2.13:6432"]   # the admin console of every PgBouncer that clients use
@@ -81,10 +81,10 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
 """
 
     def __init__(self, options: PgBouncerOptions) -> None:
-        from actions.proxies.pgbouncer_console import console_of  # noqa: PLC0415 - validating a configuration must not import psycopg
+        from actions.proxies.pgbouncer_console import open_console  # noqa: PLC0415 - validating a configuration must not import psycopg
 
         super().__init__(options)
-        self._console = partial(console_of, options)
+        self._console = partial(open_console, options)
         self._file = None if options.include is None else MarkedFile(options.include, ";;", options.timeout)
 
     @property
@@ -92,86 +92,90 @@ class PgBouncerEndpoint(LeaderEndpoint[PgBouncerOptions]):
         return f"pgbouncer {' '.join(self._options.databases)}"
 
     async def read_state(self, leader: Leader) -> EndpointState:
-        found = await look_at_all(self._look(socket, leader) for socket in self._options.consoles)
+        state = await read_all(self._read_one(socket, leader) for socket in self._options.consoles)
         if self._file is None:
-            return found
+            return state
         text, mark = await self._file.read()
         epoch = None if mark is None else mark.epoch
-        if found.here and text != self._file.text(leader, self._body(leader)):
-            return EndpointState(here=False, epoch=epoch, sentence=f"{self._file.path} points to another node, or was changed manually")
-        return EndpointState(found.here, epoch, found.sentence)
+        if state.is_current and text != self._file.text(leader, self._body(leader)):
+            return EndpointState(
+                is_current=False, epoch=epoch, sentence=f"{self._file.path} points to another node, or was changed manually"
+            )
+        return EndpointState(state.is_current, epoch, state.sentence)
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         if self._file is not None:
             await self._file.update(leader, self._body(leader), guard)
-        await turn_all(self._turn(socket, leader, guard) for socket in self._options.consoles)
+        await update_all(self._update_one(socket, leader, guard) for socket in self._options.consoles)
 
     def _body(self, leader: Leader) -> str:
-        where = f"host={leader.address} port={port_of(leader, self._options.port)}"
-        lines = (f"{name} = {where} {self._options.settings.get(name, '')}".rstrip() for name in self._options.databases)
+        target = f"host={leader.address} port={port_of(leader, self._options.port)}"
+        lines = (f"{name} = {target} {self._options.settings.get(name, '')}".rstrip() for name in self._options.databases)
         return "\n".join(("[databases]", *lines, ""))
 
-    async def _look(self, socket: str, leader: Leader) -> EndpointState:
+    async def _read_one(self, socket: str, leader: Leader) -> EndpointState:
         async with self._console(socket) as console:
-            bearings = await self._bearings(console, leader)
-            return EndpointState(bearings.here, sentence=f"{console.name} {bearings.sentence}")
+            targets = await self._read_targets(console, leader)
+            return EndpointState(targets.is_current, sentence=f"{console.name} {targets.sentence}")
 
-    async def _turn(self, socket: str, leader: Leader, guard: Guard) -> None:
+    async def _update_one(self, socket: str, leader: Leader, guard: Guard) -> None:
         async with self._console(socket) as console:
-            bearings = await self._bearings(console, leader)
-            if bearings.astray:
+            targets = await self._read_targets(console, leader)
+            if targets.misrouted:
                 if self._options.prepared is not None:
                     guard.permit()
-                    await console.lead_by(self._file_for(leader))
+                    await console.set_config_file(self._file_for(leader))
                 guard.permit()
-                await console.ask("RELOAD")
-                bearings = await self._bearings(console, leader)
-            if bearings.all_paused:
+                await console.execute("RELOAD")
+                targets = await self._read_targets(console, leader)
+            if targets.all_paused:
                 guard.permit()
-                await console.ask("RESUME")
-            elif bearings.all_paused is None:  # the state is unknown; if nothing is paused, RESUME fails harmlessly
+                await console.execute("RESUME")
+            elif targets.all_paused is None:  # the state is unknown; if nothing is paused, RESUME fails harmlessly
                 with contextlib.suppress(ActionError):
-                    await console.ask("RESUME")
-            for name in bearings.paused:
+                    await console.execute("RESUME")
+            for name in targets.paused:
                 guard.permit()
-                await console.tell("RESUME", name)
-            look = partial(self._bearings, console, leader)  # wait until no client uses the old leader
-            bearings = await look_until(look, lambda found: not found.lingering, self._options.patience, POLL_S)
-            for name in bearings.lingering:
+                await console.execute_for_database("RESUME", name)
+            read_targets = partial(self._read_targets, console, leader)  # wait until no client uses the old leader
+            targets = await poll_with_timeout(read_targets, lambda state: not state.lingering, self._options.patience, POLL_S)
+            for name in targets.lingering:
                 guard.permit()
-                await console.tell("KILL", name)
-                await console.tell("RESUME", name)  # no new permission check, because KILL alone would leave all clients blocked
-            if bearings.lingering:
-                bearings = await self._bearings(console, leader)
-            if not bearings.here:
-                where = f"See its log and {self._file_for(leader)}"
-                raise ActionError(f"{console.name} {bearings.sentence} even after the update. {where}")
+                await console.execute_for_database("KILL", name)
+                await console.execute_for_database(
+                    "RESUME", name
+                )  # no new permission check, because KILL alone would leave all clients blocked
+            if targets.lingering:
+                targets = await self._read_targets(console, leader)
+            if not targets.is_current:
+                hint = f"See its log and {self._file_for(leader)}"
+                raise ActionError(f"{console.name} {targets.sentence} even after the update. {hint}")
 
     def _file_for(self, leader: Leader) -> str:
         return str(self._options.include or self._options.prepared).replace("{node}", leader.node)
 
-    async def _bearings(self, console: Console, leader: Leader) -> DatabaseTargets:
-        wanted = self._options.databases
+    async def _read_targets(self, console: Console, leader: Leader) -> DatabaseTargets:
+        databases = self._options.databases
         port = port_of(leader, self._options.port)
-        addresses = await addresses_of(leader.address, console.timeout_s)
-        known = {str(row["name"]): row for row in await console.ask("SHOW DATABASES")}
-        astray = {name: "no server" for name in wanted if name not in known}
-        for name in (name for name in wanted if name in known):
-            host = str(known[name]["host"] or "a socket")
-            if known[name]["port"] != port or not addresses & await _addresses(host, console.timeout_s):
-                astray[name] = join_address(host, known[name]["port"])
-        old = {
+        addresses = await resolve_host(leader.address, console.timeout_s)
+        rows = {str(row["name"]): row for row in await console.execute("SHOW DATABASES")}
+        misrouted = {name: "no server" for name in databases if name not in rows}
+        for name in (name for name in databases if name in rows):
+            host = str(rows[name]["host"] or "a socket")
+            if rows[name]["port"] != port or not addresses & await _resolve_or_empty(host, console.timeout_s):
+                misrouted[name] = join_address(host, rows[name]["port"])
+        on_old_leader = {
             row["database"]
-            for row in await console.ask("SHOW SERVERS")
+            for row in await console.execute("SHOW SERVERS")
             if row["close_needed"] and (row["addr"] not in addresses or row["port"] != port)
         }
-        paused = tuple(name for name in wanted if name in known and known[name]["paused"])
-        return DatabaseTargets(astray, paused, tuple(name for name in wanted if name in old), await console.all_paused())
+        paused = tuple(name for name in databases if name in rows and rows[name]["paused"])
+        return DatabaseTargets(misrouted, paused, tuple(name for name in databases if name in on_old_leader), await console.is_all_paused())
 
 
-async def _addresses(host: str, timeout_s: float) -> frozenset[str]:
+async def _resolve_or_empty(host: str, timeout_s: float) -> frozenset[str]:
     """Resolve a host from PgBouncer's configuration. Return an empty set for a socket path or a name that does not resolve."""
     try:
-        return frozenset() if "/" in host or " " in host else await addresses_of(host, timeout_s)
+        return frozenset() if "/" in host or " " in host else await resolve_host(host, timeout_s)
     except ActionError:
         return frozenset()

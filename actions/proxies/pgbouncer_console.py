@@ -13,14 +13,14 @@ from psycopg import sql
 from psycopg.conninfo import make_conninfo
 
 from actions.base import ActionError
-from actions.postgres.session import Connection, within, words_of
-from actions.proxies.parts import asking, split_socket
+from actions.postgres.session import Connection, error_summary, with_deadline
+from actions.proxies.parts import request_deadline, split_socket
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from actions.secret_file import secret_of
 from agent.toolkit.words import clean
 
 SOCKET_NAME = ".s.PGSQL."
-SHOWS_STATE = (1, 19)
+SHOW_STATE_VERSION = (1, 19)
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,33 +31,33 @@ class Console:
     connection: Connection
     timeout_s: float
 
-    async def lead_by(self, file: str) -> None:
+    async def set_config_file(self, file: str) -> None:
         """Make PgBouncer read its configuration from this file from now on."""
-        await self.ask(sql.SQL("SET conffile = {}").format(sql.Literal(file)))
+        await self.execute(sql.SQL("SET conffile = {}").format(sql.Literal(file)))
 
-    async def tell(self, command: LiteralString, database: str) -> None:
+    async def execute_for_database(self, command: LiteralString, database: str) -> None:
         """Run a command for one database."""
-        await self.ask(sql.SQL(command + " {}").format(sql.Identifier(database)))
+        await self.execute(sql.SQL(command + " {}").format(sql.Identifier(database)))
 
-    async def all_paused(self) -> bool | None:
+    async def is_all_paused(self) -> bool | None:
         """Return whether all databases are paused, or None if this version does not report it."""
-        if self.version < SHOWS_STATE:
+        if self.version < SHOW_STATE_VERSION:
             return None
-        return any(row["value"] == "yes" for row in await self.ask("SHOW STATE") if row["key"] in {"paused", "suspended"})
+        return any(row["value"] == "yes" for row in await self.execute("SHOW STATE") if row["key"] in {"paused", "suspended"})
 
     @property
     def version(self) -> tuple[int, ...]:
         """The version from the startup message, such as (1, 18, 0) for `1.18.0/bouncer`."""
-        said = self.connection.info.parameter_status("server_version") or ""
-        return tuple(int(number) for number in re.findall(r"\d+", said.partition("/")[0]))
+        version_text = self.connection.info.parameter_status("server_version") or ""
+        return tuple(int(number) for number in re.findall(r"\d+", version_text.partition("/")[0]))
 
-    async def ask(self, command: LiteralString | sql.Composed) -> Sequence[Mapping[str, Any]]:
+    async def execute(self, command: LiteralString | sql.Composed) -> Sequence[Mapping[str, Any]]:
         """Run a command and return its rows by column name, because the columns differ between versions. Raises ActionError."""
         try:
-            async with asking(self.name, self.timeout_s):
-                return await within(self.connection, self._rows(command), 2 * self.timeout_s)
+            async with request_deadline(self.name, self.timeout_s):
+                return await with_deadline(self.connection, self._rows(command), 2 * self.timeout_s)
         except psycopg.Error as error:
-            raise ActionError(f"{self.name} rejected the command: {clean(words_of(error))}") from None
+            raise ActionError(f"{self.name} rejected the command: {clean(error_summary(error))}") from None
 
     async def _rows(self, command: LiteralString | sql.Composed) -> Sequence[Mapping[str, Any]]:
         cursor = await self.connection.execute(command)
@@ -66,14 +66,14 @@ class Console:
 
 
 @asynccontextmanager
-async def console_of(options: PgBouncerOptions, socket: str) -> AsyncIterator[Console]:
+async def open_console(options: PgBouncerOptions, socket: str) -> AsyncIterator[Console]:
     """Connect to the console at `socket`. Raises ActionError if the connection fails."""
-    folder, _, number = socket.rpartition(f"/{SOCKET_NAME}")
-    host, port = (folder, int(number)) if folder else split_socket(socket)
+    directory, _, number = socket.rpartition(f"/{SOCKET_NAME}")
+    host, port = (directory, int(number)) if directory else split_socket(socket)
     password = secret_of("password_file", options.password_file)
     name = f"PgBouncer at {socket}"
     try:
-        async with asking(name, options.timeout):
+        async with request_deadline(name, options.timeout):
             connection = await psycopg.AsyncConnection.connect(
                 make_conninfo(**({} if options.tls is None else options.tls.parameters)),
                 host=host,
@@ -85,7 +85,7 @@ async def console_of(options: PgBouncerOptions, socket: str) -> AsyncIterator[Co
                 prepare_threshold=None,
             )
     except psycopg.Error as error:
-        raise ActionError(f"cannot connect to {name} as {options.user}: {clean(words_of(error))}") from None
+        raise ActionError(f"cannot connect to {name} as {options.user}: {clean(error_summary(error))}") from None
     try:
         yield Console(name, connection, options.timeout)
     finally:

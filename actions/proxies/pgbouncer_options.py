@@ -8,7 +8,7 @@ from typing import Annotated, Self
 
 from pydantic import Field, model_validator
 
-from actions.proxies.options import EndpointOptions, Port, Socket, Word
+from actions.proxies.options import EndpointOptions, Identifier, Port, Socket
 from agent.toolkit.option_types import AbsolutePath, Duration
 from agent.toolkit.tls_options import PostgresTls
 
@@ -18,19 +18,19 @@ class PgBouncerOptions(EndpointOptions):
 
     consoles: Annotated[tuple[Socket, ...], Field(min_length=1)]
     """Every PgBouncer that clients use: 192.0.2.13:6432, or the socket's path, /run/postgresql/.s.PGSQL.6432."""
-    user: Word = "quorate"
+    user: Identifier = "quorate"
     """One of PgBouncer's `admin_users`."""
     password_file: AbsolutePath | None = None
     """A file whose first line is the user's password. It is read on every use, so the password can be rotated."""
     tls: PostgresTls | None = None
     """TLS settings for the consoles. By default libpq uses TLS if it is offered, without verification."""
-    databases: Annotated[tuple[Word, ...], Field(min_length=1)]
+    databases: Annotated[tuple[Identifier, ...], Field(min_length=1)]
     """The PgBouncer databases that are routed to the leader."""
     prepared: Annotated[str, Field(pattern=r"^/[A-Za-z0-9_./-]*\{node\}[A-Za-z0-9_./-]*$")] | None = None
     """The path, on PgBouncer's host, of its configuration file for each leader, such as /etc/pgbouncer/leader-{node}.ini."""
     include: AbsolutePath | None = None
     """For a PgBouncer on the leader's host: a file with the [databases] section, which its configuration includes with `%include`."""
-    settings: Mapping[Word, Annotated[str, Field(pattern=r"^[^\r\n]*$")]] = {}
+    settings: Mapping[Identifier, Annotated[str, Field(pattern=r"^[^\r\n]*$")]] = {}
     """With `include`: additional settings for each database, such as `dbname=app pool_size=20`."""
     port: Port | None = None
     """The leader's port. Defaults to the port of the group's service."""
@@ -38,7 +38,7 @@ class PgBouncerOptions(EndpointOptions):
     """How long a transaction may continue on the old leader, at most 5s. After that, all clients of its database are disconnected."""
 
     @model_validator(mode="after")
-    def _one_way(self) -> Self:
+    def _check_consistency(self) -> Self:
         if (self.prepared is None) == (self.include is None):
             raise ValueError("expected exactly one of prepared and include")
         if any(re.search(r"\bpassword\b", settings) for settings in self.settings.values()):

@@ -20,9 +20,9 @@ from pydantic import AfterValidator, BaseModel, Field, JsonValue, model_validato
 
 from actions.base import Guard
 from actions.endpoint import EndpointState, Leader, LeaderEndpoint
-from actions.proxies.consul_client import ConsulClient, Operation, insist, key
-from actions.proxies.options import ConsulConfig, EndpointOptions, Folder, Port
-from actions.proxies.parts import Mark, MarkedFile, join_address, may_turn, port_of
+from actions.proxies.consul_client import ConsulClient, Operation, kv_operation, retry_cas
+from actions.proxies.options import ConsulConfig, EndpointOptions, KeyPrefix, Port
+from actions.proxies.parts import MarkedFile, UpdateMark, check_epoch, join_address, port_of
 from agent.toolkit.option_types import AbsolutePath
 
 
@@ -50,7 +50,7 @@ def _section(protocol: Protocol) -> str:
     return "tcp" if protocol is Protocol.TCP else "http"
 
 
-def _field(protocol: Protocol) -> str:
+def _address_field(protocol: Protocol) -> str:
     """Return the name of the field that holds a server's address."""
     return "address" if protocol is Protocol.TCP else "url"
 
@@ -61,13 +61,13 @@ def _field(protocol: Protocol) -> str:
 class TraefikConsulOptions(RouteOptions, ConsulConfig):
     """Options for Traefik's Consul provider."""
 
-    root: Folder = "traefik"
+    root: KeyPrefix = "traefik"
     """The value of Traefik's `providers.consul.rootKey`."""
-    epoch_root: Folder = "quorate-signposts"
+    epoch_root: KeyPrefix = "quorate-signposts"
     """The key prefix under which the epoch is stored. It must be outside the keys that Traefik reads."""
 
     @model_validator(mode="after")
-    def _apart(self) -> Self:
+    def _check_epoch_root(self) -> Self:
         if self.epoch_root.startswith(self.root):  # Traefik reads every key with this prefix, even without a slash
             raise ValueError("expected an epoch_root that does not begin with root: Traefik would read it")
         return self
@@ -78,7 +78,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
 
     kind: ClassVar[str] = "traefik_consul"
     options_model: ClassVar[type[BaseModel]] = TraefikConsulOptions
-    leads_by: ClassVar[str] = "a Traefik service, through keys in Consul"
+    description: ClassVar[str] = "a Traefik service, through keys in Consul"
     example: ClassVar[str] = """\
 - traefik_consul:               # a Traefik service, through Traefik's Consul provider
     service: pg-main
@@ -99,7 +99,7 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
         self._client = ConsulClient(options)
         section = _section(options.protocol)
         service = options.service
-        self._folder = f"{options.root}/{section}/services/{service}/"
+        self._prefix = f"{options.root}/{section}/services/{service}/"
         self._epoch_key = f"{options.epoch_root}/{options.root}/{section}/{service}"
 
     @property
@@ -108,61 +108,63 @@ class TraefikConsulEndpoint(LeaderEndpoint[TraefikConsulOptions]):
 
     async def read_state(self, leader: Leader) -> EndpointState:
         _, mark, keys = await self._read()
-        where = ", ".join(sorted(value for name, value in keys.items() if self._is_address(name))) or "nothing"
-        is_done = mark == Mark.of(leader) and not any(self._missing(keys, leader))
-        return EndpointState(is_done, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {where}")
+        target = ", ".join(sorted(value for name, value in keys.items() if self._is_address_key(name))) or "nothing"
+        is_current = mark == UpdateMark.of(leader) and not any(self._needed_operations(keys, leader))
+        return EndpointState(
+            is_current, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {target}"
+        )
 
     async def update(self, leader: Leader, guard: Guard) -> None:
-        await insist(lambda: self._turn(leader, guard), f"Consul key {self._epoch_key}")
+        await retry_cas(lambda: self._update_once(leader, guard), f"Consul key {self._epoch_key}")
 
-    async def _turn(self, leader: Leader, guard: Guard) -> None:
+    async def _update_once(self, leader: Leader, guard: Guard) -> None:
         index, mark, keys = await self._read()
-        may_turn(leader, mark, f"Consul key {self._epoch_key}")
-        missing = tuple(self._missing(keys, leader))
-        if missing or mark != Mark.of(leader):
+        check_epoch(leader, mark, f"Consul key {self._epoch_key}")
+        operations = tuple(self._needed_operations(keys, leader))
+        if operations or mark != UpdateMark.of(leader):
             guard.permit()
-            await self._client.write((key("cas", self._epoch_key, Mark.of(leader).text, index), *missing))
+            await self._client.write((kv_operation("cas", self._epoch_key, UpdateMark.of(leader).text, index), *operations))
 
-    async def _read(self) -> tuple[int, Mark | None, Mapping[str, str]]:
+    async def _read(self) -> tuple[int, UpdateMark | None, Mapping[str, str]]:
         """Return the index and mark of the epoch's key, and the service's keys, from one transaction."""
-        epoch, found = await self._client.read_keys(self._epoch_key, self._folder)
-        return epoch.index, Mark.read(epoch.value), {each.name: each.value for each in found}
+        epoch, entries = await self._client.read_keys(self._epoch_key, self._prefix)
+        return epoch.index, UpdateMark.parse(epoch.value), {entry.name: entry.value for entry in entries}
 
     def _server_key(self) -> str:
-        return f"{self._folder}loadbalancer/servers/0/{_field(self._options.protocol)}"
+        return f"{self._prefix}loadbalancer/servers/0/{_address_field(self._options.protocol)}"
 
-    def _missing(self, keys: Mapping[str, str], leader: Leader) -> Iterator[Operation]:
+    def _needed_operations(self, keys: Mapping[str, str], leader: Leader) -> Iterator[Operation]:
         """Yield the operations that make the leader the only server. Other settings of server 0 (`tls`) belong to the operator and stay."""
-        wanted = _server(self._options, leader)
+        address = _server_address(self._options, leader)
         for name in keys:
-            if name != self._server_key() and self._is_of_another_server(name):
-                yield key("delete", name)
-        if keys.get(self._server_key()) != wanted:
-            yield key("set", self._server_key(), wanted)
+            if name != self._server_key() and self._is_extra_server_key(name):
+                yield kv_operation("delete", name)
+        if keys.get(self._server_key()) != address:
+            yield kv_operation("set", self._server_key(), address)
 
-    def _parts(self, name: str) -> list[str]:
+    def _key_parts(self, name: str) -> list[str]:
         """Return the key's path below the service, in lower case because Traefik ignores case."""
-        return name.removeprefix(self._folder).lower().split("/")
+        return name.removeprefix(self._prefix).lower().split("/")
 
-    def _is_address(self, name: str) -> bool:
-        parts = self._parts(name)
-        return parts[:2] == ["loadbalancer", "servers"] and parts[-1] == _field(self._options.protocol)
+    def _is_address_key(self, name: str) -> bool:
+        parts = self._key_parts(name)
+        return parts[:2] == ["loadbalancer", "servers"] and parts[-1] == _address_field(self._options.protocol)
 
-    def _is_of_another_server(self, name: str) -> bool:
-        parts = self._parts(name)
-        return parts[:2] == ["loadbalancer", "servers"] and (parts[2:3] != ["0"] or self._is_address(name))
+    def _is_extra_server_key(self, name: str) -> bool:
+        parts = self._key_parts(name)
+        return parts[:2] == ["loadbalancer", "servers"] and (parts[2:3] != ["0"] or self._is_address_key(name))
 
 
 # ------------------------------------------------------------------ a file
 
 
-def _yaml(path: Path) -> Path:
+def _validate_yaml_path(path: Path) -> Path:
     if path.suffix not in {".yaml", ".yml"}:
         raise ValueError("expected a path that ends in .yaml or .yml, so that Traefik reads the file as YAML")
     return path
 
 
-YamlPath = Annotated[AbsolutePath, AfterValidator(_yaml)]
+YamlPath = Annotated[AbsolutePath, AfterValidator(_validate_yaml_path)]
 
 
 class TraefikFileOptions(RouteOptions):
@@ -179,7 +181,7 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
 
     kind: ClassVar[str] = "traefik_file"
     options_model: ClassVar[type[BaseModel]] = TraefikFileOptions
-    leads_by: ClassVar[str] = "a Traefik service, through a watched file"
+    description: ClassVar[str] = "a Traefik service, through a watched file"
     example: ClassVar[str] = """\
 - traefik_file:                 # the same through a file on the leader's host, or in a directory that all hosts share
     service: pg-main
@@ -201,9 +203,11 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
 
     async def read_state(self, leader: Leader) -> EndpointState:
         text, mark = await self._file.read()
-        here = text == self._file.text(leader, self._body(leader))
-        where = "nothing" if mark is None else f"{mark.node}{'' if here else ', or was changed since'}"
-        return EndpointState(here, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {where}")
+        is_current = text == self._file.text(leader, self._body(leader))
+        target = "nothing" if mark is None else f"{mark.node}{'' if is_current else ', or was changed since'}"
+        return EndpointState(
+            is_current, None if mark is None else mark.epoch, f"Traefik service {self._options.service} points to {target}"
+        )
 
     async def update(self, leader: Leader, guard: Guard) -> None:
         await self._file.update(leader, self._body(leader), guard)
@@ -211,11 +215,11 @@ class TraefikFileEndpoint(LeaderEndpoint[TraefikFileOptions]):
     def _body(self, leader: Leader) -> str:
         """Return the configuration as JSON, which is valid YAML."""
         options = self._options
-        servers = [{_field(options.protocol): _server(options, leader)}]
+        servers = [{_address_field(options.protocol): _server_address(options, leader)}]
         service = {"loadBalancer": {**options.load_balancer, "servers": servers}}
         return f"{json.dumps({_section(options.protocol): {'services': {options.service: service}}}, indent=2)}\n"
 
 
-def _server(options: RouteOptions, leader: Leader) -> str:
-    where = join_address(leader.address, port_of(leader, options.port))
-    return where if options.protocol is Protocol.TCP else f"{options.protocol}://{where}"
+def _server_address(options: RouteOptions, leader: Leader) -> str:
+    target = join_address(leader.address, port_of(leader, options.port))
+    return target if options.protocol is Protocol.TCP else f"{options.protocol}://{target}"

@@ -14,8 +14,8 @@ from typing import NamedTuple
 from actions.base import ActionError
 from actions.redis import files
 
-DATES_FILE = "quorate.dates"
-KEPT_DATES = 8
+POSITIONS_FILE = "quorate.dates"
+MAX_POSITIONS = 8
 
 
 class AofPosition(NamedTuple):
@@ -29,53 +29,57 @@ class AofPosition(NamedTuple):
     """The primary was stopped cleanly there, so the file holds nothing more."""
 
 
-def newest_file(config_file: Path, data_dir: Path) -> Path | None:
+def current_aof_file(config_file: Path, data_dir: Path) -> Path | None:
     """Return the append-only file that is being written. Redis 7 has several numbered ones in a directory; older versions have one."""
     name = files.setting(config_file, "appendfilename") or "appendonly.aof"
-    folder = data_dir / (files.setting(config_file, "appenddirname") or files.DATA["appenddirname"])
-    numbered = ((part.name.split(".")[-3], part) for part in folder.glob(f"{name}.*.incr.aof"))
+    directory = data_dir / (files.setting(config_file, "appenddirname") or files.DATA_FILE_DEFAULTS["appenddirname"])
+    numbered = ((part.name.split(".")[-3], part) for part in directory.glob(f"{name}.*.incr.aof"))
     parts = [(int(number), part) for number, part in numbered if number.isdecimal()]
     if parts:
         return max(parts)[1]
-    single = data_dir / name
-    return single if single.is_file() else None
+    legacy_file = data_dir / name
+    return legacy_file if legacy_file.is_file() else None
 
 
-def note_date(config_file: Path, data_dir: Path, timeline: int, offset: int, unwritten_bytes: int, *, is_final: bool = False) -> None:
+def record_position(config_file: Path, data_dir: Path, timeline: int, offset: int, unwritten_bytes: int, *, is_final: bool = False) -> None:
     """Durably record that the file holds the stream up to `offset` once it has grown by `unwritten_bytes`."""
-    file = newest_file(config_file, data_dir)
+    file = current_aof_file(config_file, data_dir)
     if file is None:
         return
-    now = file.stat()
-    date = AofPosition(now.st_ino, now.st_size + unwritten_bytes, timeline, offset, is_final)
-    dates = _read(data_dir)
-    if dates[-1:] == (date,):
+    status = file.stat()
+    position = AofPosition(status.st_ino, status.st_size + unwritten_bytes, timeline, offset, is_final)
+    positions = _read_positions(data_dir)
+    if positions[-1:] == (position,):
         return
-    still_true = [each for each in dates if each.inode == date.inode and each.bytes <= date.bytes and each[1:] != date[1:]]
-    rows = [each if each.is_final else each[:-1] for each in [*still_true, date][-KEPT_DATES:]]  # the format that earlier versions can read
-    files.replace(data_dir / DATES_FILE, json.dumps(rows), durable=True)
+    still_valid = [
+        entry for entry in positions if entry.inode == position.inode and entry.bytes <= position.bytes and entry[1:] != position[1:]
+    ]
+    rows = [
+        entry if entry.is_final else entry[:-1] for entry in [*still_valid, position][-MAX_POSITIONS:]
+    ]  # the format that earlier versions can read
+    files.replace(data_dir / POSITIONS_FILE, json.dumps(rows), durable=True)
 
 
-def last_date(config_file: Path, data_dir: Path) -> AofPosition | None:
+def last_position(config_file: Path, data_dir: Path) -> AofPosition | None:
     """Return the position that the file has at least reached, or None if no record applies to it."""
     try:
-        file = newest_file(config_file, data_dir)
-        now = None if file is None else file.stat()
+        file = current_aof_file(config_file, data_dir)
+        status = None if file is None else file.stat()
     except (OSError, ActionError):
         return None
-    for date in reversed(_read(data_dir)):
-        if now is not None and date.inode == now.st_ino and date.bytes <= now.st_size:
-            return date._replace(is_final=date.is_final and date.bytes == now.st_size)
+    for position in reversed(_read_positions(data_dir)):
+        if status is not None and position.inode == status.st_ino and position.bytes <= status.st_size:
+            return position._replace(is_final=position.is_final and position.bytes == status.st_size)
     return None
 
 
-def _read(data_dir: Path) -> tuple[AofPosition, ...]:
+def _read_positions(data_dir: Path) -> tuple[AofPosition, ...]:
     """Return the recorded positions, or none if the file is missing or invalid."""
     try:
-        return tuple(_date_of(*each) for each in json.loads(files.read(data_dir / DATES_FILE)))
+        return tuple(_parse_position(*entry) for entry in json.loads(files.read(data_dir / POSITIONS_FILE)))
     except (ActionError, ValueError, TypeError):
         return ()
 
 
-def _date_of(inode: int, size: int, timeline: int, offset: int, *more: object) -> AofPosition:
-    return AofPosition(int(inode), int(size), int(timeline), int(offset), more == (True,))
+def _parse_position(inode: int, size: int, timeline: int, offset: int, *flags: object) -> AofPosition:
+    return AofPosition(int(inode), int(size), int(timeline), int(offset), flags == (True,))

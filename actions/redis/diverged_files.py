@@ -14,13 +14,13 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.redis import programs
 from actions.redis.instance import RedisInstance
-from actions.redis.persistence import persistence_of
+from actions.redis.persistence import read_persistence
 from actions.relocation import delete
-from agent.toolkit.files import sync_folder
+from agent.toolkit.files import sync_directory
 from agent.toolkit.words import reason_of
 
 PREFIX = "quorate.diverged-"
-KEPT_SETS = 3
+MAX_KEPT_SETS = 3
 
 
 def keep_files(instance: RedisInstance) -> Path | None:
@@ -34,30 +34,30 @@ def keep_files(instance: RedisInstance) -> Path | None:
 
 def _keep_files(instance: RedisInstance) -> Path | None:
     data_dir = instance.data_dir
-    names = persistence_of(instance).names
-    present = _data_files(data_dir, names)
-    if not present:
+    names = read_persistence(instance).names
+    current_files = _data_files(data_dir, names)
+    if not current_files:
         return None
-    earlier = _kept_sets(data_dir)
-    newest = max(earlier, default=0)
-    if earlier and _data_files(earlier[newest], names) == present:
-        return earlier[newest]
+    earlier_sets = _kept_sets(data_dir)
+    newest = max(earlier_sets, default=0)
+    if earlier_sets and _data_files(earlier_sets[newest], names) == current_files:
+        return earlier_sets[newest]
 
     partial = data_dir / f".{PREFIX}partial"
     delete(partial)
-    directories = sorted({partial, *(partial / path.parent for path in present)})
+    directories = sorted({partial, *(partial / path.parent for path in current_files)})
     for directory in directories:
-        programs.make_private(instance, directory)
-    for path in present:
+        programs.make_private_directory(instance, directory)
+    for path in current_files:
         _link(data_dir / path, partial / path)
     for directory in directories:
-        sync_folder(directory)
-    kept = partial.rename(data_dir / f"{PREFIX}{newest + 1}")
-    sync_folder(data_dir)
+        sync_directory(directory)
+    kept_dir = partial.rename(data_dir / f"{PREFIX}{newest + 1}")
+    sync_directory(data_dir)
 
-    for number in sorted(earlier, reverse=True)[KEPT_SETS - 1 :]:
-        delete(earlier[number])
-    return kept
+    for number in sorted(earlier_sets, reverse=True)[MAX_KEPT_SETS - 1 :]:
+        delete(earlier_sets[number])
+    return kept_dir
 
 
 def _kept_sets(data_dir: Path) -> dict[int, Path]:
@@ -67,14 +67,14 @@ def _kept_sets(data_dir: Path) -> dict[int, Path]:
 
 def _data_files(directory: Path, names: tuple[str, ...]) -> dict[Path, tuple[int, int]]:
     """Return the size and modification time of each file that Redis could load, by its relative path."""
-    found = {}
+    data_files = {}
     for name in names:
         entry = directory / name
         for path in entry.iterdir() if entry.is_dir() else (entry,):
             if path.is_file():
                 status = path.stat()
-                found[path.relative_to(directory)] = (status.st_size, status.st_mtime_ns)
-    return found
+                data_files[path.relative_to(directory)] = (status.st_size, status.st_mtime_ns)
+    return data_files
 
 
 def _link(source: Path, target: Path) -> None:

@@ -16,33 +16,33 @@ from actions.redis.snapshots import Snapshot, parse_check
 from agent.toolkit.tls import Tls
 from agent.toolkit.words import clean
 
-COPY_S = 3600.0
-INFO_S = 30.0
+COPY_TIMEOUT_S = 3600.0
+INFO_TIMEOUT_S = 30.0
 
 
 async def local_info(instance: RedisInstance) -> dict[str, str]:
     """Return the INFO fields of the local server. Raises ActionError."""
     try:
-        async with asyncio.timeout(INFO_S), connected(instance.local) as session:
+        async with asyncio.timeout(INFO_TIMEOUT_S), connected(instance.local) as session:
             return await session.info()
     except TimeoutError:
-        raise ActionError(f"{instance.local} did not respond within {INFO_S:g} s") from None
+        raise ActionError(f"{instance.local} did not respond within {INFO_TIMEOUT_S:g} s") from None
 
 
 async def dump(instance: RedisInstance, tls: Tls | None, file: Path) -> Snapshot:
     """Write and check an RDB file. Redis refuses this on a replica whose link is down. Raises ActionError."""
-    client = await asyncio.to_thread(programs.companion, instance, "cli")
-    checker = await asyncio.to_thread(programs.companion, instance, "check-rdb")
+    client = await asyncio.to_thread(programs.find_tool, instance, "cli")
+    checker = await asyncio.to_thread(programs.find_tool, instance, "check-rdb")
     needed_bytes = int((await local_info(instance))["used_memory"]) + RESERVE_BYTES
     await asyncio.to_thread(file.unlink, missing_ok=True)
     await asyncio.to_thread(require_space, file.parent, needed_bytes, "a snapshot")
     output = Tail(programs.OUTPUT_BYTES)
     password = instance.local.login.password
-    command = (client, *_connection(instance, tls), "--rdb", str(file))
-    if await programs.run(instance, command, COPY_S, output, {} if password is None else {"REDISCLI_AUTH": password}) != 0:
+    command = (client, *_connection_options(instance, tls), "--rdb", str(file))
+    if await programs.run(instance, command, COPY_TIMEOUT_S, output, {} if password is None else {"REDISCLI_AUTH": password}) != 0:
         raise ActionError(f"cannot copy the data of Redis on {instance.node}: {clean(programs.last_line(output))}")
     output = Tail(1 << 20)
-    if await programs.run(instance, (checker, str(file)), COPY_S, output) != 0:
+    if await programs.run(instance, (checker, str(file)), COPY_TIMEOUT_S, output) != 0:
         cause = output.text.partition("RDB ERROR DETECTED ---")[2].strip().partition("\n")[0] or programs.last_line(output)
         raise ActionError(f"the snapshot of {instance.node} is damaged: {clean(cause)}")
     try:
@@ -51,7 +51,7 @@ async def dump(instance: RedisInstance, tls: Tls | None, file: Path) -> Snapshot
         raise ActionError(f"cannot interpret the output of {checker}: {error}") from None
 
 
-def _connection(instance: RedisInstance, tls: Tls | None) -> Iterator[str]:
+def _connection_options(instance: RedisInstance, tls: Tls | None) -> Iterator[str]:
     address = instance.local
     if address.login.password is not None:
         yield from ("--user", address.login.user)

@@ -21,31 +21,31 @@ from typing import NamedTuple
 from actions.base import ActionError
 from actions.instance_process import Process
 from actions.ownership import replace_file
-from actions.redis.instance import NOBODY
+from actions.redis.instance import NO_UPSTREAM
 from actions.redis.process import ROLE_FILE
 
 HISTORY_FILE = "quorate.history"
-ASIDE = ".before-quorate-promoted"
-UNLOADABLE = "quorate.unloadable"
-DATA = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir"}
+SET_ASIDE_SUFFIX = ".before-quorate-promoted"
+UNLOADABLE_DIRECTORY = "quorate.unloadable"
+DATA_FILE_DEFAULTS = {"dbfilename": "dump.rdb", "appenddirname": "appendonlydir"}
 """The settings that name the data files, with their defaults."""
-HALF = re.compile(r"temp-(\d+(\.\d+)?\.rdb|rewriteaof-(bg-)?\d+\.aof)")
+TEMPORARY_FILE = re.compile(r"temp-(\d+(\.\d+)?\.rdb|rewriteaof-(bg-)?\d+\.aof)")
 """The names of Redis's temporary files during a save, a full synchronisation or a rewrite of the append-only file."""
-KEPT_BRANCHES = 32
+MAX_HISTORY_ENTRIES = 32
 LEADER = "leader"
 STANDBY = "standby"
 REPLICAOF = frozenset({"replicaof", "slaveof"})
-MOST_BYTES = 1 << 22
-_SEALING = threading.Lock()
-_NOTING_ROLE = threading.Lock()
-_NOTING_LINE = threading.Lock()
+MAX_FILE_BYTES = 1 << 22
+_SEAL_LOCK = threading.Lock()
+_ROLE_LOCK = threading.Lock()
+_HISTORY_LOCK = threading.Lock()
 """Each file has one writer at a time, in order of arrival.
 
 A promotion and the status poll write from separate threads, and on a hung disk a thread outlives the action that timed out.
 """
 
 
-class Line(NamedTuple):
+class HistoryEntry(NamedTuple):
     """A replication ID with its timeline in the group, that timeline's parent and the switch offset. Timeline 0 is none of the group's."""
 
     replication_id: str
@@ -59,93 +59,93 @@ class Line(NamedTuple):
 
 def is_sealed(config_file: Path) -> bool:
     """Return whether the server will start as a replica, whatever starts it. The last `replicaof` directive counts."""
-    said = [words for words in map(_words, read(config_file).splitlines()) if words and words[0] in REPLICAOF]
-    return bool(said) and said[-1][1:] != ["no", "one"]
+    directives = [args for args in map(_split_directive, read(config_file).splitlines()) if args and args[0] in REPLICAOF]
+    return bool(directives) and directives[-1][1:] != ["no", "one"]
 
 
 def seal(config_file: Path) -> None:
     """Durably configure the server as a replica without an upstream. All other lines are kept."""
-    with _SEALING:
-        before = read(config_file)
-        kept = [line for line in before.splitlines() if _words(line)[:1] not in [[name] for name in REPLICAOF]]
-        text = "\n".join([*kept, f"replicaof {NOBODY[0]} {NOBODY[1]}", ""])
-        if text != before:
+    with _SEAL_LOCK:
+        previous = read(config_file)
+        other_lines = [line for line in previous.splitlines() if _split_directive(line)[:1] not in [[name] for name in REPLICAOF]]
+        text = "\n".join([*other_lines, f"replicaof {NO_UPSTREAM[0]} {NO_UPSTREAM[1]}", ""])
+        if text != previous:
             replace(config_file.resolve(), text, durable=True)
 
 
-def _words(line: str) -> list[str]:
+def _split_directive(line: str) -> list[str]:
     return line.lower().replace('"', "").split()
 
 
 # ------------------------------------------------------------------ the role of the process
 
 
-def note_role(data_dir: Path, role: str, process: Process) -> None:
+def record_role(data_dir: Path, role: str, process: Process) -> None:
     """Record the role that this exact process was given. The write is not durable, because the process does not survive a reboot."""
-    with _NOTING_ROLE:
+    with _ROLE_LOCK:
         replace(data_dir / ROLE_FILE, f"{role} {process.pid} {process.start_ticks}\n", durable=False)
 
 
 # ------------------------------------------------------------------ replication IDs and timelines
 
 
-def read_history(data_dir: Path) -> tuple[Line, ...]:
+def read_history(data_dir: Path) -> tuple[HistoryEntry, ...]:
     """Return the known replication IDs, newest last, or none if the file is missing or invalid."""
     try:
-        return tuple(Line(str(each[0]), int(each[1]), int(each[2]), int(each[3])) for each in json.loads(read(data_dir / HISTORY_FILE)))
+        return tuple(HistoryEntry(str(row[0]), int(row[1]), int(row[2]), int(row[3])) for row in json.loads(read(data_dir / HISTORY_FILE)))
     except (ActionError, ValueError, TypeError, LookupError):
         return ()
 
 
-def note_line(data_dir: Path, line: Line) -> None:
+def record_history_entry(data_dir: Path, entry: HistoryEntry) -> None:
     """Durably add a replication ID to the history."""
-    with _NOTING_LINE:
-        others = [each for each in read_history(data_dir) if each.replication_id != line.replication_id]
-        replace(data_dir / HISTORY_FILE, json.dumps([*others, line][-KEPT_BRANCHES:]), durable=True)
+    with _HISTORY_LOCK:
+        others = [row for row in read_history(data_dir) if row.replication_id != entry.replication_id]
+        replace(data_dir / HISTORY_FILE, json.dumps([*others, entry][-MAX_HISTORY_ENTRIES:]), durable=True)
 
 
-def put_aside(snapshot: Path) -> None:
+def set_snapshot_aside(snapshot: Path) -> None:
     """Rename a snapshot so that Redis no longer loads it. It is kept for the operator."""
     with contextlib.suppress(FileNotFoundError):
-        snapshot.rename(snapshot.with_name(f"{snapshot.name}{ASIDE}"))
+        snapshot.rename(snapshot.with_name(f"{snapshot.name}{SET_ASIDE_SUFFIX}"))
 
 
-def sweep(data_dir: Path) -> None:
+def remove_temporary_files(data_dir: Path) -> None:
     """Delete the temporary files of killed servers, each as large as the data. Redis never does that. No server may be running."""
     with os.scandir(data_dir) as entries:
         for entry in entries:
-            if HALF.fullmatch(entry.name) and entry.is_file(follow_symlinks=False):
+            if TEMPORARY_FILE.fullmatch(entry.name) and entry.is_file(follow_symlinks=False):
                 with contextlib.suppress(OSError):
                     Path(entry.path).unlink()
 
 
 def setting(config_file: Path, name: str) -> str:
     """Return the value of a single-valued setting in the file, or an empty string if it is not set."""
-    said = {words[0].lower(): words[1].strip("\"'") for words in map(str.split, read(config_file).splitlines()) if len(words) == 2}
-    return said.get(name, "")
+    values = {args[0].lower(): args[1].strip("\"'") for args in map(str.split, read(config_file).splitlines()) if len(args) == 2}
+    return values.get(name, "")
 
 
-def take_away(config_file: Path, data_dir: Path) -> tuple[str, ...]:
+def move_data_aside(config_file: Path, data_dir: Path) -> tuple[str, ...]:
     """Move the data files into a subdirectory, replacing any earlier set there, and return the names that were moved."""
-    configured = (setting(config_file, key) or usual for key, usual in DATA.items())
+    configured = (setting(config_file, key) or default for key, default in DATA_FILE_DEFAULTS.items())
     names = tuple(name for name in configured if (data_dir / name).exists())
     if names:
-        shutil.rmtree(data_dir / UNLOADABLE, ignore_errors=True)
-        (data_dir / UNLOADABLE).mkdir(0o700)
+        shutil.rmtree(data_dir / UNLOADABLE_DIRECTORY, ignore_errors=True)
+        (data_dir / UNLOADABLE_DIRECTORY).mkdir(0o700)
     for number, name in enumerate(names):
         try:
-            (data_dir / name).rename(data_dir / UNLOADABLE / name)
+            (data_dir / name).rename(data_dir / UNLOADABLE_DIRECTORY / name)
         except OSError:
-            put_back(data_dir, names[:number])
+            move_data_back(data_dir, names[:number])
             raise
     return names
 
 
-def put_back(data_dir: Path, names: tuple[str, ...]) -> None:
+def move_data_back(data_dir: Path, names: tuple[str, ...]) -> None:
     """Undo `move_data_aside`, replacing any files that a failed start has created."""
     for name in names:
         shutil.rmtree(data_dir / name, ignore_errors=True)
-        (data_dir / UNLOADABLE / name).rename(data_dir / name)
+        (data_dir / UNLOADABLE_DIRECTORY / name).rename(data_dir / name)
 
 
 # ------------------------------------------------------------------ reading and writing
@@ -155,13 +155,13 @@ def read(path: Path) -> str:
     """Return the content of a file. Raises ActionError."""
     try:
         with path.open("rb") as file:
-            return file.read(MOST_BYTES).decode("utf-8", "surrogateescape")
+            return file.read(MAX_FILE_BYTES).decode("utf-8", "surrogateescape")
     except OSError as error:
         raise ActionError(f"cannot read {path}: {error.strerror}") from None
 
 
 def replace(path: Path, text: str, *, durable: bool) -> None:
     """Replace a file, keeping its owner and mode. A new file gets the owner of its directory."""
-    before = path.stat() if path.exists() else None
-    mode = 0o640 if before is None else stat.S_IMODE(before.st_mode)
-    replace_file(path, text.encode("utf-8", "surrogateescape"), before or path.parent.stat(), mode, durable=durable)
+    previous = path.stat() if path.exists() else None
+    mode = 0o640 if previous is None else stat.S_IMODE(previous.st_mode)
+    replace_file(path, text.encode("utf-8", "surrogateescape"), previous or path.parent.stat(), mode, durable=durable)

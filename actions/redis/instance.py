@@ -10,9 +10,9 @@ from typing import NamedTuple
 from actions.instance import Instance, Login
 
 LOOPBACK = "127.0.0.1"
-NOBODY = (LOOPBACK, 0)
+NO_UPSTREAM = (LOOPBACK, 0)
 """The `replicaof` target for a replica without an upstream. Nothing can listen on port 0, so it stays a read-only replica."""
-EVERYBODY = Login("default")
+DEFAULT_USER = Login("default")
 """The user that Redis assigns to a client that does not authenticate."""
 
 
@@ -22,7 +22,7 @@ class Address:
 
     host: str
     port: int
-    login: Login = EVERYBODY
+    login: Login = DEFAULT_USER
     socket: Path | None = None
     tls: ssl.SSLContext | None = None
 
@@ -46,7 +46,7 @@ class RedisInstance(Instance):
     local: Address
     """The address of the local server, with the `admin` credentials."""
     program: str = "redis-server"
-    replication: Login = EVERYBODY
+    replication: Login = DEFAULT_USER
     min_replicas: int | None = None
     """The primary rejects writes unless this many replicas have replied recently. None leaves the setting in redis.conf in effect."""
     min_replicas_max_lag_s: int = 10

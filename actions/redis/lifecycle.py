@@ -16,26 +16,26 @@ from collections.abc import Collection
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout, Guard
-from actions.instance_process import Process, last_lines, signal_process, until
-from actions.program import Rights, rights_of_user
+from actions.instance_process import Process, last_lines, poll_until, signal_process
+from actions.program import Credentials, credentials_of_user
 from actions.redis import files
 from actions.redis.action import RedisAction
 from actions.redis.instance import Address, RedisInstance
 from actions.redis.process import find_server, processes_of
-from actions.redis.replication import published
+from actions.redis.replication import read_published_timeline
 from actions.redis.session import RedisRefused, RedisSession, connected
 
 KILL_BUDGET_S = 5.0
-CATCH_UP_S = 1.5
+CATCH_UP_TIMEOUT_S = 1.5
 """How long a stop waits for the other members to receive the last writes."""
-ASK_S = 0.02
+OFFSET_POLL_S = 0.02
 """The interval between two polls of a member's offset."""
 PAUSE_MS = 60_000
-_STAMP = re.compile(r"^\d+:\w \d+ \w+ \d+ [\d:.]+ [-.*#] ")
+_LOG_PREFIX = re.compile(r"^\d+:\w \d+ \w+ \d+ [\d:.]+ [-.*#] ")
 """The prefix of each line in the Redis log."""
 
 
-class DoesNotStart(ActionError):
+class StartFailed(ActionError):
     """The server exited during startup. The text includes the last line of its log."""
 
 
@@ -53,24 +53,24 @@ class Start(RedisAction[Process]):
     async def _apply(self, guard: Guard) -> Process:
         instance = self.instance
         if find_server(instance.data_dir) is None:
-            if left := processes_of(instance.data_dir):
+            if remaining := processes_of(instance.data_dir):
                 raise ActionError(
-                    f"cannot start Redis: processes of an earlier run remain ({', '.join(map(str, left))}) and must be fenced first"
+                    f"cannot start Redis: processes of an earlier run remain ({', '.join(map(str, remaining))}) and must be fenced first"
                 )
             await guard.step("start")
             await asyncio.to_thread(files.seal, instance.config_file)
-            await asyncio.to_thread(files.sweep, instance.data_dir)
+            await asyncio.to_thread(files.remove_temporary_files, instance.data_dir)
             await _launch(instance)
-        await until(self._answers)
+        await poll_until(self._is_ready)
         server = find_server(instance.data_dir)
         if server is None:
             raise ActionError("Redis exited immediately after starting")
-        await asyncio.to_thread(files.note_role, instance.data_dir, files.STANDBY, server)
+        await asyncio.to_thread(files.record_role, instance.data_dir, files.STANDBY, server)
         return server
 
-    async def _answers(self) -> bool:
+    async def _is_ready(self) -> bool:
         if not await asyncio.to_thread(self._processes):
-            raise DoesNotStart(f"Redis failed to start: {await asyncio.to_thread(_last_word, self.instance)}")
+            raise StartFailed(f"Redis failed to start: {await asyncio.to_thread(_last_log_message, self.instance)}")
         try:
             async with connected(self.instance.local) as session:
                 info = await session.info()
@@ -82,10 +82,10 @@ class Start(RedisAction[Process]):
             raise ActionError("cannot start Redis read-only: it is already running and accepts writes")
         if info["loading"] != "0" and info.get("loading_loaded_bytes", "") != self._loaded_bytes:
             self._loaded_bytes = info["loading_loaded_bytes"]
-            self.goes_on()
+            self.extend_deadline()
         return info["loading"] == "0"
 
-    def lateness(self) -> str:
+    def timeout_reason(self) -> str:
         return "Redis is making no progress loading its dataset" if self._loaded_bytes else "Redis is not responding"
 
 
@@ -99,34 +99,34 @@ class StartAnew(Start):
         data_dir = self.instance.data_dir
         if await asyncio.to_thread(processes_of, data_dir):
             return await super()._apply(guard)
-        taken = await asyncio.to_thread(files.take_away, self.instance.config_file, data_dir)
+        moved_names = await asyncio.to_thread(files.move_data_aside, self.instance.config_file, data_dir)
         try:
             return await super()._apply(guard)
         except ActionError:
             if not await asyncio.to_thread(processes_of, data_dir):
-                await asyncio.to_thread(files.put_back, data_dir, taken)
+                await asyncio.to_thread(files.move_data_back, data_dir, moved_names)
             raise
 
 
 async def _launch(instance: RedisInstance) -> None:
     """Start the server in its data directory, detached and in its own session, so that it outlives the agent."""
-    rights: Rights = {}
+    privileges: Credentials = {}
     if instance.os_user is not None and os.geteuid() == 0:
-        rights = rights_of_user(instance.os_user, with_groups=False)
-    words = (instance.program, str(instance.config_file), "--dir", str(instance.data_dir))
+        privileges = credentials_of_user(instance.os_user, with_groups=False)
+    command = (instance.program, str(instance.config_file), "--dir", str(instance.data_dir))
     environment = {"PATH": os.environ.get("PATH", os.defpath)}
     log = os.open(instance.log_file, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o600)
     try:
         process = await asyncio.create_subprocess_exec(
             "setsid",
             "--fork",
-            *words,
+            *command,
             stdin=asyncio.subprocess.DEVNULL,
             stdout=log,
             stderr=log,
             cwd=instance.data_dir,
             env=environment,
-            **rights,
+            **privileges,
         )
     finally:
         os.close(log)
@@ -134,13 +134,13 @@ async def _launch(instance: RedisInstance) -> None:
         raise ActionError(f"cannot run {instance.program}: {_last_line(instance.log_file)}")
 
 
-def _last_word(instance: RedisInstance) -> str:
+def _last_log_message(instance: RedisInstance) -> str:
     """Return the last line of the log file in redis.conf or of the startup output, whichever was written later."""
-    own = files.setting(instance.config_file, "logfile")
-    return _last_line(max(instance.log_file, instance.data_dir / own if own else instance.log_file, key=_changed_ns))
+    configured_log = files.setting(instance.config_file, "logfile")
+    return _last_line(max(instance.log_file, instance.data_dir / configured_log if configured_log else instance.log_file, key=_modified_ns))
 
 
-def _changed_ns(log: Path) -> int:
+def _modified_ns(log: Path) -> int:
     """Return the modification time of a file, or 0 if it is missing or inaccessible."""
     with contextlib.suppress(OSError):
         return log.stat().st_mtime_ns
@@ -148,7 +148,7 @@ def _changed_ns(log: Path) -> int:
 
 
 def _last_line(path: Path) -> str:
-    return _STAMP.sub("", (last_lines(path) or ["nothing was logged"])[-1])
+    return _LOG_PREFIX.sub("", (last_lines(path) or ["nothing was logged"])[-1])
 
 
 # ------------------------------------------------------------------ stopping
@@ -164,29 +164,31 @@ class Stop(RedisAction[int | None]):
         super().__init__(instance)
         self._must_save = must_save
         self._members = members
-        self.timeout_s = CATCH_UP_S + 2 * instance.query_timeout_s + max(instance.start_timeout_s, instance.stop_timeout_s) + KILL_BUDGET_S
+        self.timeout_s = (
+            CATCH_UP_TIMEOUT_S + 2 * instance.query_timeout_s + max(instance.start_timeout_s, instance.stop_timeout_s) + KILL_BUDGET_S
+        )
 
     async def _apply(self, guard: Guard) -> int | None:
         await guard.step("stop")
         server = find_server(self.instance.data_dir)
         if server is not None:
-            offset, has_heirs = await self._last_words()
-            has_heirs = has_heirs and not self._must_save
-            limit_s = self.instance.stop_timeout_s if has_heirs else max(self.instance.start_timeout_s, self.instance.stop_timeout_s)
+            offset, is_replicated = await self._prepare_shutdown()
+            is_replicated = is_replicated and not self._must_save
+            limit_s = self.instance.stop_timeout_s if is_replicated else max(self.instance.start_timeout_s, self.instance.stop_timeout_s)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(limit_s):
-                    if has_heirs:
+                    if is_replicated:
                         await self._shut_down(server)
                     else:
-                        await self._save_and_end()
-                    await until(self._is_over)
+                        await self._save_and_exit()
+                    await poll_until(self._is_stopped)
                     return offset
-            if not has_heirs:
+            if not is_replicated:
                 raise ActionTimeout(
                     f"Redis is still saving after {limit_s:g} s. It was not killed, because no replica has all its data, and will "
                     "exit when it has saved"
                 )
-        if not await self._is_over():
+        if not await self._is_stopped():
             await self._kill(KILL_BUDGET_S)
         return None
 
@@ -197,79 +199,79 @@ class Stop(RedisAction[int | None]):
                 info = await session.info()
                 save_s = max(int(info["rdb_last_bgsave_time_sec"]), int(info["rdb_current_bgsave_time_sec"]))
                 is_slow = info["role"] == "master" and save_s + 1 >= self.instance.stop_timeout_s  # it would be killed during the save
-                await session.do("SHUTDOWN", *(["NOSAVE"] if is_slow else []), "NOW")
+                await session.execute("SHUTDOWN", *(["NOSAVE"] if is_slow else []), "NOW")
         except ActionError:  # it has exited and closed the connection, or it accepts no connections
             signal_process(server, signal.SIGTERM)
 
-    async def _save_and_end(self) -> None:
+    async def _save_and_exit(self) -> None:
         """Save and exit, whatever the save settings, because this is the only copy.
 
         Raises ActionError if the save fails. The server then accepts writes again.
         """
         async with connected(self.instance.local) as session:
             try:
-                await session.do("SHUTDOWN", "SAVE")
-            except RedisRefused as refused:
-                await session.do("CLIENT", "UNPAUSE")
-                raise ActionError(f"Redis was not stopped: it cannot save its data, and no replica has all of it ({refused})") from None
+                await session.execute("SHUTDOWN", "SAVE")
+            except RedisRefused as error:
+                await session.execute("CLIENT", "UNPAUSE")
+                raise ActionError(f"Redis was not stopped: it cannot save its data, and no replica has all of it ({error})") from None
             except ActionError:
                 return  # it has exited and closed the connection
 
-    async def _last_words(self) -> tuple[int, bool]:
+    async def _prepare_shutdown(self) -> tuple[int, bool]:
         """Pause writes on a primary, and return the final offset and whether another member has all the data.
 
         Raises ActionError if the server does not respond. It then keeps running; only fencing kills it unconditionally.
         """
         try:
-            async with asyncio.timeout(CATCH_UP_S + self.instance.query_timeout_s), connected(self.instance.local) as session:
+            async with asyncio.timeout(CATCH_UP_TIMEOUT_S + self.instance.query_timeout_s), connected(self.instance.local) as session:
                 info = await session.info()
                 if info["role"] != "master":
                     return int(info["master_repl_offset"]), True
                 try:
-                    return await self._pause(session)
+                    return await self._pause_writes(session)
                 except BaseException:
-                    session.tell("CLIENT", "UNPAUSE")
+                    session.send("CLIENT", "UNPAUSE")
                     raise
         except (ActionError, TimeoutError, KeyError, ValueError) as error:
-            why = str(error) or "timed out"
+            reason = str(error) or "timed out"
             raise ActionError(
-                f"Redis was not stopped: cannot connect to run SAVE, and it may hold the only copy of the data ({why})"
+                f"Redis was not stopped: cannot connect to run SAVE, and it may hold the only copy of the data ({reason})"
             ) from None
 
-    async def _pause(self, session: RedisSession) -> tuple[int, bool]:
-        is_led = await published(session) is not None
-        await session.do("CLIENT", "PAUSE", PAUSE_MS, "WRITE")
+    async def _pause_writes(self, session: RedisSession) -> tuple[int, bool]:
+        is_managed = await read_published_timeline(session) is not None
+        await session.execute("CLIENT", "PAUSE", PAUSE_MS, "WRITE")
         info = await session.info()
         offset = int(info["master_repl_offset"])
-        if not is_led:
+        if not is_managed:
             return offset, False  # it predates the group's bootstrap, which may start from the data on its disk
-        return offset, await _caught_up(self._members, info["master_replid"], offset)
+        return offset, await _have_caught_up(self._members, info["master_replid"], offset)
 
 
-async def _caught_up(members: Collection[Address], replication_id: str, offset: int) -> bool:
+async def _have_caught_up(members: Collection[Address], replication_id: str, offset: int) -> bool:
     """Return whether at least one member has reached `offset` and no live member is behind it, since any of them may be promoted.
 
     Each member is queried directly, because other replicas, such as a manual copy or a backup, are never promoted, whatever their address.
     An unresponsive member is awaited for at most CATCH_UP_TIMEOUT_S.
     """
-    reached: dict[Address, int] = {}
+    offsets: dict[Address, int] = {}
 
-    async def follow(member: Address) -> None:
+    async def poll_member(member: Address) -> None:
         try:
-            while reached.get(member, -1) < offset:
+            while offsets.get(member, -1) < offset:
                 async with connected(member) as session:
                     info = await session.info()
                 if info["master_replid"] != replication_id:
                     return
-                reached[member] = int(info["master_repl_offset"])
-                await asyncio.sleep(0 if reached[member] >= offset else ASK_S)
+                offsets[member] = int(info["master_repl_offset"])
+                await asyncio.sleep(0 if offsets[member] >= offset else OFFSET_POLL_S)
         except (ActionError, KeyError, ValueError):  # it is down, or rejects the connection
-            reached.pop(member, None)
+            offsets.pop(member, None)
 
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(CATCH_UP_S):
-            await asyncio.gather(*map(follow, members))
-    return bool(reached) and min(reached.values()) >= offset
+        async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
+            await asyncio.gather(*map(poll_member, members))
+    return bool(offsets) and min(offsets.values()) >= offset
 
 
 class Fence(RedisAction[None]):

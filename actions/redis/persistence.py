@@ -12,8 +12,8 @@ from actions.base import ActionError
 from actions.redis import files
 from actions.redis.instance import RedisInstance
 
-NAMES = {**files.DATA, "appendfilename": "appendonly.aof"}
-FORMAT = frozenset({*NAMES, "databases", "loadmodule"})
+DATA_NAME_DEFAULTS = {**files.DATA_FILE_DEFAULTS, "appendfilename": "appendonly.aof"}
+FORMAT_SETTINGS = frozenset({*DATA_NAME_DEFAULTS, "databases", "loadmodule"})
 MAX_FILES = 100
 
 
@@ -28,27 +28,27 @@ class Persistence:
     lines: tuple[str, ...]
 
 
-def persistence_of(instance: RedisInstance) -> Persistence:
+def read_persistence(instance: RedisInstance) -> Persistence:
     """Read the persistence settings from the configuration files. Raises ActionError. Blocks."""
-    values = {**NAMES, "appendonly": "no"}
+    values = {**DATA_NAME_DEFAULTS, "appendonly": "no"}
     lines = []
     for name, value, line in _directives(instance.config_file, instance.data_dir, []):
         values[name] = value
-        if name in FORMAT:
+        if name in FORMAT_SETTINGS:
             lines.append(line)
-    names = tuple(values[key] for key in NAMES)
+    names = tuple(values[key] for key in DATA_NAME_DEFAULTS)
     if invalid := [name for name in names if name in ("", ".", "..") or "/" in name]:
         raise ActionError(f'{instance.config_file}: "{invalid[0]}" is not a valid name for a data file')
     return Persistence(values["dbfilename"], names, values["appendonly"].lower() == "yes", tuple(lines))
 
 
-def _directives(path: Path, data_dir: Path, seen: list[Path]) -> Iterator[tuple[str, str, str]]:
-    seen.append(path)
-    if len(seen) > MAX_FILES:
-        raise ActionError(f"{seen[0]} includes more than {MAX_FILES} files, or includes itself")
+def _directives(path: Path, data_dir: Path, visited: list[Path]) -> Iterator[tuple[str, str, str]]:
+    visited.append(path)
+    if len(visited) > MAX_FILES:
+        raise ActionError(f"{visited[0]} includes more than {MAX_FILES} files, or includes itself")
     for line in map(str.strip, files.read(path).splitlines()):
         name = "".join(line.lower().split()[:1])
-        if name not in (*FORMAT, "appendonly", "include"):
+        if name not in (*FORMAT_SETTINGS, "appendonly", "include"):
             continue
         try:
             value = shlex.split(line)[1]
@@ -58,4 +58,4 @@ def _directives(path: Path, data_dir: Path, seen: list[Path]) -> Iterator[tuple[
             yield name, value, line
             continue
         for included in sorted(glob.glob(value, root_dir=data_dir)):  # noqa: PTH207 - the pattern may be absolute
-            yield from _directives(data_dir / included, data_dir, seen)
+            yield from _directives(data_dir / included, data_dir, visited)

@@ -11,23 +11,23 @@ import contextlib
 import shutil
 from pathlib import Path
 
-from actions.instance_process import Process, all_pids, is_owners, life_of, works_in
+from actions.instance_process import Process, all_pids, has_working_directory, identify_process, runs_as_owner
 
 ROLE_FILE = "quorate.role"
-SERVERS = ("redis-server", "valkey-server")
+SERVER_PROGRAMS = ("redis-server", "valkey-server")
 """The possible names of the server's program."""
-CHILDREN = (b"redis-rdb", b"redis-aof", b"redis-module", b"valkey-rdb", b"valkey-aof", b"valkey-module")
+CHILD_TITLES = (b"redis-rdb", b"redis-aof", b"redis-module", b"valkey-rdb", b"valkey-aof", b"valkey-module")
 """The prefixes of the process titles of its forked children."""
 
 
-def program_in(folder: Path | None, name: str | None) -> str:
+def find_server_program(directory: Path | None, name: str | None) -> str:
     """Return the server's program in `directory` or on PATH: the one called `name`, or else whichever is installed."""
-    names = SERVERS if name is None else (name,)
-    found = next((each for each in names if shutil.which(each, path=folder)), names[0])
-    return found if folder is None else str(folder / found)
+    names = SERVER_PROGRAMS if name is None else (name,)
+    program = next((candidate for candidate in names if shutil.which(candidate, path=directory)), names[0])
+    return program if directory is None else str(directory / program)
 
 
-def noted_process(data_dir: Path) -> Process | None:
+def recorded_process(data_dir: Path) -> Process | None:
     """Return the process that `files.record_role` recorded last, which may have exited since, or None."""
     try:
         _, pid, ticks = (data_dir / ROLE_FILE).read_bytes().split()
@@ -38,24 +38,28 @@ def noted_process(data_dir: Path) -> Process | None:
 
 def processes_of(data_dir: Path) -> tuple[int, ...]:
     """Return the pids of all processes of the service."""
-    noted = noted_process(data_dir)
-    return tuple(pid for pid in all_pids() if _belongs(pid, data_dir) or (noted is not None and pid == noted.pid and life_of(pid) == noted))
+    recorded = recorded_process(data_dir)
+    return tuple(
+        pid
+        for pid in all_pids()
+        if _belongs_to(pid, data_dir) or (recorded is not None and pid == recorded.pid and identify_process(pid) == recorded)
+    )
 
 
 def find_server(data_dir: Path) -> Process | None:
     """Return the running server's main process, or None if there is none."""
-    noted = noted_process(data_dir)
-    if noted is not None and life_of(noted.pid) == noted and _is_server(noted.pid):
-        return noted  # avoids scanning all processes
-    return next((life for pid in processes_of(data_dir) if _is_server(pid) and (life := life_of(pid)) is not None), None)
+    recorded = recorded_process(data_dir)
+    if recorded is not None and identify_process(recorded.pid) == recorded and _is_server(recorded.pid):
+        return recorded  # avoids scanning all processes
+    return next((process for pid in processes_of(data_dir) if _is_server(pid) and (process := identify_process(pid)) is not None), None)
 
 
-def _belongs(pid: int, data_dir: Path) -> bool:
+def _belongs_to(pid: int, data_dir: Path) -> bool:
     """Return whether the process has this working directory, and runs as its owner or is a Redis server."""
-    return works_in(pid, data_dir) and (is_owners(pid, data_dir) or _name(pid).startswith(SERVERS))
+    return has_working_directory(pid, data_dir) and (runs_as_owner(pid, data_dir) or _process_name(pid).startswith(SERVER_PROGRAMS))
 
 
-def _name(pid: int) -> str:
+def _process_name(pid: int) -> str:
     with contextlib.suppress(OSError):
         return Path(f"/proc/{pid}/comm").read_text(encoding="utf-8", errors="replace")
     return ""
@@ -63,6 +67,6 @@ def _name(pid: int) -> str:
 
 def _is_server(pid: int) -> bool:
     try:
-        return _name(pid).startswith(SERVERS) and not Path(f"/proc/{pid}/cmdline").read_bytes().startswith(CHILDREN)
+        return _process_name(pid).startswith(SERVER_PROGRAMS) and not Path(f"/proc/{pid}/cmdline").read_bytes().startswith(CHILD_TITLES)
     except OSError:
         return False

@@ -9,38 +9,38 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout
-from actions.ownership import give_path
-from actions.program import Rights, Tail, rights_of_user, run_to_end
+from actions.ownership import set_path_owner
+from actions.program import Credentials, Tail, credentials_of_user, run_to_end
 from actions.redis.instance import RedisInstance
 from agent.toolkit.words import reason_of
 
 OUTPUT_BYTES = 1 << 16
 
 
-def companion(instance: RedisInstance, suffix: str) -> str:
+def find_tool(instance: RedisInstance, suffix: str) -> str:
     """Return the path of redis-SUFFIX or valkey-SUFFIX, preferably from the server's own installation. Raises ActionError."""
     server = Path(shutil.which(instance.program) or instance.program)
     name = f"{Path(instance.program).name.partition('-')[0]}-{suffix}"
     for directory in (server.parent, server.resolve().parent, None) if server.is_absolute() else (None,):
-        if found := shutil.which(name, path=directory):
-            return found
+        if path := shutil.which(name, path=directory):
+            return path
     raise ActionError(f"{name} is not installed on {instance.node}; install the package {name.partition('-')[0]}-tools")
 
 
-def rights_of(instance: RedisInstance) -> Rights:
+def privileges_for(instance: RedisInstance) -> Credentials:
     if os.geteuid() != 0:
         return {}
     if instance.os_user is not None:
-        return rights_of_user(instance.os_user, with_groups=False)
+        return credentials_of_user(instance.os_user, with_groups=False)
     owner = instance.data_dir.stat() if instance.data_dir.exists() else None
     return {} if owner is None or owner.st_uid == 0 else {"user": owner.st_uid, "group": owner.st_gid, "extra_groups": []}
 
 
-def make_private(instance: RedisInstance, directory: Path) -> None:
+def make_private_directory(instance: RedisInstance, directory: Path) -> None:
     """Create a directory that only the server's user can use, unless it exists. Blocks."""
     directory.mkdir(mode=0o700, exist_ok=True)
-    if rights := rights_of(instance):
-        give_path(directory, rights["user"], rights["group"])
+    if privileges := privileges_for(instance):
+        set_path_owner(directory, privileges["user"], privileges["group"])
 
 
 async def run(
@@ -55,8 +55,8 @@ async def run(
     name = Path(command[0]).name
     variables = {"PATH": os.environ.get("PATH", os.defpath), **(environment or {})}
     try:
-        rights = await asyncio.to_thread(rights_of, instance)
-        return await run_to_end(command, variables, timeout_s, output, umask=0o077, stdin=stdin, **rights)
+        privileges = await asyncio.to_thread(privileges_for, instance)
+        return await run_to_end(command, variables, timeout_s, output, umask=0o077, stdin=stdin, **privileges)
     except TimeoutError:
         raise ActionTimeout(f"{name} did not finish within {timeout_s:g} s") from None
     except OSError as error:

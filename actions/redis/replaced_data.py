@@ -13,19 +13,19 @@ from pathlib import Path
 
 from actions.base import ActionError, ActionTimeout, Guard
 from actions.redis import files, programs
-from actions.redis.aof_position import DATES_FILE
+from actions.redis.aof_position import POSITIONS_FILE
 from actions.redis.dump import local_info
 from actions.redis.instance import RedisInstance
 from actions.redis.lifecycle import KILL_BUDGET_S, Fence, Stop
-from actions.redis.persistence import persistence_of
+from actions.redis.persistence import read_persistence
 from actions.redis.process import processes_of
-from actions.redis.replication import setting
+from actions.redis.replication import read_setting
 from actions.redis.session import connected
 from actions.relocation import delete, move
-from agent.toolkit.files import sync_folder
+from agent.toolkit.files import sync_directory
 
 POLL_S = 0.1
-SAVE_S = 3000.0
+SAVE_TIMEOUT_S = 3000.0
 ID_FILE = "replication-id"
 
 
@@ -33,24 +33,24 @@ def kept_directory(instance: RedisInstance, job: str) -> Path:
     return instance.data_dir / f"quorate.before-{job}"
 
 
-async def keep(instance: RedisInstance, kept: Path) -> None:
+async def keep(instance: RedisInstance, kept_dir: Path) -> None:
     """Save the running server's data into `kept_dir`. A retry updates that copy, unless the server has other data by then."""
-    identity = (await local_info(instance))["master_replid"]
-    if await asyncio.to_thread(lambda: (kept / ID_FILE).exists() and files.read(kept / ID_FILE) != identity):
+    replication_id = (await local_info(instance))["master_replid"]
+    if await asyncio.to_thread(lambda: (kept_dir / ID_FILE).exists() and files.read(kept_dir / ID_FILE) != replication_id):
         return
     try:
-        async with asyncio.timeout(SAVE_S):
+        async with asyncio.timeout(SAVE_TIMEOUT_S):
             await _wait_for_children(instance)
             async with connected(instance.local) as session:
-                name = await setting(session, "dbfilename")
-                save_points = await setting(session, "save")
-                await session.do("BGSAVE")
+                name = await read_setting(session, "dbfilename")
+                save_points = await read_setting(session, "save")
+                await session.execute("BGSAVE")
             info = await _wait_for_children(instance)
     except TimeoutError:
-        raise ActionTimeout(f"Redis did not save its data within {SAVE_S:g} s") from None
-    if not name or info["rdb_last_bgsave_status"] != "ok" or info["master_replid"] != identity:
+        raise ActionTimeout(f"Redis did not save its data within {SAVE_TIMEOUT_S:g} s") from None
+    if not name or info["rdb_last_bgsave_status"] != "ok" or info["master_replid"] != replication_id:
         raise ActionError("Redis failed to save its data; see its log")
-    await asyncio.to_thread(_link, instance, instance.data_dir / name, kept, identity)
+    await asyncio.to_thread(_link, instance, instance.data_dir / name, kept_dir, replication_id)
     if info["role"] == "master" and info["aof_enabled"] == "0" and not save_points:  # after a crash it would be mistaken for current data
         await asyncio.to_thread(delete, instance.data_dir / name)
 
@@ -63,27 +63,27 @@ async def _wait_for_children(instance: RedisInstance) -> dict[str, str]:
         await asyncio.sleep(POLL_S)
 
 
-def _link(instance: RedisInstance, dump: Path, kept: Path, identity: str) -> None:
+def _link(instance: RedisInstance, dump: Path, kept_dir: Path, replication_id: str) -> None:
     """Hard-link the dump into `kept_dir`. This is safe because Redis never changes a dump file, but renames a new one over it."""
-    programs.make_private(instance, kept)
-    link = kept / f".{dump.name}.new"
+    programs.make_private_directory(instance, kept_dir)
+    link = kept_dir / f".{dump.name}.new"
     link.unlink(missing_ok=True)
     os.link(dump, link, follow_symlinks=False)
-    _replace(link, kept / dump.name)
-    files.replace(kept / ID_FILE, identity, durable=True)
-    sync_folder(kept.parent)
+    _replace(link, kept_dir / dump.name)
+    files.replace(kept_dir / ID_FILE, replication_id, durable=True)
+    sync_directory(kept_dir.parent)
 
 
-async def swap(instance: RedisInstance, finished: Path, kept: Path, on_stop: Callable[[], None]) -> None:
+async def swap(instance: RedisInstance, restored_dir: Path, kept_dir: Path, on_stop: Callable[[], None]) -> None:
     """Stop the server, move its files to `kept_dir`, and install those in `restored_dir`. It can be retried after any interruption."""
-    installing = finished.with_name("installing")
+    installing = restored_dir.with_name("installing")
     if not await asyncio.to_thread(installing.exists):
-        if not await asyncio.to_thread(finished.exists):
-            raise ActionError(f"the restored files in {finished} have disappeared; the present data is unchanged")
+        if not await asyncio.to_thread(restored_dir.exists):
+            raise ActionError(f"the restored files in {restored_dir} have disappeared; the present data is unchanged")
         on_stop()
         await _save_and_stop(instance)
-        await asyncio.to_thread(_set_aside, instance, kept)
-        await asyncio.to_thread(move, finished, installing)
+        await asyncio.to_thread(_set_aside, instance, kept_dir)
+        await asyncio.to_thread(move, restored_dir, installing)
     if await asyncio.to_thread(lambda: any(installing.iterdir())):
         await Fence(instance, KILL_BUDGET_S).apply(Guard())  # a server that was started in between has neither data set
         await asyncio.to_thread(install, instance, installing)
@@ -93,30 +93,30 @@ async def _save_and_stop(instance: RedisInstance) -> None:
     with contextlib.suppress(ActionTimeout):  # it exits when it has saved
         await Stop(instance, must_save=True).apply(Guard())
     try:
-        async with asyncio.timeout(SAVE_S):
+        async with asyncio.timeout(SAVE_TIMEOUT_S):
             while await asyncio.to_thread(processes_of, instance.data_dir):  # noqa: ASYNC110 - another process
                 await asyncio.sleep(POLL_S)
     except TimeoutError:
-        raise ActionTimeout(f"Redis did not save its data and exit within {SAVE_S:g} s") from None
+        raise ActionTimeout(f"Redis did not save its data and exit within {SAVE_TIMEOUT_S:g} s") from None
 
 
-def _set_aside(instance: RedisInstance, kept: Path) -> None:
+def _set_aside(instance: RedisInstance, kept_dir: Path) -> None:
     """Move the data files into `kept_dir`. A retry finds only files written since, and these must not replace the kept ones."""
-    programs.make_private(instance, kept)
-    persistence = persistence_of(instance)
-    if (kept / ID_FILE).exists():
+    programs.make_private_directory(instance, kept_dir)
+    persistence = read_persistence(instance)
+    if (kept_dir / ID_FILE).exists():
         if (dump := instance.data_dir / persistence.dump_name).exists():
-            _replace(dump, kept / dump.name)
-        (kept / ID_FILE).unlink()
+            _replace(dump, kept_dir / dump.name)
+        (kept_dir / ID_FILE).unlink()
     for name in persistence.names:
         if os.path.lexists(instance.data_dir / name):
-            move(instance.data_dir / name, kept / name)
+            move(instance.data_dir / name, kept_dir / name)
 
 
-def install(instance: RedisInstance, finished: Path) -> None:
+def install(instance: RedisInstance, restored_dir: Path) -> None:
     """Move the restored files into the data directory of a stopped server. Blocks."""
-    (instance.data_dir / DATES_FILE).unlink(missing_ok=True)
-    for entry in sorted(finished.iterdir()):
+    (instance.data_dir / POSITIONS_FILE).unlink(missing_ok=True)
+    for entry in sorted(restored_dir.iterdir()):
         delete(instance.data_dir / entry.name)
         move(entry, instance.data_dir / entry.name)
 
@@ -124,4 +124,4 @@ def install(instance: RedisInstance, finished: Path) -> None:
 def _replace(source: Path, target: Path) -> None:
     source.replace(target)
     source.unlink(missing_ok=True)  # renaming one link to a file over another does nothing
-    sync_folder(target.parent)
+    sync_directory(target.parent)

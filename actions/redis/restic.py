@@ -20,20 +20,20 @@ from actions.redis import programs
 from actions.redis.catalog import Catalog
 from actions.redis.instance import RedisInstance
 from actions.redis.snapshots import TAG, Entry, Snapshot, parse_listing, parse_unreadable
-from agent.toolkit.files import open_without_waiting
+from agent.toolkit.files import open_nonblocking
 from agent.toolkit.words import clean, reason_of
 
 FILE_NAME = "dump.rdb"
 NOTE_NAME = "restore.txt"
-CACHE = "quorate.restic-cache"
-READ_S = 60.0
-TRANSFER_S = 3600.0
+CACHE_DIRECTORY = "quorate.restic-cache"
+READ_TIMEOUT_S = 60.0
+TRANSFER_TIMEOUT_S = 3600.0
 LISTING_BYTES = 16 << 20
 ENV_FILE_BYTES = 1 << 16
 MAX_FORGOTTEN = 2000
 LOCKED_ATTEMPTS = 10
 LOCKED_DELAY_S = 3.0
-PASSWORDS = ("RESTIC_PASSWORD", "RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD_COMMAND")
+PASSWORD_VARIABLES = ("RESTIC_PASSWORD", "RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD_COMMAND")
 _ASSIGNMENT = re.compile(r"(?:export +)?([A-Za-z_][A-Za-z0-9_]*)=([^\0]*)")
 _SECRET_NAME = re.compile(r"(PASSWORD|SECRET|KEY|TOKEN|SAS)$")
 _CAUSE = re.compile(r"^(Fatal|ignoring error for \S+): ")
@@ -70,14 +70,14 @@ class Restic:
         return numbers if only is None else (only,)
 
     def program(self) -> str:
-        if found := shutil.which("restic"):
-            return found
+        if path := shutil.which("restic"):
+            return path
         raise ActionError(f"restic is not installed on {self.instance.node}; install the package restic")
 
     def variables(self) -> dict[str, str]:
         """Return the variables in `env_file`. Blocks."""
         try:
-            with open(self.env_file, "rb", opener=open_without_waiting) as file:
+            with open(self.env_file, "rb", opener=open_nonblocking) as file:
                 return parse_variables(file.read(ENV_FILE_BYTES).decode("utf-8-sig", "surrogateescape"))
         except OSError as error:
             raise ActionError(f"cannot read {self.env_file}: {reason_of(error)}") from None
@@ -89,17 +89,17 @@ class Restic:
         try:
             await self.identity(number)
         except NoRepository:
-            await self._run(number, ("init",), READ_S)
+            await self._run(number, ("init",), READ_TIMEOUT_S)
 
     async def identity(self, number: int) -> str:
         """Return the random ID that the repository got when it was created."""
-        if match := re.search(r'"id": *"([0-9a-f]{64})"', await self._run(number, ("cat", "config", "--no-lock"), READ_S)):
+        if match := re.search(r'"id": *"([0-9a-f]{64})"', await self._run(number, ("cat", "config", "--no-lock"), READ_TIMEOUT_S)):
             return match[1]
         raise ActionError("restic printed no ID for the repository")
 
     async def catalog(self, number: int) -> Catalog:
         arguments = ("snapshots", "--json", "--no-lock", f"--host={self.group}", f"--tag={TAG}")
-        output = await self._run(number, arguments, READ_S, output_bytes=LISTING_BYTES)
+        output = await self._run(number, arguments, READ_TIMEOUT_S, output_bytes=LISTING_BYTES)
         try:
             return await asyncio.to_thread(lambda: Catalog(parse_listing(output), parse_unreadable(output)))
         except ValueError:
@@ -118,7 +118,7 @@ class Restic:
     async def store(self, number: int, file: Path, entry: Entry) -> Snapshot:
         """Store a file, and return the snapshot with its ID in this repository."""
         time = datetime.fromtimestamp(entry.snapshot.wall_s, UTC).strftime("%Y-%m-%d %H:%M:%S")
-        name, timeout_s = (NOTE_NAME, READ_S) if entry.is_restore else (FILE_NAME, TRANSFER_S)
+        name, timeout_s = (NOTE_NAME, READ_TIMEOUT_S) if entry.is_restore else (FILE_NAME, TRANSFER_TIMEOUT_S)
         source = ("--stdin", f"--stdin-filename={name}", f"--host={self.group}", f"--tag={entry.tags}", f"--time={time}")
         output = await self._run_with_lock(number, ("backup", "--json", "--quiet", *source), file, timeout_s)
         if (match := re.search(r'"snapshot_id": *"([0-9a-f]+)"', output)) is None:
@@ -137,16 +137,16 @@ class Restic:
     async def fetch(self, number: int, snapshot: Snapshot, directory: Path) -> None:
         """Write FILE_NAME into the directory. Raises FetchFailed."""
         try:
-            await self._run(number, ("restore", "--no-lock", f"--target={directory}", snapshot.identity), TRANSFER_S)
+            await self._run(number, ("restore", "--no-lock", f"--target={directory}", snapshot.identity), TRANSFER_TIMEOUT_S)
         except ActionError as error:
             raise FetchFailed(str(error)) from None
 
     async def prune(self, number: int, snapshots: Sequence[Snapshot]) -> None:
         """Delete these snapshots, and the data that only they use."""
-        await self._run_with_lock(number, ("forget", "--prune", "--quiet", *(each.identity for each in snapshots[:MAX_FORGOTTEN])))
+        await self._run_with_lock(number, ("forget", "--prune", "--quiet", *(snapshot.identity for snapshot in snapshots[:MAX_FORGOTTEN])))
 
     async def _run_with_lock(
-        self, number: int, arguments: tuple[str, ...], file: Path = Path(os.devnull), timeout_s: float = TRANSFER_S
+        self, number: int, arguments: tuple[str, ...], file: Path = Path(os.devnull), timeout_s: float = TRANSFER_TIMEOUT_S
     ) -> str:
         """Run a command that needs a lock. While the repository is locked, run `unlock` and retry.
 
@@ -159,13 +159,13 @@ class Restic:
                 except Locked as error:
                     locked = error
             await asyncio.sleep(LOCKED_DELAY_S if attempt else 0)
-            await self._run(number, ("unlock",), READ_S)
+            await self._run(number, ("unlock",), READ_TIMEOUT_S)
         raise locked
 
     def _environment(self, number: int) -> dict[str, str]:
-        defaults = {"RESTIC_CACHE_DIR": str(self.instance.data_dir / CACHE)} if self.instance.data_dir.is_dir() else {}
+        defaults = {"RESTIC_CACHE_DIR": str(self.instance.data_dir / CACHE_DIRECTORY)} if self.instance.data_dir.is_dir() else {}
         try:
-            defaults["HOME"] = pwd.getpwuid(programs.rights_of(self.instance).get("user", os.geteuid())).pw_dir
+            defaults["HOME"] = pwd.getpwuid(programs.privileges_for(self.instance).get("user", os.geteuid())).pw_dir
         except KeyError:
             defaults["HOME"] = "/"
         repository = {"RESTIC_REPOSITORY": self.repositories[number - 1], "RESTIC_REPOSITORY_FILE": ""}
@@ -185,10 +185,10 @@ class Restic:
         try:
             code = await programs.run(self.instance, (program, *arguments), timeout_s, output, environment, stdin)
         except ActionTimeout as error:
-            raise ActionTimeout(f"{error}, so the repository may be unreachable ({failure_in(output.text, environment)})") from None
+            raise ActionTimeout(f"{error}, so the repository may be unreachable ({failure_message(output.text, environment)})") from None
         if code == 0:
             return output.text
-        failure = failure_in(output.text, environment)
+        failure = failure_message(output.text, environment)
         if "wrong password" in output.text:
             raise ActionError(f"the password does not open the repository; correct it in {self.env_file}")
         if "already locked" in output.text:
@@ -207,16 +207,18 @@ def parse_variables(text: str) -> dict[str, str]:
                 raise ValueError(f"line {number}: expected NAME=VALUE")
             name, value = match.groups()
             variables[name] = value[1:-1] if len(value) > 1 and value[0] == value[-1] and value[0] in "\"'" else value
-    if not any(map(variables.get, PASSWORDS)):
+    if not any(map(variables.get, PASSWORD_VARIABLES)):
         raise ValueError("no password is set; add a line RESTIC_PASSWORD=...")
     return variables
 
 
-def failure_in(output: str, environment: Mapping[str, str]) -> str:
+def failure_message(output: str, environment: Mapping[str, str]) -> str:
     """Return the line of restic's output that describes the error, without secrets."""
-    text = "\n".join(map(_message_in, output[-programs.OUTPUT_BYTES :].splitlines()))
+    text = "\n".join(map(_plain_message, output[-programs.OUTPUT_BYTES :].splitlines()))
     lines = [line for line in text.splitlines() if line.strip()] or ["it printed nothing"]
-    line = next((each for each in lines if _CAUSE.match(each) or "Fatal: " in each or "already locked" in each), lines[-1])
+    line = next(
+        (candidate for candidate in lines if _CAUSE.match(candidate) or "Fatal: " in candidate or "already locked" in candidate), lines[-1]
+    )
     line = _CAUSE.sub("", line)
     for name, value in environment.items():
         if value and _SECRET_NAME.search(name):
@@ -224,7 +226,7 @@ def failure_in(output: str, environment: Mapping[str, str]) -> str:
     return clean(_URL_LOGIN.sub("***@", line), 300)
 
 
-def _message_in(line: str) -> str:
+def _plain_message(line: str) -> str:
     """Return the message of a line. With --json, newer versions of restic print an error as an object."""
     try:
         document = json.loads(line)

@@ -9,7 +9,7 @@ from actions.base import ActionError
 from actions.redis.catalog import Catalog
 from actions.redis.snapshots import Entry, Snapshot
 from agent.toolkit.time_text import format_time
-from agent.toolkit.words import counted
+from agent.toolkit.words import pluralise
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,36 +40,38 @@ class Source:
 
 def choose(catalogs: Mapping[int, Catalog], members: frozenset[str], search: Search) -> tuple[Source | None, tuple[str, ...]]:
     """Return the source, or None, and the problems of the other repositories. Raises ActionError if the operator has to choose."""
-    found: list[Source] = []
+    sources: list[Source] = []
     problems = []
     for number, catalog in catalogs.items():
-        result = _newest(number, catalog, members, search) if search.label is None else _labelled(number, catalog, members, search)
+        result = (
+            _find_newest(number, catalog, members, search) if search.label is None else _find_by_label(number, catalog, members, search)
+        )
         if isinstance(result, str):
             problems.append(f"repository {number} {result}")
         else:
-            found.append(result)
-    if not found:
+            sources.append(result)
+    if not sources:
         return None, tuple(problems)
-    best = max(found, key=lambda each: each.snapshot.wall_s)
+    best = max(sources, key=lambda item: item.snapshot.wall_s)
     if search.label is not None:
         return best, ()
-    related = frozenset().union(*(each.members for each in catalogs[best.repository].restorable(best.entry.lineage)))
-    if search.is_new_group and related and any(each.entry.members and not each.entry.members & related for each in found):
-        raise _ambiguity(found)
-    if all(catalogs[each.repository].unreadable for each in found if each.snapshot.wall_s == best.snapshot.wall_s):
+    related = frozenset().union(*(item.members for item in catalogs[best.repository].restorable(best.entry.lineage)))
+    if search.is_new_group and related and any(item.entry.members and not item.entry.members & related for item in sources):
+        raise _ambiguity_error(sources)
+    if all(catalogs[item.repository].unreadable for item in sources if item.snapshot.wall_s == best.snapshot.wall_s):
         labels = ", ".join(catalogs[best.repository].unreadable[:3])
         damage = f"repository {best.repository} has damaged snapshots of unknown age ({labels})"
         raise ActionError(f"{damage}. To use the intact {best}, add: --backup {best.snapshot.label}")
-    damaged = (f"WARNING: repository {number} has damaged snapshots of unknown age" for number, each in catalogs.items() if each.unreadable)
+    damaged = (f"WARNING: repository {number} has damaged snapshots of unknown age" for number, item in catalogs.items() if item.unreadable)
     return best, (*problems, *damaged)
 
 
-def _labelled(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:
+def _find_by_label(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:
     """Return the snapshot with the requested label, or the reason why it cannot be used.
 
     A group without a lineage is a copy, or has new addresses. It may name any snapshot.
     """
-    entry = next((each for each in catalog.snapshots if search.label in (each.snapshot.label, each.snapshot.identity)), None)
+    entry = next((item for item in catalog.snapshots if search.label in (item.snapshot.label, item.snapshot.identity)), None)
     if entry is None:
         return f"has a damaged snapshot {search.label}" if search.label in catalog.unreadable else f"has no snapshot {search.label}"
     lineage = None if search.is_new_group else catalog.lineage_of(members)
@@ -78,20 +80,20 @@ def _labelled(number: int, catalog: Catalog, members: frozenset[str], search: Se
     return Source(number, entry)
 
 
-def _newest(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:
+def _find_newest(number: int, catalog: Catalog, members: frozenset[str], search: Search) -> Source | str:
     if not catalog.snapshots:
         return "has no intact snapshot of this group" if catalog.unreadable else "has no snapshot of this group"
-    own = catalog.lineage_of(members)
+    own_lineage = catalog.lineage_of(members)
     if search.is_new_group:
-        lineages = catalog.current_lineages() | {each.lineage for each in catalog.snapshots if each.lineage == own}
-    elif own is None:
+        lineages = catalog.current_lineages() | {item.lineage for item in catalog.snapshots if item.lineage == own_lineage}
+    elif own_lineage is None:
         return "belongs to another group with the same name; to restore one of its snapshots, name it with --backup"
     else:
-        lineages = {own}
+        lineages = {own_lineage}
     histories = [history for lineage in sorted(lineages) if (history := catalog.restorable(lineage))]
     choices = [newest_until(history, search.target_wall_s) for history in histories]
     if len(set(choices)) > 1:
-        raise _ambiguity([Source(number, choice or history[0]) for choice, history in zip(choices, histories, strict=True)])
+        raise _ambiguity_error([Source(number, choice or history[0]) for choice, history in zip(choices, histories, strict=True)])
     if not choices:
         return "has no snapshot of this group"
     if choices[0] is None:
@@ -100,12 +102,12 @@ def _newest(number: int, catalog: Catalog, members: frozenset[str], search: Sear
 
 
 def newest_until(entries: Sequence[Entry], target_wall_s: float | None) -> Entry | None:
-    return next((each for each in reversed(entries) if target_wall_s is None or each.snapshot.wall_s <= target_wall_s), None)
+    return next((item for item in reversed(entries) if target_wall_s is None or item.snapshot.wall_s <= target_wall_s), None)
 
 
-def _ambiguity(sources: Sequence[Source]) -> ActionError:
+def _ambiguity_error(sources: Sequence[Source]) -> ActionError:
     choices = (
-        f"{each} ({counted(each.snapshot.keys, 'key')}, {'a restored group' if each.entry.is_of_successor else 'the original group'})"
-        for each in sorted(sources, key=lambda each: each.snapshot.wall_s)
+        f"{item} ({pluralise(item.snapshot.keys, 'key')}, {'a restored group' if item.entry.is_of_successor else 'the original group'})"
+        for item in sorted(sources, key=lambda item: item.snapshot.wall_s)
     )
     return ActionError(f"several groups with this name have stored snapshots. Choose one with --backup: {'; '.join(choices)}")

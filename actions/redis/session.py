@@ -29,11 +29,11 @@ class RedisSession:
         self._connection = RespConnection(reader, writer)
         self._name = name
 
-    def tell(self, *command: str | int) -> None:
+    def send(self, *command: str | int) -> None:
         """Send a command without waiting for the reply. A hung server executes it when it resumes."""
         self._connection.send(command)
 
-    async def do(self, *command: str | int) -> Reply:
+    async def execute(self, *command: str | int) -> Reply:
         """Execute a command and return the reply. Raises RedisRefused for an error reply, and ActionError for any other failure."""
         verb = command[0]
         self._connection.send(command)
@@ -50,7 +50,7 @@ class RedisSession:
 
     async def info(self) -> dict[str, str]:
         """Return the fields of INFO."""
-        return info_fields(str(await self.do("INFO")))
+        return info_fields(str(await self.execute("INFO")))
 
 
 @asynccontextmanager
@@ -66,7 +66,7 @@ async def connected(address: Address) -> AsyncIterator[RedisSession]:
     try:
         session = RedisSession(reader, writer, str(address))
         if address.login.password is not None:
-            await session.do("AUTH", address.login.user, address.login.password)
+            await session.execute("AUTH", address.login.user, address.login.password)
         yield session
     finally:
         writer.transport.abort()

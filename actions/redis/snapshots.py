@@ -65,7 +65,7 @@ class Entry:
     def tags(self) -> str:
         content = f"{TAG},restore" if self.is_restore else self.snapshot.tags
         parent = () if self.parent is None else (f"parent={self.parent}",)
-        return ",".join((content, f"lineage={self.lineage}", *parent, *(f"member={each}" for each in sorted(self.members))))
+        return ",".join((content, f"lineage={self.lineage}", *parent, *(f"member={member}" for member in sorted(self.members))))
 
 
 def member_tag(name: str, address: str, port: int) -> str:
@@ -75,7 +75,7 @@ def member_tag(name: str, address: str, port: int) -> str:
 def parse_listing(output: str) -> tuple[Entry, ...]:
     """Parse the output of `restic snapshots --json`, oldest first. Snapshots that quorate did not store are skipped. Raises ValueError."""
     listing = next((line for line in reversed(output.splitlines()) if line.startswith(("[", "null"))), "")
-    found = []
+    entries = []
     try:
         for item in json.loads(listing) or ():
             tags = item.get("tags") or ()
@@ -86,16 +86,16 @@ def parse_listing(output: str) -> tuple[Entry, ...]:
                 pairs = [(match[1], match[2]) for tag in tags if (match := _NAME_TAG.fullmatch(tag))]
                 members = frozenset(value for name, value in pairs if name == "member")
                 names = dict(pairs)
-                found.append(Entry(snapshot, members, names.get("lineage", FIRST_LINEAGE), len(numbers) < 3, names.get("parent")))
+                entries.append(Entry(snapshot, members, names.get("lineage", FIRST_LINEAGE), len(numbers) < 3, names.get("parent")))
     except (TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         raise ValueError(f"unexpected {type(error).__name__}") from None
-    return tuple(sorted(found, key=lambda each: (each.snapshot.wall_s, each.is_restore)))
+    return tuple(sorted(entries, key=lambda entry: (entry.snapshot.wall_s, entry.is_restore)))
 
 
 def parse_unreadable(output: str) -> tuple[str, ...]:
     """Return the labels that `restic snapshots` skipped although it succeeded. A file that was just pruned does not count."""
-    found = re.findall(r'^(?:could not load snapshot |Ignoring ")([0-9a-f]{8})(.*)', output, re.MULTILINE)
-    return tuple(sorted({label for label, cause in found if not re.search(r"no such file|not exist|not found", cause, re.IGNORECASE)}))
+    matches = re.findall(r'^(?:could not load snapshot |Ignoring ")([0-9a-f]{8})(.*)', output, re.MULTILINE)
+    return tuple(sorted({label for label, cause in matches if not re.search(r"no such file|not exist|not found", cause, re.IGNORECASE)}))
 
 
 def parse_check(output: str, size_bytes: int) -> Snapshot:
@@ -113,5 +113,5 @@ def expired(snapshots: Sequence[Snapshot], keep_s: float, newest_wall_s: float) 
 
     Pruning is expensive, so none are returned until the oldest has been expired for a day, or for `keep_s` if that is shorter.
     """
-    old = tuple(each for each in snapshots if each.wall_s < newest_wall_s - keep_s)
+    old = tuple(snapshot for snapshot in snapshots if snapshot.wall_s < newest_wall_s - keep_s)
     return old if old and old[0].wall_s < newest_wall_s - keep_s - min(DAY_S, keep_s) else ()

@@ -15,7 +15,7 @@ from actions.memory import require_memory
 from actions.program import Tail
 from actions.redis import files, programs
 from actions.redis.instance import Address
-from actions.redis.persistence import persistence_of
+from actions.redis.persistence import read_persistence
 from actions.redis.restic import FILE_NAME, Restic
 from actions.redis.session import RedisRefused, connected
 from actions.redis.snapshots import Snapshot
@@ -24,7 +24,7 @@ from agent.toolkit.words import clean, size_text
 
 POLL_S = 0.05
 LIFETIME_S = 3 * 86400.0
-STALLED_S = 3600.0
+STALL_TIMEOUT_S = 3600.0
 MAX_SOCKET_BYTES = 107
 FINISHED_COPIES = 3
 """The number of copies on disk during `finish`: the snapshot, the dump file that replaces it, and the append-only file."""
@@ -49,9 +49,9 @@ class Stage:
         self._instance = restic.instance
         self.directory = directory
         self.socket = directory / "redis.sock"
-        self.finished = directory / "finished"
+        self.finished_dir = directory / "finished"
         """Exists after `finish`, with the files for the member's data directory."""
-        self._data = directory / "data"
+        self._data_dir = directory / "data"
         self._output = Tail(programs.OUTPUT_BYTES)
         self._server: asyncio.Task[int] | None = None
 
@@ -62,12 +62,12 @@ class Stage:
         await self.discard()
         await asyncio.to_thread(require_space, self.directory.parent, copies * snapshot.size_bytes + reserve_bytes, "the restored copy")
         await asyncio.to_thread(require_memory, snapshot.memory_bytes + snapshot.memory_bytes // 5, "a second Redis server")
-        for directory in (self.directory, self._data):
-            await asyncio.to_thread(programs.make_private, self._instance, directory)
+        for directory in (self.directory, self._data_dir):
+            await asyncio.to_thread(programs.make_private_directory, self._instance, directory)
         progress(f"fetching snapshot {snapshot.label} ({size_text(snapshot.size_bytes)}) from repository {number}", None)
-        await self._restic.fetch(number, snapshot, self._data)
-        dump_name = (await asyncio.to_thread(persistence_of, self._instance)).dump_name
-        await asyncio.to_thread((self._data / FILE_NAME).rename, self._data / dump_name)
+        await self._restic.fetch(number, snapshot, self._data_dir)
+        dump_name = (await asyncio.to_thread(read_persistence, self._instance)).dump_name
+        await asyncio.to_thread((self._data_dir / FILE_NAME).rename, self._data_dir / dump_name)
 
     async def load(self, snapshot: Snapshot, progress: Progress) -> int:
         """Start the server unless it is running, and compare the number of keys. Returns how many of them have expired."""
@@ -90,16 +90,16 @@ class Stage:
 
     async def finish(self, snapshot: Snapshot, progress: Progress) -> None:
         """Make the server write the files that the member's configuration expects, and stop it."""
-        if await asyncio.to_thread(self.finished.exists):
+        if await asyncio.to_thread(self.finished_dir.exists):
             return
         await self.load(snapshot, progress)
         progress("writing the data files", None)
-        if (await asyncio.to_thread(persistence_of, self._instance)).is_append_only:
+        if (await asyncio.to_thread(read_persistence, self._instance)).is_append_only:
             await self._command("CONFIG", "SET", "appendonly", "yes")
             await self._wait(_has_rewritten, "write its append-only file")
         await self._command("SAVE")  # under a replication ID that no member has
         await self.stop()
-        await asyncio.to_thread(move, self._data, self.finished)
+        await asyncio.to_thread(move, self._data_dir, self.finished_dir)
 
     async def stop(self) -> None:
         server = self._server
@@ -113,26 +113,26 @@ class Stage:
         await asyncio.to_thread(delete, self.directory)
 
     def _configure(self) -> Path:
-        places = (
-            f"{name} {json.dumps(str(path), ensure_ascii=False)}" for name, path in (("dir", self._data), ("unixsocket", self.socket))
+        path_settings = (
+            f"{name} {json.dumps(str(path), ensure_ascii=False)}" for name, path in (("dir", self._data_dir), ("unixsocket", self.socket))
         )
         path = self.directory / "redis.conf"
-        files.replace(path, "\n".join((*SETTINGS, *places, *persistence_of(self._instance).lines, "")), durable=False)
+        files.replace(path, "\n".join((*SETTINGS, *path_settings, *read_persistence(self._instance).lines, "")), durable=False)
         return path
 
-    async def _command(self, *words: str) -> None:
+    async def _command(self, *args: str) -> None:
         try:
-            async with asyncio.timeout(STALLED_S), connected(Address("", 0, socket=self.socket)) as session:
-                await session.do(*words)
+            async with asyncio.timeout(STALL_TIMEOUT_S), connected(Address("", 0, socket=self.socket)) as session:
+                await session.execute(*args)
         except RedisRefused as error:
-            raise ActionError(f"{error} ({self._complaint()})") from None
+            raise ActionError(f"{error} ({self._last_warnings()})") from None
         except TimeoutError:
-            raise ActionError(f"the restored copy did not complete {words[0]} within {STALLED_S:g} s") from None
+            raise ActionError(f"the restored copy did not complete {args[0]} within {STALL_TIMEOUT_S:g} s") from None
 
     async def _wait(self, condition: Callable[[dict[str, str]], bool], goal: str) -> dict[str, str]:
         assert self._server is not None
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(STALLED_S):
+            async with asyncio.timeout(STALL_TIMEOUT_S):
                 while not (await asyncio.wait({self._server}, timeout=POLL_S))[0]:
                     try:
                         async with connected(Address("", 0, socket=self.socket)) as session:
@@ -140,13 +140,13 @@ class Stage:
                     except ActionError:
                         continue
                     if info.get("aof_last_bgrewrite_status") == "err":
-                        raise ActionError(f"the restored copy failed to {goal}: {self._complaint()}")
+                        raise ActionError(f"the restored copy failed to {goal}: {self._last_warnings()}")
                     if condition(info):
                         return info
-                raise ActionError(f"the restored copy failed to {goal} (exit code {self._server.result()}): {self._complaint()}")
-        raise ActionError(f"the restored copy did not {goal} within {STALLED_S:g} s")
+                raise ActionError(f"the restored copy failed to {goal} (exit code {self._server.result()}): {self._last_warnings()}")
+        raise ActionError(f"the restored copy did not {goal} within {STALL_TIMEOUT_S:g} s")
 
-    def _complaint(self) -> str:
+    def _last_warnings(self) -> str:
         """Return the last warnings in the server's log."""
         warnings = [line.partition(" # ")[2] for line in self._output.text.splitlines() if " # " in line]
         return clean("; ".join(warnings[-2:]) or programs.last_line(self._output), 300)

@@ -8,15 +8,15 @@ from __future__ import annotations
 import asyncio
 
 from actions.base import ActionError
-from actions.command import ended_badly, kept_environment, run_command, run_well
+from actions.command import exit_error, inherited_environment, run_checked, run_command
 from actions.vip.address import Vip
 from actions.vip.external import ExternalVip
 from actions.vip.options import ExecVipOptions
 
-HERE = 0
-ELSEWHERE = 1
+EXIT_ASSIGNED = 0
+EXIT_NOT_ASSIGNED = 1
 """The exit codes of `check`."""
-LOOK_S = 0.1
+CHECK_WAIT_S = 0.1
 """How long a poll waits for `check`. The result of a slower run is used from the next poll on."""
 
 
@@ -26,52 +26,52 @@ class ExecVip(ExternalVip):
     def __init__(self, vip: Vip, options: ExecVipOptions, group: str, node: str) -> None:
         super().__init__(vip)
         self._options = options
-        where = {} if vip.interface is None else {"QUORATE_INTERFACE": vip.interface}
-        told = {"QUORATE_GROUP": group, "QUORATE_NODE": node, "QUORATE_ADDRESS": self.address, **where}
-        self._environment = {**kept_environment(), **told}
-        self._looking: asyncio.Task[bool] | None = None
-        self._seen: bool | None = None
+        interface_variable = {} if vip.interface is None else {"QUORATE_INTERFACE": vip.interface}
+        variables = {"QUORATE_GROUP": group, "QUORATE_NODE": node, "QUORATE_ADDRESS": self.address, **interface_variable}
+        self._environment = {**inherited_environment(), **variables}
+        self._check_task: asyncio.Task[bool] | None = None
+        self._last_result: bool | None = None
 
-    async def is_here(self) -> bool:
+    async def is_assigned(self) -> bool:
         """Return the result of `check`, or its previous result while it is still running."""
-        if self._looking is None:
-            self._looking = asyncio.create_task(self._look(), name=f"look at {self.name}")
-        looking = self._looking
-        await asyncio.wait({looking}, timeout=LOOK_S)
-        if looking.done() and self._looking is looking:  # otherwise a change has superseded this run
-            self._looking = self._seen = None
-            self._seen = looking.result()
-        if self._seen is None:
+        if self._check_task is None:
+            self._check_task = asyncio.create_task(self._run_check(), name=f"look at {self.name}")
+        task = self._check_task
+        await asyncio.wait({task}, timeout=CHECK_WAIT_S)
+        if task.done() and self._check_task is task:  # otherwise a change has superseded this run
+            self._check_task = self._last_result = None
+            self._last_result = task.result()
+        if self._last_result is None:
             raise ActionError(f"{self.name}: check {self._options.check[0]} has not finished yet")
-        return self._seen
+        return self._last_result
 
-    async def bring(self) -> None:
+    async def assign_address(self) -> None:
         await self._run("up", self._options.up)
-        await self._want(here=True, after=f"up {self._options.up[0]}")
+        await self._verify(is_assigned=True, command_label=f"up {self._options.up[0]}")
 
-    async def send_away(self) -> None:
+    async def remove_address(self) -> None:
         await self._run("down", self._options.down)
-        await self._want(here=False, after=f"down {self._options.down[0]}")
+        await self._verify(is_assigned=False, command_label=f"down {self._options.down[0]}")
 
-    async def _want(self, *, here: bool, after: str) -> None:
+    async def _verify(self, *, is_assigned: bool, command_label: str) -> None:
         """Run `check` again, and raise ActionError unless it confirms the change. A run in progress may predate the change."""
-        if self._looking is not None:
-            self._looking.cancel()
-            self._looking = None
-        self._seen = await self._look()
-        if self._seen is not here:
+        if self._check_task is not None:
+            self._check_task.cancel()
+            self._check_task = None
+        self._last_result = await self._run_check()
+        if self._last_result is not is_assigned:
             raise ActionError(
-                f"{self.name}: {after} succeeded, but check {self._options.check[0]} reports that the address is "
-                f"{'not' if here else 'still'} assigned here"
+                f"{self.name}: {command_label} succeeded, but check {self._options.check[0]} reports that the address is "
+                f"{'not' if is_assigned else 'still'} assigned here"
             )
 
-    async def _look(self) -> bool:
-        check = f"{self.name}: check {self._options.check[0]}"
+    async def _run_check(self) -> bool:
+        label = f"{self.name}: check {self._options.check[0]}"
         options = self._options
-        ended = await run_command(check, options.check, self._environment, options.timeout)
-        if ended.code not in (HERE, ELSEWHERE):
-            raise ended_badly(check, ended)
-        return ended.code == HERE
+        result = await run_command(label, options.check, self._environment, options.timeout)
+        if result.code not in (EXIT_ASSIGNED, EXIT_NOT_ASSIGNED):
+            raise exit_error(label, result)
+        return result.code == EXIT_ASSIGNED
 
-    async def _run(self, which: str, command: tuple[str, ...]) -> None:
-        await run_well(f"{self.name}: {which} {command[0]}", command, self._environment, self._options.timeout)
+    async def _run(self, option: str, command: tuple[str, ...]) -> None:
+        await run_checked(f"{self.name}: {option} {command[0]}", command, self._environment, self._options.timeout)

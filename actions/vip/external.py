@@ -29,70 +29,70 @@ class ExternalVip(abc.ABC):
         self.address = str(vip.address)  # The watchdog removes this address, but the external manager may assign it again.
         self.problem = ""
         self._work: Work | None = None
-        self._working: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[None] | None = None
 
     @abc.abstractmethod
-    async def is_here(self) -> bool:
+    async def is_assigned(self) -> bool:
         """Return whether the address is on this host. Raises ActionError if that is unknown, or if the state is wrong for any node."""
 
     @abc.abstractmethod
-    async def bring(self) -> None:
+    async def assign_address(self) -> None:
         """Assign the address to this host and verify it. Raises ActionError."""
 
     @abc.abstractmethod
-    async def send_away(self) -> None:
+    async def remove_address(self) -> None:
         """Remove the address from this host and verify it. Raises ActionError."""
 
-    async def points_here(self) -> bool:
-        if self._working is not None and self._work == self.bring and not self.problem:
+    async def is_present(self) -> bool:
+        if self._task is not None and self._work == self.assign_address and not self.problem:
             return True
         try:
-            return await self.is_here()
+            return await self.is_assigned()
         except ActionError as error:
             self.problem = str(error)
             raise
 
-    async def rival(self) -> str | None:
+    async def probe_conflict(self) -> str | None:
         """Return None. No probe is needed, because the external manager decides which host has the address."""
         return None
 
-    async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
+    async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
         """Assign the address. It has no lifetime, and stays until it is removed."""
         lifetime()
         guard.permit()
-        await self._do(self.bring)
+        await self._start_and_wait(self.assign_address)
         if self.problem:
             raise ActionError(self.problem)
 
     async def renew(self, lifetime: Lifetime) -> bool:  # noqa: ARG002 - the address has no lifetime
         return True
 
-    async def drop(self) -> None:
-        await self._do(self.send_away)
+    async def remove(self) -> None:
+        await self._start_and_wait(self.remove_address)
         if self.problem:
             raise ActionError(self.problem)
-        if self._working is not None:
+        if self._task is not None:
             raise ActionError(f"{self.name} is still being removed")
 
     async def announce(self) -> None:  # noqa: B027 - deliberately empty
         """Do nothing, because the external manager announces the address."""
 
-    async def _do(self, work: Work) -> None:
+    async def _start_and_wait(self, work: Work) -> None:
         """Start the work unless it is already running, and wait briefly for it. Any other running work is cancelled first."""
-        if self._working is not None and self._work != work:
-            self._working.cancel()
-            await asyncio.wait({self._working})
-        if self._working is None:
+        if self._task is not None and self._work != work:
+            self._task.cancel()
+            await asyncio.wait({self._task})
+        if self._task is None:
             self._work = work
-            self._working = asyncio.create_task(work(), name=f"{work.__name__} {self.name}")
-            self._working.add_done_callback(self._ended)
-        await asyncio.wait({self._working}, timeout=WAIT_S)
+            self._task = asyncio.create_task(work(), name=f"{work.__name__} {self.name}")
+            self._task.add_done_callback(self._on_task_done)
+        await asyncio.wait({self._task}, timeout=WAIT_S)
 
-    def _ended(self, working: asyncio.Task[None]) -> None:
-        self._working = None
-        if working.cancelled():
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
+        self._task = None
+        if task.cancelled():
             return
-        error = working.exception()
+        error = task.exception()
         self.problem = "" if error is None else str(error)
         if error is not None and not isinstance(error, ActionError):
             raise error

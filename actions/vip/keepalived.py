@@ -9,15 +9,15 @@ from __future__ import annotations
 import asyncio
 
 from actions.base import ActionError, ActionTimeout
-from actions.proxies.parts import WholeFile
+from actions.proxies.parts import AtomicFile
 from actions.vip.address import NetlinkVip, Vip
 from actions.vip.external import ExternalVip
 from actions.vip.options import KeepalivedVipOptions
 
 FILE_TIMEOUT_S = 0.5
 """Short, because the file is in memory (/run), and lease renewals wait while it is read."""
-LOOK_EVERY_S = 0.05
-RELEASE_S = 1.0
+POLL_S = 0.05
+RELEASE_TIMEOUT_S = 1.0
 """keepalived is notified of a change to its file immediately, and releases the address within tens of milliseconds."""
 
 
@@ -28,48 +28,48 @@ class KeepalivedVip(ExternalVip):
         super().__init__(vip)
         self._options = options
         self._netlink = NetlinkVip(vip)
-        self._file = WholeFile(options.track_file, FILE_TIMEOUT_S)
+        self._file = AtomicFile(options.track_file, FILE_TIMEOUT_S)
 
-    async def is_here(self) -> bool:
+    async def is_assigned(self) -> bool:
         """Return whether the address is assigned here. Raises ActionError if the track file disagrees.
 
         After that error, the leader requests the address again, and every other node forbids it again.
         """
         value = (await self._file.read()).strip()
-        does_stand = await self._netlink.points_here()
-        if value == str(self._options.leader if does_stand else self._options.others):
-            return does_stand
-        where = "is assigned to this host" if does_stand else "is not assigned to this host"
-        raise ActionError(f"{self.vip.text} {where}, although {self._file.path} contains {value or 'nothing'}")
+        is_assigned = await self._netlink.is_present()
+        if value == str(self._options.leader if is_assigned else self._options.others):
+            return is_assigned
+        state = "is assigned to this host" if is_assigned else "is not assigned to this host"
+        raise ActionError(f"{self.vip.text} {state}, although {self._file.path} contains {value or 'nothing'}")
 
-    async def rival(self) -> str | None:
+    async def probe_conflict(self) -> str | None:
         """Probe for a conflict while the address is assigned here. VRRP has no quorum, so in a partition two hosts assign it."""
-        return await self._netlink.rival() if await self._netlink.points_here() else None
+        return await self._netlink.probe_conflict() if await self._netlink.is_present() else None
 
-    async def bring(self) -> None:
-        await self._say(self._options.leader)
-        if not await self._comes_to_stand(here=True, within_s=self._options.patience):
-            late = f"keepalived did not assign {self.vip.text} within {self._options.patience:g} s"
-            raise ActionTimeout(f"{late}, although {self._file.path} contains {self._options.leader}. See keepalived's log")
+    async def assign_address(self) -> None:
+        await self._write_track_file(self._options.leader)
+        if not await self._wait_for_address(is_assigned=True, timeout_s=self._options.patience):
+            message = f"keepalived did not assign {self.vip.text} within {self._options.patience:g} s"
+            raise ActionTimeout(f"{message}, although {self._file.path} contains {self._options.leader}. See keepalived's log")
 
-    async def send_away(self) -> None:
+    async def remove_address(self) -> None:
         """Make keepalived release the address. If it does not, it may be dead, so remove the address and raise ActionError."""
-        await self._say(self._options.others)
-        if not await self._comes_to_stand(here=False, within_s=RELEASE_S):
-            await self._netlink.drop()
-            held = f"keepalived did not release {self.vip.text} although {self._file.path} contains {self._options.others}"
-            raise ActionError(f"{held}, so the agent removed it. Check that keepalived is running and tracks that file")
+        await self._write_track_file(self._options.others)
+        if not await self._wait_for_address(is_assigned=False, timeout_s=RELEASE_TIMEOUT_S):
+            await self._netlink.remove()
+            message = f"keepalived did not release {self.vip.text} although {self._file.path} contains {self._options.others}"
+            raise ActionError(f"{message}, so the agent removed it. Check that keepalived is running and tracks that file")
 
-    async def _say(self, value: int) -> None:
+    async def _write_track_file(self, value: int) -> None:
         if (await self._file.read()).strip() != str(value):
             await self._file.write(f"{value}\n")
 
-    async def _comes_to_stand(self, *, here: bool, within_s: float) -> bool:
+    async def _wait_for_address(self, *, is_assigned: bool, timeout_s: float) -> bool:
         """Return whether the address reaches the expected state within `timeout_s`."""
         try:
-            async with asyncio.timeout(within_s):
-                while await self._netlink.points_here() is not here:  # noqa: ASYNC110 - there is no event to wait for
-                    await asyncio.sleep(LOOK_EVERY_S)
+            async with asyncio.timeout(timeout_s):
+                while await self._netlink.is_present() is not is_assigned:  # noqa: ASYNC110 - there is no event to wait for
+                    await asyncio.sleep(POLL_S)
         except TimeoutError:
             return False
         return True

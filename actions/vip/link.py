@@ -18,21 +18,21 @@ from actions.vip.packets import (
     ETHERTYPE_ARP,
     NEIGHBOUR_ADVERTISEMENT,
     arp_announcements,
+    arp_conflict,
     arp_probe,
-    arp_rival,
     neighbour_announcement,
+    neighbour_conflict,
     neighbour_probe,
-    neighbour_rival,
 )
 
-WAITS_S = (0.02, 0.02, 0.04)
+PROBE_WAITS_S = (0.02, 0.02, 0.04)
 """How long to wait after each probe packet."""
-PROBE_S = sum(WAITS_S)
+PROBE_S = sum(PROBE_WAITS_S)
 """The total duration of a probe. An idle neighbour replies within a millisecond, and a loaded one within tens of milliseconds."""
 
 _ICMP6_FILTER = 1
-_LARGEST_FRAME = 2048
-_MOST_FRAMES = 64
+_MAX_FRAME_BYTES = 2048
+_MAX_FRAMES = 64
 """The most frames that are read after one probe packet, so that an ARP storm cannot delay a failover."""
 
 Address = IPv4Address | IPv6Address
@@ -45,7 +45,7 @@ class Link:
     index: int
     name: str
     mac: bytes | None
-    own_macs: frozenset[bytes]
+    local_macs: frozenset[bytes]
     """The MAC addresses of all interfaces of this host, because one may answer for an address of another."""
 
 
@@ -57,14 +57,14 @@ def announce(link: Link, address: Address) -> None:
         for frame in _announcements(link.mac, address):
             _send(link, frame)
     except OSError as error:
-        raise _refused(link, error) from None
+        raise _send_error(link, error) from None
 
 
 def _announcements(mac: bytes, address: Address) -> tuple[bytes, ...]:
     return arp_announcements(mac, address) if isinstance(address, IPv4Address) else (neighbour_announcement(mac, address),)
 
 
-async def rival_of(link: Link, address: Address) -> bytes | None:
+async def probe_for_conflict(link: Link, address: Address) -> bytes | None:
     """Return the MAC address of another host that answers for the address within PROBE_S, or None. Raises ActionError."""
     if link.mac is None:
         return None
@@ -72,34 +72,34 @@ async def rival_of(link: Link, address: Address) -> bytes | None:
     try:
         listener = _listener(link, address)
         try:
-            for wait_s in WAITS_S:
+            for wait_s in PROBE_WAITS_S:
                 _send(link, probe)
                 await asyncio.sleep(wait_s)
-                if (rival := _first_rival(listener, link, address)) is not None:
-                    return rival
+                if (mac := _first_conflict(listener, link, address)) is not None:
+                    return mac
         finally:
             _close(listener)
     except OSError as error:
-        raise _refused(link, error) from None
+        raise _send_error(link, error) from None
     return None
 
 
-def _first_rival(listener: socket.socket, link: Link, address: Address) -> bytes | None:
+def _first_conflict(listener: socket.socket, link: Link, address: Address) -> bytes | None:
     """Return the first conflicting MAC address among the frames received so far, or None.
 
     There is no deadline: an agent that was stalled must not mistake an unread reply for no reply.
     """
-    for _ in range(_MOST_FRAMES):
+    for _ in range(_MAX_FRAMES):
         try:
-            frame = listener.recv(_LARGEST_FRAME)
+            frame = listener.recv(_MAX_FRAME_BYTES)
         except BlockingIOError:
             return None
         if isinstance(address, IPv4Address):
-            rival = arp_rival(frame, address, link.own_macs)
+            mac = arp_conflict(frame, address, link.local_macs)
         else:
-            rival = neighbour_rival(frame, address, link.own_macs)
-        if rival is not None:
-            return rival
+            mac = neighbour_conflict(frame, address, link.local_macs)
+        if mac is not None:
+            return mac
     return None
 
 
@@ -132,7 +132,7 @@ def _listener(link: Link, address: Address) -> socket.socket:
         if isinstance(address, IPv4Address):
             listener.bind((link.name, ETHERTYPE_ARP))
         else:
-            listener.setsockopt(socket.IPPROTO_ICMPV6, _ICMP6_FILTER, _only(NEIGHBOUR_ADVERTISEMENT))
+            listener.setsockopt(socket.IPPROTO_ICMPV6, _ICMP6_FILTER, _icmpv6_filter(NEIGHBOUR_ADVERTISEMENT))
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, link.name.encode())
     except OSError:
         listener.close()
@@ -140,13 +140,13 @@ def _listener(link: Link, address: Address) -> socket.socket:
     return listener
 
 
-def _only(wanted: int) -> bytes:
+def _icmpv6_filter(message_type: int) -> bytes:
     """Return an ICMPv6 filter that passes only one message type. A set bit blocks a type."""
-    words = [0xFFFFFFFF] * 8
-    words[wanted >> 5] &= ~(1 << (wanted & 31)) & 0xFFFFFFFF
-    return struct.pack("8I", *words)
+    mask = [0xFFFFFFFF] * 8
+    mask[message_type >> 5] &= ~(1 << (message_type & 31)) & 0xFFFFFFFF
+    return struct.pack("8I", *mask)
 
 
-def _refused(link: Link, error: OSError) -> ActionError:
-    right = " (CAP_NET_RAW is required)" if isinstance(error, PermissionError) else ""
-    return ActionError(f"cannot send raw packets on {link.name}: {error.strerror or error}{right}")
+def _send_error(link: Link, error: OSError) -> ActionError:
+    hint = " (CAP_NET_RAW is required)" if isinstance(error, PermissionError) else ""
+    return ActionError(f"cannot send raw packets on {link.name}: {error.strerror or error}{hint}")

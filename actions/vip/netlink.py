@@ -30,14 +30,14 @@ from actions.base import ActionError, ActionTimeout
 from actions.vip.link import Link
 
 
-def _leave_the_rest_out() -> None:
+def _skip_pyroute2_init() -> None:
     """Allow importing parts of pyroute2 without running the package's __init__, which only imports all of them."""
     spec = None if "pyroute2" in sys.modules else find_spec("pyroute2")
     if spec is not None:
         sys.modules["pyroute2"] = module_from_spec(spec)  # registered, but not executed
 
 
-_leave_the_rest_out()
+_skip_pyroute2_init()
 
 from pyroute2 import iproute  # noqa: E402 - only after the line above
 from pyroute2.netlink.exceptions import NetlinkError  # noqa: E402 - the same
@@ -52,10 +52,10 @@ FOREVER_S = 0xFFFFFFFF
 _ETHERNET = 1
 _NODAD = 0x02
 _NO_PREFIX_ROUTE = 0x200
-_NOT_THERE = 99
+_NO_SUCH_ADDRESS = 99
 _NO_SUCH_ROUTE = 3
 _EXISTS = 17
-_OUR_ROUTES = 81
+_ROUTE_PROTOCOL = 81
 """The protocol number of quorate's routes (`ip route show proto 81`). Other routes are never touched."""
 _MAC_LENGTH = 6
 
@@ -83,12 +83,12 @@ class Route:
     metric: int
 
 
-def _keep_the_others(index: int) -> None:
+def _enable_promote_secondaries(index: int) -> None:
     """Enable promote_secondaries. Otherwise, removing an address also removes later ones in its network, such as another group's VIP."""
     with contextlib.suppress(OSError):  # If the interface is gone or this is not permitted, the other group's agent restores its own VIP.
-        switch = Path(f"/proc/sys/net/ipv4/conf/{if_indextoname(index)}/promote_secondaries")
-        if switch.read_text(encoding="ascii").strip() == "0":
-            switch.write_text("1", encoding="ascii")
+        sysctl = Path(f"/proc/sys/net/ipv4/conf/{if_indextoname(index)}/promote_secondaries")
+        if sysctl.read_text(encoding="ascii").strip() == "0":
+            sysctl.write_text("1", encoding="ascii")
 
 
 class Netlink:
@@ -99,27 +99,29 @@ class Netlink:
 
     async def links(self) -> tuple[Link, ...]:
         """Return all interfaces, those that are up first."""
-        found = [message async for message in await self._route.link("dump")]
-        found.sort(key=lambda message: message["state"] != "up")
-        macs = {message["index"]: _mac(message) for message in found}
-        own = frozenset(mac for mac in macs.values() if mac is not None)
-        return tuple(Link(message["index"], message.get_attr("IFLA_IFNAME"), macs[message["index"]], own) for message in found)
+        messages = [message async for message in await self._route.link("dump")]
+        messages.sort(key=lambda message: message["state"] != "up")
+        macs = {message["index"]: _parse_mac(message) for message in messages}
+        local_macs = frozenset(mac for mac in macs.values() if mac is not None)
+        return tuple(Link(message["index"], message.get_attr("IFLA_IFNAME"), macs[message["index"]], local_macs) for message in messages)
 
-    async def standings(self) -> tuple[InterfaceAddress, ...]:
+    async def addresses(self) -> tuple[InterfaceAddress, ...]:
         """Return all addresses of all interfaces."""
-        return tuple([_standing(message) async for message in await self._route.addr("dump")])
+        return tuple([_parse_address(message) async for message in await self._route.addr("dump")])
 
-    async def put(self, index: int, interface: Interface, valid_s: int | None, *, covered: bool, label: str | None = None) -> None:
+    async def put_address(
+        self, index: int, interface: Interface, valid_s: int | None, *, has_prefix_route: bool, label: str | None = None
+    ) -> None:
         """Add the address, or renew its lifetime. `has_prefix_route` means that the host already has a route to its network.
 
         The address is deprecated from the start, so that outgoing connections use the host's own address. An existing address keeps its
         label.
         """
-        labelled = {"label": label} if label is not None and interface.version == 4 else {}
-        flags = (_NODAD | (_NO_PREFIX_ROUTE if covered else 0)) if interface.version == 6 else 0
+        label_attribute = {"label": label} if label is not None and interface.version == 4 else {}
+        flags = (_NODAD | (_NO_PREFIX_ROUTE if has_prefix_route else 0)) if interface.version == 6 else 0
         lifetime_s = FOREVER_S if valid_s is None else valid_s
         if interface.version == 4:
-            _keep_the_others(index)
+            _enable_promote_secondaries(index)
         await self._route.addr(
             "replace",
             index=index,
@@ -128,29 +130,31 @@ class Netlink:
             flags=flags,
             preferred_lft=0,
             valid_lft=lifetime_s,
-            **labelled,
+            **label_attribute,
         )
 
-    async def remove(self, standing: InterfaceAddress) -> None:
+    async def remove_address(self, assigned: InterfaceAddress) -> None:
         """Remove the address. It is not an error if it is already gone."""
         try:
             await self._route.addr(
-                "del", index=standing.index, address=str(standing.interface.ip), prefixlen=standing.interface.network.prefixlen
+                "del", index=assigned.index, address=str(assigned.interface.ip), prefixlen=assigned.interface.network.prefixlen
             )
         except NetlinkError as error:
-            if error.code != _NOT_THERE:
+            if error.code != _NO_SUCH_ADDRESS:
                 raise
 
     async def routes(self, version: int, table: int) -> tuple[Route, ...]:
         """Return quorate's routes in one table. The kernel filters them, because a table may be large."""
-        found = await self._route.route("dump", family=_FAMILIES[version], table=table, proto=_OUR_ROUTES)
-        return tuple([_route(message) async for message in found])
+        messages = await self._route.route("dump", family=_FAMILIES[version], table=table, proto=_ROUTE_PROTOCOL)
+        return tuple([_parse_route(message) async for message in messages])
 
-    async def put_route(self, route: Route, valid_s: int | None, *, anew: bool) -> None:
+    async def put_route(self, route: Route, valid_s: int | None, *, is_new: bool) -> None:
         """Add the route if `is_new`, and otherwise renew its lifetime (IPv6). Raises ActionError instead of replacing a foreign route."""
-        ends = {"expires": struct.pack("=I", valid_s)} if valid_s is not None and route.to.version == 6 else {}
+        expiry = {"expires": struct.pack("=I", valid_s)} if valid_s is not None and route.to.version == 6 else {}
         try:
-            await self._route.route("add" if anew else "replace", prefsrc=str(route.source), oif=route.index, **_key(route), **ends)
+            await self._route.route(
+                "add" if is_new else "replace", prefsrc=str(route.source), oif=route.index, **_route_key(route), **expiry
+            )
         except NetlinkError as error:
             if error.code != _EXISTS:
                 raise
@@ -161,14 +165,14 @@ class Netlink:
     async def remove_route(self, route: Route) -> None:
         """Remove the route. It is not an error if it is already gone."""
         try:
-            await self._route.route("del", **_key(route))
+            await self._route.route("del", **_route_key(route))
         except NetlinkError as error:
             if error.code != _NO_SUCH_ROUTE:
                 raise
 
 
 @contextlib.asynccontextmanager
-async def conversation() -> AsyncIterator[Netlink]:
+async def open_netlink() -> AsyncIterator[Netlink]:
     """Open a netlink connection for at most TIMEOUT_S. Kernel errors are raised as ActionError."""
     try:
         async with asyncio.timeout(TIMEOUT_S), iproute.AsyncIPRoute(strict_check=True) as route:
@@ -176,29 +180,29 @@ async def conversation() -> AsyncIterator[Netlink]:
     except TimeoutError:
         raise ActionTimeout(f"the kernel did not reply to a netlink request within {TIMEOUT_S:g} s") from None
     except NetlinkError as error:
-        right = " (CAP_NET_ADMIN is required)" if error.code == 1 else ""
-        raise ActionError(f"the kernel rejected the netlink request: {error.args[1]}{right}") from None
+        hint = " (CAP_NET_ADMIN is required)" if error.code == 1 else ""
+        raise ActionError(f"the kernel rejected the netlink request: {error.args[1]}{hint}") from None
     except OSError as error:
         raise ActionError(f"cannot query the kernel for addresses: {error.strerror or error}") from None
 
 
 _FAMILIES = {4: AF_INET, 6: AF_INET6}
-_NOWHERE = {4: ip_address(0), 6: IPv6Address(0)}
+_UNSPECIFIED = {4: ip_address(0), 6: IPv6Address(0)}
 
 
-def _key(route: Route) -> dict[str, object]:
+def _route_key(route: Route) -> dict[str, object]:
     """Return the attributes by which the kernel identifies a route."""
     priority = {"priority": route.metric} if route.metric else {}
     to = str(route.to)
     family = _FAMILIES[route.to.version]
-    return {"family": family, "dst": to, "gateway": str(route.via), "table": route.table, "proto": _OUR_ROUTES, **priority}
+    return {"family": family, "dst": to, "gateway": str(route.via), "table": route.table, "proto": _ROUTE_PROTOCOL, **priority}
 
 
-def _route(message: dict[str, object]) -> Route:
+def _parse_route(message: dict[str, object]) -> Route:
     """Parse a route message. One without a destination is a default route."""
     attribute = message.get_attr  # type: ignore[attr-defined]  # a pyroute2 message is a dict with additional methods
     version = 4 if message["family"] == AF_INET else 6
-    to = ip_network(f"{attribute('RTA_DST') or _NOWHERE[version]}/{message['dst_len']}")
+    to = ip_network(f"{attribute('RTA_DST') or _UNSPECIFIED[version]}/{message['dst_len']}")
     source = attribute("RTA_PREFSRC")
     via = attribute("RTA_GATEWAY")
     return Route(
@@ -211,7 +215,7 @@ def _route(message: dict[str, object]) -> Route:
     )
 
 
-def _mac(message: dict[str, object]) -> bytes | None:
+def _parse_mac(message: dict[str, object]) -> bytes | None:
     """Return the MAC address of an Ethernet interface, or None for loopback and tunnels."""
     text = message.get_attr("IFLA_ADDRESS")  # type: ignore[attr-defined]  # a pyroute2 message is a dict with additional methods
     if message["ifi_type"] != _ETHERNET or not isinstance(text, str):
@@ -220,7 +224,7 @@ def _mac(message: dict[str, object]) -> bytes | None:
     return mac if len(mac) == _MAC_LENGTH else None
 
 
-def _standing(message: dict[str, object]) -> InterfaceAddress:
+def _parse_address(message: dict[str, object]) -> InterfaceAddress:
     attribute = message.get_attr  # type: ignore[attr-defined]  # as in _parse_mac
     address = attribute("IFA_LOCAL") or attribute("IFA_ADDRESS")
     cache = attribute("IFA_CACHEINFO")

@@ -11,10 +11,10 @@ from typing import Annotated, Literal, Self
 from pydantic import AfterValidator, BaseModel, ConfigDict, Discriminator, Field, Tag, model_validator
 
 from actions.proxies.options import Command
-from agent.toolkit.option_types import AbsolutePath, Duration, parsed
+from agent.toolkit.option_types import AbsolutePath, Duration, normalise
 
 DEFAULT_ROUTE = "default"
-LONGEST_LABEL = 15
+MAX_LABEL_LENGTH = 15
 """IFNAMSIZ without the terminating NUL."""
 MAIN_TABLE = 254
 
@@ -27,33 +27,33 @@ class Mode(StrEnum):
     EXEC = "exec"
 
 
-def _interface_address(text: str) -> str:
+def _validate_interface_address(text: str) -> str:
     expected = "expected an address with its prefix, such as 203.0.113.7/24 or 2001:db8::7/64"
-    return parsed(ip_interface, text, expected, fits="/" in text and "%" not in text)
+    return normalise(ip_interface, text, expected, is_valid="/" in text and "%" not in text)
 
 
-def _interface_name(name: str) -> str:
+def _validate_interface_name(name: str) -> str:
     if re.fullmatch(r"[^\s/:%]{1,15}", name) is None:
         raise ValueError("expected an interface name of 1 to 15 characters, without spaces or any of / : %")
     return name
 
 
-def _label(label: str) -> str:
-    if re.fullmatch(rf"[!-~]{{1,{LONGEST_LABEL}}}", label) is None:
-        raise ValueError(f"expected a label of 1 to {LONGEST_LABEL} characters without spaces, such as eth0:db")
+def _validate_label(label: str) -> str:
+    if re.fullmatch(rf"[!-~]{{1,{MAX_LABEL_LENGTH}}}", label) is None:
+        raise ValueError(f"expected a label of 1 to {MAX_LABEL_LENGTH} characters without spaces, such as eth0:db")
     return label
 
 
-def _destination(text: str) -> str:
+def _validate_destination(text: str) -> str:
     expected = "expected default, or a network without host bits, such as 198.51.100.0/24"
-    return text if text == DEFAULT_ROUTE else parsed(ip_network, text, expected)
+    return text if text == DEFAULT_ROUTE else normalise(ip_network, text, expected)
 
 
-def _gateway(text: str) -> str:
-    return parsed(ip_address, text, "expected the gateway's address, such as 192.0.2.1 or fe80::1", fits="%" not in text)
+def _validate_gateway(text: str) -> str:
+    return normalise(ip_address, text, "expected the gateway's address, such as 192.0.2.1 or fe80::1", is_valid="%" not in text)
 
 
-InterfaceAddress = Annotated[str, AfterValidator(_interface_address)]
+InterfaceAddress = Annotated[str, AfterValidator(_validate_interface_address)]
 TrackValue = Annotated[int, Field(ge=-253, le=253)]
 
 
@@ -62,9 +62,9 @@ class GatewayOptions(BaseModel):
 
     model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
-    to: Annotated[str, AfterValidator(_destination)]
+    to: Annotated[str, AfterValidator(_validate_destination)]
     """The destination: default, or a network."""
-    via: Annotated[str, AfterValidator(_gateway)]
+    via: Annotated[str, AfterValidator(_validate_gateway)]
     """The gateway, which must be a neighbour on the VIP's interface."""
     table: Annotated[int, Field(ge=1, le=0xFFFFFFFF)] = MAIN_TABLE
     """The number of the routing table. Defaults to the main table."""
@@ -79,7 +79,7 @@ class GatewayOptions(BaseModel):
         return ip_address(self.via).version
 
     @model_validator(mode="after")
-    def _of_one_family(self) -> Self:
+    def _check_same_family(self) -> Self:
         if self.to != DEFAULT_ROUTE and ip_network(self.to).version != self.version:
             raise ValueError("expected a gateway of the same family as the network, both IPv4 or both IPv6")
         return self
@@ -94,7 +94,7 @@ class VipOptions(BaseModel):
     """The mechanism that assigns the address."""
     address: InterfaceAddress | Annotated[tuple[InterfaceAddress, ...], Field(min_length=1, max_length=16)]
     """The IPv4 or IPv6 address with its prefix, or a list of addresses that move together."""
-    interface: Annotated[str, AfterValidator(_interface_name)] | None = None
+    interface: Annotated[str, AfterValidator(_validate_interface_name)] | None = None
     """The network interface. Defaults to the one that has an address in the same network."""
     site: str | None = None
     """Only a leader in this site assigns the address. Default: every leader."""
@@ -110,13 +110,13 @@ class NetlinkVipOptions(VipOptions):
 
     mode: Literal[Mode.NETLINK] = Mode.NETLINK
     """The agent assigns the address through netlink."""
-    label: Annotated[str, AfterValidator(_label)] | None = None
+    label: Annotated[str, AfterValidator(_validate_label)] | None = None
     """The label that `ip addr` shows for an IPv4 address, such as eth0:db. At most 15 characters."""
     routes: Annotated[tuple[GatewayOptions, ...], Field(max_length=16)] = ()
     """Routes that are added and removed with the address."""
 
     @model_validator(mode="after")
-    def _families(self) -> Self:
+    def _check_families(self) -> Self:
         families = {address.version for address in self.addresses}
         if self.label is not None and 4 not in families:
             raise ValueError("label requires an IPv4 address; the kernel has no labels for IPv6")
@@ -140,7 +140,7 @@ class KeepalivedVipOptions(VipOptions):
     """How long keepalived may take to assign or remove the address. Use more than 4 times its `advert_int`."""
 
     @model_validator(mode="after")
-    def _differ(self) -> Self:
+    def _check_values_differ(self) -> Self:
         if self.leader == self.others:
             raise ValueError("expected leader and others to differ, so that keepalived can identify the leader")
         return self
@@ -164,10 +164,10 @@ class ExecVipOptions(VipOptions):
     """A command that takes longer is killed, together with its child processes."""
 
 
-def mode(given: object) -> str:
+def mode(entry: object) -> str:
     """Return the mode that selects an entry's model. The function is named after the key, because validation errors show its name."""
-    found = given.get("mode", Mode.NETLINK) if isinstance(given, Mapping) else getattr(given, "mode", Mode.NETLINK)
-    return str(found)
+    value = entry.get("mode", Mode.NETLINK) if isinstance(entry, Mapping) else getattr(entry, "mode", Mode.NETLINK)
+    return str(value)
 
 
 Vip = Annotated[

@@ -16,8 +16,8 @@ NEIGHBOUR_SOLICITATION = 135
 NEIGHBOUR_ADVERTISEMENT = 136
 
 _BROADCAST = b"\xff" * 6
-_UNKNOWN = b"\x00" * 6
-_NOBODY = b"\x00" * 4
+_ZERO_MAC = b"\x00" * 6
+_ZERO_ADDRESS = b"\x00" * 4
 _ARP = struct.Struct("!HHBBH6s4s6s4s")
 _ETHERNET_IPV4 = (1, 0x0800, 6, 4)
 _REQUEST = 1
@@ -41,27 +41,27 @@ def mac_text(mac: bytes) -> str:
 
 def arp_probe(mac: bytes, address: IPv4Address) -> bytes:
     """Build an ARP probe for the address. Its sender address is 0.0.0.0, so it changes no neighbour cache."""
-    return _arp(_REQUEST, mac, _NOBODY, _UNKNOWN, address.packed)
+    return _arp(_REQUEST, mac, _ZERO_ADDRESS, _ZERO_MAC, address.packed)
 
 
 def arp_announcements(mac: bytes, address: IPv4Address) -> tuple[bytes, bytes]:
     """Build the gratuitous ARP request and reply that announce the address."""
     return (
-        _arp(_REQUEST, mac, address.packed, _UNKNOWN, address.packed),
+        _arp(_REQUEST, mac, address.packed, _ZERO_MAC, address.packed),
         _arp(_REPLY, mac, address.packed, _BROADCAST, address.packed),
     )
 
 
-def arp_rival(frame: bytes, address: IPv4Address, own: frozenset[bytes]) -> bytes | None:
+def arp_conflict(frame: bytes, address: IPv4Address, local_macs: frozenset[bytes]) -> bytes | None:
     """Return the MAC address of another host that claims or probes for the address in this frame, or None."""
     if len(frame) < 14 + _ARP.size or frame[12:14] != struct.pack("!H", ETHERTYPE_ARP):
         return None
     *kind, _, sender_mac, sender, _, target = _ARP.unpack_from(frame, 14)
-    if tuple(kind) != _ETHERNET_IPV4 or sender_mac in own:
+    if tuple(kind) != _ETHERNET_IPV4 or sender_mac in local_macs:
         return None
-    claims = sender == address.packed
-    probes = sender == _NOBODY and target == address.packed
-    return sender_mac if claims or probes else None
+    is_claim = sender == address.packed
+    is_probe = sender == _ZERO_ADDRESS and target == address.packed
+    return sender_mac if is_claim or is_probe else None
 
 
 def _arp(operation: int, sender_mac: bytes, sender: bytes, target_mac: bytes, target: bytes) -> bytes:
@@ -69,8 +69,8 @@ def _arp(operation: int, sender_mac: bytes, sender: bytes, target_mac: bytes, ta
     return _ethernet(_BROADCAST, sender_mac, ETHERTYPE_ARP) + body
 
 
-def _ethernet(to: bytes, sender: bytes, ethertype: int) -> bytes:
-    return to + sender + struct.pack("!H", ethertype)
+def _ethernet(destination: bytes, sender: bytes, ethertype: int) -> bytes:
+    return destination + sender + struct.pack("!H", ethertype)
 
 
 # ------------------------------------------------------------------ IPv6
@@ -90,7 +90,7 @@ def neighbour_announcement(mac: bytes, address: IPv6Address) -> bytes:
     return _icmpv6(mac, address, _ALL_NODES, message)
 
 
-def neighbour_rival(message: bytes, address: IPv6Address, own: frozenset[bytes]) -> bytes | None:
+def neighbour_conflict(message: bytes, address: IPv6Address, local_macs: frozenset[bytes]) -> bytes | None:
     """Return the MAC address of another host that advertises the address (zeros if the message has none), or None.
 
     `message` begins with the ICMPv6 header, as a raw socket delivers it.
@@ -98,7 +98,7 @@ def neighbour_rival(message: bytes, address: IPv6Address, own: frozenset[bytes])
     if len(message) < 24 or message[0] != NEIGHBOUR_ADVERTISEMENT or message[8:24] != address.packed:
         return None
     mac = _link_address(message[24:])
-    return None if mac in own else mac
+    return None if mac in local_macs else mac
 
 
 def _link_address(options: bytes) -> bytes:
@@ -107,15 +107,15 @@ def _link_address(options: bytes) -> bytes:
         if options[0] == _TARGET_LINK_ADDRESS:
             return options[2:8]
         options = options[8 * options[1] :]
-    return _UNKNOWN
+    return _ZERO_MAC
 
 
-def _icmpv6(mac: bytes, source: IPv6Address, to: IPv6Address, message: bytes) -> bytes:
+def _icmpv6(mac: bytes, source: IPv6Address, destination: IPv6Address, message: bytes) -> bytes:
     """Build a complete Ethernet frame with an ICMPv6 message to a multicast group."""
-    checksum = _checksum(source.packed + to.packed + struct.pack("!II", len(message), _ICMPV6) + message)
+    checksum = _checksum(source.packed + destination.packed + struct.pack("!II", len(message), _ICMPV6) + message)
     body = message[:2] + struct.pack("!H", checksum) + message[4:]
-    header = struct.pack("!IHBB", 6 << 28, len(body), _ICMPV6, _HOP_LIMIT) + source.packed + to.packed
-    return _ethernet(b"\x33\x33" + to.packed[12:], mac, ETHERTYPE_IPV6) + header + body
+    header = struct.pack("!IHBB", 6 << 28, len(body), _ICMPV6, _HOP_LIMIT) + source.packed + destination.packed
+    return _ethernet(b"\x33\x33" + destination.packed[12:], mac, ETHERTYPE_IPV6) + header + body
 
 
 def _checksum(data: bytes) -> int:

@@ -10,7 +10,7 @@ from typing import ClassVar, Generic, TypeVar
 from pydantic import BaseModel, ConfigDict
 
 from actions.base import ActionError
-from actions.proxies.parts import WholeFile
+from actions.proxies.parts import AtomicFile
 from agent.toolkit.option_types import Duration
 
 Weights = Mapping[str, int]
@@ -79,7 +79,7 @@ class WeightedProxy(ABC, Generic[Options]):
 
     kind: ClassVar[str]
     options_model: ClassVar[type[BaseModel]]
-    leads_by: ClassVar[str]
+    description: ClassVar[str]
 
     def __init__(self, options: Options) -> None:
         self._options = options
@@ -104,11 +104,14 @@ def percentages(shares: Mapping[str, int]) -> Weights:
 
 def server_weights(weights: Weights, servers: Mapping[str, tuple[str, ...]]) -> Mapping[str, int]:
     """Return the weight of each server, so that each side gets its share however many servers it has."""
-    (first, ones), (second, others) = servers.items()
-    return {**dict.fromkeys(ones, weights[first] * len(others)), **dict.fromkeys(others, weights[second] * len(ones))}
+    (first, first_servers), (second, second_servers) = servers.items()
+    return {
+        **dict.fromkeys(first_servers, weights[first] * len(second_servers)),
+        **dict.fromkeys(second_servers, weights[second] * len(first_servers)),
+    }
 
 
-async def read_own(file: WholeFile) -> str:
+async def read_managed_file(file: AtomicFile) -> str:
     """Return the text of a file that quorate may replace. Raises ActionError if quorate did not write it."""
     text = await file.read()
     if text.strip() and not text.startswith(HEADER):

@@ -18,9 +18,9 @@ from typing import Annotated, ClassVar
 from pydantic import BaseModel, Field
 
 from actions.base import ActionError
-from actions.proxies.haproxy import Server, ask, named, read_servers
-from actions.proxies.options import Socket, Word
-from actions.proxies.parts import asking
+from actions.proxies.haproxy import Server, label_of, read_servers, send_commands
+from actions.proxies.options import Identifier, Socket
+from actions.proxies.parts import request_deadline
 from actions.weights.base import Counters, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, server_weights
 from agent.toolkit.words import clean
 
@@ -40,9 +40,9 @@ class HAProxyWeightOptions(WeightOptions):
 
     socket: Socket
     """The runtime socket, with `level admin`: a path or HOST:PORT."""
-    backend: Word
+    backend: Identifier
     """The backend that has the servers of both sides."""
-    servers: dict[str, Annotated[tuple[Word, ...], Field(min_length=1, max_length=64)]]
+    servers: dict[str, Annotated[tuple[Identifier, ...], Field(min_length=1, max_length=64)]]
     """The names of each side's servers."""
 
     @property
@@ -55,7 +55,7 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
 
     kind: ClassVar[str] = "haproxy"
     options_model: ClassVar[type[BaseModel]] = HAProxyWeightOptions
-    leads_by: ClassVar[str] = "the server weights of an HAProxy backend, through the runtime socket"
+    description: ClassVar[str] = "the server weights of an HAProxy backend, through the runtime socket"
 
     async def read(self) -> ProxyState:
         options = self._options
@@ -67,15 +67,15 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
         shares = {}
         open_requests = {}
         for side, names in options.servers.items():
-            known = [servers[name] for name in names if name in servers and name in rows]
-            serving = [server for server in known if not rows[server.name]["status"].startswith(_OUT_OF_SERVICE)]
+            existing = [servers[name] for name in names if name in servers and name in rows]
+            serving = [server for server in existing if not rows[server.name]["status"].startswith(_OUT_OF_SERVICE)]
             shares[side] = sum(server.weight for server in serving)
-            open_requests[side] = _total([rows[server.name] for server in known], "scur", "qcur")
+            open_requests[side] = _total([rows[server.name] for server in existing], "scur", "qcur")
             if absent := [name for name in names if name not in servers]:
                 missing[side] = f"{backend} has no server {', '.join(absent)}"
-            elif all(map(_is_drained, known)):
+            elif all(map(_is_drained, existing)):
                 missing[side] = f"every server of {side} in {backend} was set to drain; set one to ready"
-            elif not serving and not any(server.admin_state & _SET_TO_MAINT for server in known):
+            elif not serving and not any(server.admin_state & _SET_TO_MAINT for server in existing):
                 down[side] = f"every server of {side} in {backend} is down"
         outage = "" if any(shares.values()) else f"neither side has a server in service in {backend}"
         return ProxyState(percentages(shares), missing, down, outage, open_requests)
@@ -84,11 +84,11 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
         options = self._options
         commands = list(self._commands(weights, await self._servers()))
         for command in commands:  # one at a time, so that no side is taken out after the other was refused
-            async with asking(named(options.socket), options.timeout):
-                if refusal := clean(await ask(options.socket, command)):
-                    raise ActionError(f"{named(options.socket)} rejected the command: {refusal}")
+            async with request_deadline(label_of(options.socket), options.timeout):
+                if error := clean(await send_commands(options.socket, command)):
+                    raise ActionError(f"{label_of(options.socket)} rejected the command: {error}")
         if commands and any(self._commands(weights, await self._servers())):
-            raise ActionError(f"{named(options.socket)} does not have the weights even after the update")
+            raise ActionError(f"{label_of(options.socket)} does not have the weights even after the update")
 
     async def counters(self, slow_s: float | None) -> Reading:  # noqa: ARG002 - HAProxy only has an average latency
         options = self._options
@@ -101,17 +101,17 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
     async def _statistics(self) -> Mapping[str, dict[str, str]]:
         """Return the rows of `show stat`, by server."""
         options = self._options
-        async with asking(named(options.socket), options.timeout):
-            answer = await ask(options.socket, f"show stat {options.backend} 4 -1")
+        async with request_deadline(label_of(options.socket), options.timeout):
+            response = await send_commands(options.socket, f"show stat {options.backend} 4 -1")
         with contextlib.suppress(csv.Error):
-            reader = csv.DictReader(answer.removeprefix("# ").strip().splitlines(), restval="")
+            reader = csv.DictReader(response.removeprefix("# ").strip().splitlines(), restval="")
             if {"svname", "status"} <= set(reader.fieldnames or ()):
                 return {row["svname"]: row for row in reader}
-        raise ActionError(f"{named(options.socket)} did not return the counters of {options.backend}: {clean(answer)}")
+        raise ActionError(f"{label_of(options.socket)} did not return the counters of {options.backend}: {clean(response)}")
 
     async def _servers(self) -> Mapping[str, Server]:
         options = self._options
-        async with asking(named(options.socket), options.timeout):
+        async with request_deadline(label_of(options.socket), options.timeout):
             return {server.name: server for server in await read_servers(options.socket, options.backend)}
 
     def _commands(self, weights: Weights, servers: Mapping[str, Server]) -> Iterator[str]:
@@ -122,20 +122,22 @@ class HAProxyWeights(WeightedProxy[HAProxyWeightOptions]):
         options = self._options
         drained = {name for name, server in servers.items() if _is_drained(server)}
         usable = {side: tuple(name for name in names if name not in drained) or names for side, names in options.servers.items()}
-        wanted = _within_range(server_weights(weights, usable))
-        known = [(servers[name], wanted[usable[side][0]]) for side, names in options.servers.items() for name in names if name in servers]
-        changes = [(server, change) for server, weight in known if weight for change in _putting_in(server, weight)]
-        changes.sort(key=lambda each: each[1] == "state ready")  # all weights are in place before a server gets traffic
-        changes += [(server, change) for server, weight in known if not weight for change in _taking_out(server)]
+        target_weights = _scale_to_range(server_weights(weights, usable))
+        existing = [
+            (servers[name], target_weights[usable[side][0]]) for side, names in options.servers.items() for name in names if name in servers
+        ]
+        changes = [(server, change) for server, weight in existing if weight for change in _enable_commands(server, weight)]
+        changes.sort(key=lambda pair: pair[1] == "state ready")  # all weights are in place before a server gets traffic
+        changes += [(server, change) for server, weight in existing if not weight for change in _disable_commands(server)]
         return (f"set server {options.backend}/{server.name} {change}" for server, change in changes)
 
 
 def _is_drained(server: Server) -> bool:
-    is_marked = server.admin_state & _SET_TO_MAINT and server.own_weight and not server.weight
+    is_marked = server.admin_state & _SET_TO_MAINT and server.configured_weight and not server.weight
     return bool(is_marked or server.admin_state & _SET_TO_DRAIN)
 
 
-def _putting_in(server: Server, weight: int) -> Iterator[str]:
+def _enable_commands(server: Server, weight: int) -> Iterator[str]:
     is_in_maintenance = server.admin_state & _SET_TO_MAINT
     if is_in_maintenance and _is_drained(server):
         yield "state drain"
@@ -145,20 +147,20 @@ def _putting_in(server: Server, weight: int) -> Iterator[str]:
         yield "state ready"
 
 
-def _taking_out(server: Server) -> Iterator[str]:
+def _disable_commands(server: Server) -> Iterator[str]:
     """Yield the commands that disable a server. A drained one whose configured weight is 0 cannot be marked, so it is left as it is."""
     if server.admin_state & _SET_TO_MAINT:
         return
     if not _is_drained(server):
         yield "state maint"
-        if server.own_weight and not server.weight:
-            yield f"weight {server.own_weight}"
-    elif server.own_weight:
+        if server.configured_weight and not server.weight:
+            yield f"weight {server.configured_weight}"
+    elif server.configured_weight:
         yield "weight 0"
         yield "state maint"
 
 
-def _within_range(weights: Mapping[str, int]) -> Mapping[str, int]:
+def _scale_to_range(weights: Mapping[str, int]) -> Mapping[str, int]:
     """Scale the weights into HAProxy's range, keeping their proportions as exactly as possible."""
     divisor = 1 if max(weights.values()) <= MAX_WEIGHT else max(math.gcd(*weights.values()), max(weights.values()) / MAX_WEIGHT)
     return {name: weight and max(1, round(weight / divisor)) for name, weight in weights.items()}

@@ -13,16 +13,26 @@ from typing import Annotated, ClassVar, Self
 from pydantic import BaseModel, Field, TypeAdapter, ValidationError, model_validator
 
 from actions.base import ActionError
-from actions.command import ended_badly, kept_environment, run_command
-from actions.proxies.nginx import RELOAD, OwnAddress, Settings, UpstreamName, ask
+from actions.command import exit_error, inherited_environment, run_command
+from actions.proxies.nginx import DEFAULT_RELOAD, ListenAddress, Settings, UpstreamName, query_listener
 from actions.proxies.options import Command
-from actions.proxies.parts import WholeFile, look_until
-from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, read_own, server_weights
+from actions.proxies.parts import AtomicFile, poll_with_timeout
+from actions.weights.base import (
+    HEADER,
+    POLL_S,
+    ProxyState,
+    Reading,
+    WeightedProxy,
+    WeightOptions,
+    Weights,
+    read_managed_file,
+    server_weights,
+)
 from actions.weights.nginx_log import FORMAT, AccessLog
 from agent.toolkit.option_types import AbsolutePath
 
 ServerAddress = Annotated[str, Field(pattern=r"^([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}$|^unix:/[A-Za-z0-9_./-]+$")]
-_ANSWER = TypeAdapter(tuple[dict[str, int], str])
+_REPORT = TypeAdapter(tuple[dict[str, int], str])
 
 
 class NginxWeightOptions(WeightOptions):
@@ -36,9 +46,9 @@ class NginxWeightOptions(WeightOptions):
     """The name of the upstream, as used in `proxy_pass`."""
     servers: dict[str, Annotated[tuple[ServerAddress, ...], Field(min_length=1, max_length=64)]]
     """The servers of each side, as HOST:PORT or unix:PATH."""
-    listen: OwnAddress = "127.0.0.1:8479"
+    listen: ListenAddress = "127.0.0.1:8479"
     """A free IP:PORT on this host, on which nginx reports the weights that it has loaded. Several splits can share it."""
-    reload: Command = RELOAD
+    reload: Command = DEFAULT_RELOAD
     """The command that reloads nginx. The agent's user must be permitted to run it."""
     settings: Settings = Field(default={})
     """Additional directives for the upstream, such as `keepalive: 16`."""
@@ -61,37 +71,42 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
 
     kind: ClassVar[str] = "nginx"
     options_model: ClassVar[type[BaseModel]] = NginxWeightOptions
-    leads_by: ClassVar[str] = "the server weights of an nginx upstream, in an included file"
+    description: ClassVar[str] = "the server weights of an nginx upstream, in an included file"
 
     def __init__(self, options: NginxWeightOptions) -> None:
         super().__init__(options)
-        self._file = WholeFile(options.path, options.timeout)
+        self._file = AtomicFile(options.path, options.timeout)
         self._host = f"q{sha256(options.upstream.encode()).hexdigest()[:12]}"  # short enough for any server_names_hash_bucket_size
         self._reloaded_for = ""
         self._log = AccessLog(options.access_log, options.upstream, options.servers, options.timeout) if options.access_log else None
 
     async def read(self) -> ProxyState:
-        answer = await self._answer()
-        if answer is None:
+        report = await self._read_report()
+        if report is None:
             options = self._options
             raise ActionError(f"nothing is listening on {options.listen}: nginx is not running, or does not include {options.path}")
         try:
-            return ProxyState(_ANSWER.validate_json(answer)[0])
+            return ProxyState(_REPORT.validate_json(report)[0])
         except ValidationError:
             return ProxyState()
 
     async def update(self, weights: Weights) -> None:
         options = self._options
-        text, answer = self._text(weights)
-        before = await read_own(self._file)
-        if before != text:
+        text, expected_report = self._render(weights)
+        previous_text = await read_managed_file(self._file)
+        if previous_text != text:
             await self._file.write(text)
-        elif await self._answer() == answer:
+        elif await self._read_report() == expected_report:
             return
-        if before != text or self._reloaded_for != text:  # each reload leaves workers behind, so one that has no effect is not repeated
-            await self._reload(before)
+        if (
+            previous_text != text or self._reloaded_for != text
+        ):  # each reload leaves workers behind, so one that has no effect is not repeated
+            await self._reload(previous_text)
             self._reloaded_for = text
-        if await look_until(self._answer, lambda found: found == answer, options.timeout, POLL_S) != answer:
+        if (
+            await poll_with_timeout(self._read_report, lambda current: current == expected_report, options.timeout, POLL_S)
+            != expected_report
+        ):
             raise ActionError(f"nginx has not loaded {options.path}. Check that its http block includes the file, and see its error log")
 
     async def counters(self, slow_s: float | None) -> Reading:
@@ -101,20 +116,20 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         sides = await self._log.counters([side for side in self._options.servers if weights.get(side)], slow_s)
         return Reading(sides, ("responses without Content-Length that break off, which nginx logs as complete",))
 
-    async def _reload(self, before: str) -> None:
+    async def _reload(self, previous_text: str) -> None:
         """Reload nginx. If it rejects the file, restore the previous one, because it could not start with the new one.
 
         If nginx is merely stopped, the new file is kept for its start.
         """
-        what = "the nginx reload command"
-        ended = await run_command(what, self._options.reload, kept_environment(), self._options.timeout)
-        if ended.code == 0:
+        label = "the nginx reload command"
+        result = await run_command(label, self._options.reload, inherited_environment(), self._options.timeout)
+        if result.code == 0:
             return
-        if "[emerg]" in ended.last_words or await self._answer() is not None:
-            await self._file.write(before)
-        raise ended_badly(what, ended)
+        if "[emerg]" in result.last_line or await self._read_report() is not None:
+            await self._file.write(previous_text)
+        raise exit_error(label, result)
 
-    def _text(self, weights: Weights) -> tuple[str, str]:
+    def _render(self, weights: Weights) -> tuple[str, str]:
         """Return the file's text, and the report that nginx gives once it has loaded it."""
         options = self._options
         lines = [f"server {name} weight={weight}" for name, weight in server_weights(weights, options.servers).items() if weight]
@@ -122,10 +137,10 @@ class NginxWeights(WeightedProxy[NginxWeightOptions]):
         upstream = "".join((f"upstream {options.upstream} {{\n", *(f"    {line};\n" for line in lines), "}\n"))
         if options.access_log is not None:
             upstream += f"log_format quorate_{options.upstream} '{FORMAT}';\n"
-        answer = json.dumps([{side: weights[side] for side in options.servers}, sha256(upstream.encode()).hexdigest()[:16]])
-        report = (f"listen {options.listen}", f"server_name {self._host}", "access_log off", f"return 200 '{answer}'")
-        server = "".join(("server {\n", *(f"    {line};\n" for line in report), "}\n"))
-        return f"{HEADER}{upstream}{server}", answer
+        expected_report = json.dumps([{side: weights[side] for side in options.servers}, sha256(upstream.encode()).hexdigest()[:16]])
+        directives = (f"listen {options.listen}", f"server_name {self._host}", "access_log off", f"return 200 '{expected_report}'")
+        server = "".join(("server {\n", *(f"    {line};\n" for line in directives), "}\n"))
+        return f"{HEADER}{upstream}{server}", expected_report
 
-    async def _answer(self) -> str | None:
-        return await ask(self._options.listen, f"GET / HTTP/1.0\r\nHost: {self._host}\r\n\r\n", self._options.timeout)
+    async def _read_report(self) -> str | None:
+        return await query_listener(self._options.listen, f"GET / HTTP/1.0\r\nHost: {self._host}\r\n\r\n", self._options.timeout)

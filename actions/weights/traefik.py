@@ -15,13 +15,13 @@ from pydantic import BaseModel, Field, TypeAdapter, ValidationError
 
 from actions.base import ActionError
 from actions.proxies.options import BaseUrl
-from actions.proxies.parts import WholeFile, look_until
+from actions.proxies.parts import AtomicFile, poll_with_timeout
 from actions.proxies.traefik import YamlPath
-from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_own
-from actions.weights.traefik_metrics import counters_in
+from actions.weights.base import HEADER, POLL_S, ProxyState, Reading, WeightedProxy, WeightOptions, Weights, percentages, read_managed_file
+from actions.weights.traefik_metrics import parse_counters
 from agent.toolkit.option_types import AbsolutePath
 from agent.toolkit.tls_options import TlsOptions
-from agent.toolkit.words import quoted
+from agent.toolkit.words import as_suffix
 
 if TYPE_CHECKING:
     from actions.http_exchange import HttpResponse
@@ -82,7 +82,7 @@ class _Element(BaseModel):
 
     @property
     def quoted_error(self) -> str:
-        return quoted("; ".join(self.error))
+        return as_suffix("; ".join(self.error))
 
 
 class _Service(_Element):
@@ -111,11 +111,11 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
 
     kind: ClassVar[str] = "traefik_file"
     options_model: ClassVar[type[BaseModel]] = TraefikWeightOptions
-    leads_by: ClassVar[str] = "a weighted Traefik service, in a watched file"
+    description: ClassVar[str] = "a weighted Traefik service, in a watched file"
 
     def __init__(self, options: TraefikWeightOptions) -> None:
         super().__init__(options)
-        self._file = WholeFile(options.path, options.timeout)
+        self._file = AtomicFile(options.path, options.timeout)
         self._name = f"{options.service}@file"
         self._services = {side: name if "@" in name else f"{name}@file" for side, name in options.services.items()}
 
@@ -142,15 +142,17 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
 
     async def update(self, weights: Weights) -> None:
         options = self._options
-        weighted: dict[str, object] = {"services": [{"name": self._services[side], "weight": w} for side, w in weights.items() if w]}
+        weighted: dict[str, object] = {
+            "services": [{"name": self._services[side], "weight": weight} for side, weight in weights.items() if weight]
+        }
         if options.sticky:
             weighted["sticky"] = {"cookie": {"name": f"quorate_{options.service}", "httpOnly": True}}
         text = f"{HEADER}{json.dumps({'http': {'services': {options.service: {'weighted': weighted}}}}, indent=2)}\n"
-        if await read_own(self._file) != text:
+        if await read_managed_file(self._file) != text:
             await self._file.write(text)
-        if await look_until(self._weights, lambda found: found == weights, options.timeout, POLL_S) != weights:
-            late = f"Traefik has not loaded {options.path} within {options.timeout:g} s"
-            raise ActionError(f"{late}. Check that its file provider watches this directory, and see its log")
+        if await poll_with_timeout(self._weights, lambda current: current == weights, options.timeout, POLL_S) != weights:
+            message = f"Traefik has not loaded {options.path} within {options.timeout:g} s"
+            raise ActionError(f"{message}. Check that its file provider watches this directory, and see its log")
 
     async def counters(self, slow_s: float | None) -> Reading:
         url = self._options.metrics or f"{self._options.api}/metrics"
@@ -159,14 +161,14 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
             raise ActionError(f"the metrics at {url} are larger than 4 MiB. Use `counts` to query Prometheus instead")
         if response.status != 200 or "\ntraefik_" not in response.text:
             raise ActionError(f"there are no Traefik metrics at {url} (HTTP {response.status}). Enable them with --metrics.prometheus")
-        sides = await asyncio.to_thread(counters_in, response.text, self._services, slow_s)
+        sides = await asyncio.to_thread(parse_counters, response.text, self._services, slow_s)
         unobserved = "responses that break off, which Traefik does not count"
-        if reason := await self._why_shares_differ():
+        if reason := await self._disproportion_reason():
             sides = {side: replace(counters, by_weight=0) for side, counters in sides.items()}
             return Reading(sides, (f"{unobserved}; they cannot be inferred from the weights, because {reason}",))
         return Reading(sides, (f"{unobserved}, unless they are frequent in a step below 100 %",))
 
-    async def _why_shares_differ(self) -> str:
+    async def _disproportion_reason(self) -> str:
         """Return why the sides' requests may not be proportional to their weights, or an empty string if they must be."""
         if self._options.sticky:
             return "clients are sticky"
@@ -182,9 +184,9 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
         """Return why no working router leads to the split, directly or through other services; empty if one does."""
         problem = f"no router of Traefik uses the service {self._name}"
         services = None
-        users = [split]
-        for user in users:  # grows, but has each service only once
-            for name in user.routers:
+        parents = [split]
+        for parent in parents:  # grows, but has each service only once
+            for name in parent.routers:
                 router = await self._api(_ROUTER, f"routers/{quote(name, safe='@')}")
                 if router is None:
                     continue
@@ -192,7 +194,7 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
                     return ""
                 problem = f"Traefik has disabled the router {name}{router.quoted_error}"
             services = services or await self._all_services()
-            users.extend([each for each in services if user.name in each.children and each not in users])
+            parents.extend([candidate for candidate in services if parent.name in candidate.children and candidate not in parents])
         return problem
 
     async def _weights(self) -> Weights:
@@ -220,9 +222,9 @@ class TraefikWeights(WeightedProxy[TraefikWeightOptions]):
             hint = "Set headers_file" if response.status in (401, 403) else "Enable it, or set `api` to the URL of its entry point"
             raise ActionError(f"Traefik's API is not available at {api} (HTTP {response.status}). {hint}") from None
 
-    async def _get(self, whom: str, url: str) -> HttpResponse:
+    async def _get(self, label: str, url: str) -> HttpResponse:
         from actions.http_exchange import Request, exchange, read_headers  # noqa: PLC0415 - validating options needs no client
 
         options = self._options
         headers = await read_headers(options.headers_file, options.timeout)
-        return await exchange(whom, Request("GET", url, tls=options.client_tls), headers, options.timeout)
+        return await exchange(label, Request("GET", url, tls=options.client_tls), headers, options.timeout)

@@ -20,37 +20,40 @@ STREAMS = ("websocket", "sse")
 """A stream is counted when it ends, and its duration reveals nothing about latency."""
 
 
-def counters_in(metrics: str, services: Mapping[str, str], slow_s: float | None) -> Mapping[str, Counters]:
+def parse_counters(metrics: str, services: Mapping[str, str], slow_s: float | None) -> Mapping[str, Counters]:
     """Return the counters of each side from the metrics. A service has no series before its first request."""
     from prometheus_client.parser import text_string_to_metric_families  # noqa: PLC0415 - only during a rollout
 
     labels = [f'service="{name}"' for name in services.values()]
-    lines = "\n".join(line for line in metrics.splitlines() if line.startswith(DURATIONS) and any(each in line for each in labels))
+    lines = "\n".join(line for line in metrics.splitlines() if line.startswith(DURATIONS) and any(label in line for label in labels))
     try:
         samples = [sample for family in text_string_to_metric_families(lines) for sample in family.samples]
-        return {side: _counters([s for s in samples if s.labels.get("service") == name], slow_s) for side, name in services.items()}
+        return {
+            side: _counters([sample for sample in samples if sample.labels.get("service") == name], slow_s)
+            for side, name in services.items()
+        }
     except (ValueError, KeyError, IndexError, OverflowError):
         raise ActionError("Traefik did not return valid Prometheus metrics") from None
 
 
 def _counters(samples: list[Sample], slow_s: float | None) -> Counters:
     results: Counter[Result] = Counter()
-    at_most: Counter[float] = Counter()
+    buckets_by_bound: Counter[float] = Counter()
     for sample in samples:
         if sample.name == f"{DURATIONS}_count":
             results[_result(sample.labels)] += round(sample.value)
         elif sample.name == f"{DURATIONS}_bucket" and sample.labels.get("protocol") not in STREAMS:
-            at_most[float(sample.labels["le"])] += round(sample.value)
-    if at_most and slow_s is not None and slow_s not in at_most:
-        buckets = ", ".join(format_duration(bound_s) for bound_s in sorted(at_most) if math.isfinite(bound_s))
+            buckets_by_bound[float(sample.labels["le"])] += round(sample.value)
+    if buckets_by_bound and slow_s is not None and slow_s not in buckets_by_bound:
+        buckets = ", ".join(format_duration(bound_s) for bound_s in sorted(buckets_by_bound) if math.isfinite(bound_s))
         raise ActionError(f"rollout.slow is {format_duration(slow_s)}, but must be one of Traefik's histogram buckets: {buckets}")
     return Counters(
         requests=results.total(),
         errors=results[Result.ERROR],
-        slow=0 if slow_s is None else at_most[math.inf] - at_most[slow_s],
+        slow=0 if slow_s is None else buckets_by_bound[math.inf] - buckets_by_bound[slow_s],
         client_errors=results[Result.CLIENT_ERROR],
         unknown=results[Result.UNKNOWN],
-        by_weight=at_most[math.inf],
+        by_weight=buckets_by_bound[math.inf],
     )
 
 

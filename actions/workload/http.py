@@ -13,7 +13,7 @@ import aiohttp
 from actions.base import ActionError
 from agent.toolkit.http_session import open_session, read_body
 
-LONGEST_BODY_BYTES = 64 * 1024
+MAX_BODY_BYTES = 64 * 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class _Requests:
         del number
         try:
             async with self._session.get(self._url, allow_redirects=False) as response:
-                await read_body(response, LONGEST_BODY_BYTES)
+                await read_body(response, MAX_BODY_BYTES)
         except aiohttp.ClientConnectorError as error:
             raise error.os_error from None
         except aiohttp.ClientError as error:  # its text may contain the URL's query

@@ -13,7 +13,7 @@ from psycopg.rows import TupleRow
 from psycopg.sql import SQL, Composed, Identifier
 
 from actions.base import ActionError
-from actions.postgres.session import Connection, PostgresSession, fetch, within, words_of
+from actions.postgres.session import Connection, PostgresSession, error_summary, fetch, with_deadline
 from agent.toolkit.names import addresses_of
 
 DRILL_TABLE = "quorate_drill"
@@ -48,19 +48,19 @@ class PostgresServer:
             try:
                 return await psycopg.AsyncConnection.connect(conninfo, autocommit=True, prepare_threshold=None)
             except psycopg.Error as error:
-                problem = words_of(error).rpartition(" failed: ")[2]
+                problem = error_summary(error).rpartition(" failed: ")[2]
         raise ActionError(problem)
 
 
 def servers_of(dsn: str, password: str | None = None, table: str = DRILL_TABLE) -> tuple[PostgresServer, ...]:
     """Return one server for each host of a connection string. Raises ValueError, which does not quote the string."""
     try:
-        given = {key: str(value) for key, value in conninfo_to_dict(dsn).items() if value}
+        parameters = {key: str(value) for key, value in conninfo_to_dict(dsn).items() if value}
     except psycopg.Error:
         raise ValueError("expected a libpq connection string, such as host=db.example.test dbname=app user=drill") from None
-    hosts = given.get("host", given.get("hostaddr", "")).split(",")
-    addresses = given["hostaddr"].split(",") if "hostaddr" in given else [""] * len(hosts)
-    ports = [port or "5432" for port in given.get("port", "").split(",")]
+    hosts = parameters.get("host", parameters.get("hostaddr", "")).split(",")
+    addresses = parameters["hostaddr"].split(",") if "hostaddr" in parameters else [""] * len(hosts)
+    ports = [port or "5432" for port in parameters.get("port", "").split(",")]
     ports *= len(hosts) if len(ports) == 1 else 1
     if not all(hosts):
         raise ValueError("expected a connection string with a host")
@@ -68,7 +68,7 @@ def servers_of(dsn: str, password: str | None = None, table: str = DRILL_TABLE) 
         raise ValueError("expected as many ports and addresses as hosts")
     if not all(port.isascii() and port.isdigit() and len(port) <= 5 and 1 <= int(port) <= 65535 for port in ports):
         raise ValueError("expected a port between 1 and 65535")
-    common = {"gssencmode": "disable", "fallback_application_name": table, **given, **({"password": password} if password else {})}
+    common = {"gssencmode": "disable", "fallback_application_name": table, **parameters, **({"password": password} if password else {})}
     common |= {"client_encoding": "UTF8", "target_session_attrs": "read-write"}
     return tuple(
         PostgresServer({**common, "host": host, "hostaddr": address, "port": port}, table)
@@ -83,9 +83,9 @@ async def create_table_for(user: str, admin: PostgresSession) -> None:
         await admin.rows(_CREATE.format(table))
         await admin.rows(SQL("GRANT SELECT, INSERT, DELETE ON {} TO {}").format(table, Identifier(user)))
     except psycopg.Error as error:
-        raise ActionError(words_of(error)) from None
+        raise ActionError(error_summary(error)) from None
     finally:
-        await admin.drop()
+        await admin.disconnect()
 
 
 class _Table:
@@ -106,6 +106,6 @@ class _Table:
 
     async def _rows(self, query: Composed) -> list[TupleRow]:
         try:
-            return await within(self._connection, fetch(self._connection, query), math.inf)  # the writer cancels it at its deadline
+            return await with_deadline(self._connection, fetch(self._connection, query), math.inf)  # the writer cancels it at its deadline
         except psycopg.Error as error:
-            raise ActionError(words_of(error)) from None
+            raise ActionError(error_summary(error)) from None

@@ -28,7 +28,7 @@ class RedisServer:
     async def connect(self) -> AsyncIterator[_Set]:
         async with contextlib.AsyncExitStack() as stack:
             session = await self._log_in(stack)
-            await session.do("SREM", KEY, 0)  # changes nothing, but a replica rejects it
+            await session.execute("SREM", KEY, 0)  # changes nothing, but a replica rejects it
             yield _Set(session)
 
     async def _log_in(self, stack: contextlib.AsyncExitStack) -> RedisSession:
@@ -44,19 +44,19 @@ class _Set:
         self._session = session
 
     async def reset(self) -> None:
-        await self._session.do("DEL", KEY)
+        await self._session.execute("DEL", KEY)
 
     async def write(self, number: int) -> None:
-        await self._session.do("SADD", KEY, number)
+        await self._session.execute("SADD", KEY, number)
 
     async def stored(self) -> set[int]:
         """Read the set in pages, so that neither Redis nor the event loop is blocked."""
         numbers: set[int] = set()
         cursor = "0"
         while True:
-            match await self._session.do("SSCAN", KEY, cursor, "COUNT", 500):
+            match await self._session.execute("SSCAN", KEY, cursor, "COUNT", 500):
                 case [str(cursor), list(page)]:
-                    numbers.update(int(each) for each in page if isinstance(each, str) and each.isdecimal())
+                    numbers.update(int(member) for member in page if isinstance(member, str) and member.isdecimal())
                 case _:
                     raise ActionError("the reply to SSCAN is not valid")
             if cursor == "0":

@@ -14,8 +14,8 @@ from agent.toolkit.instant import NANOSECONDS
 from agent.toolkit.words import clean, reason_of
 
 TIMEOUT_S = 5.0
-SHORTEST_TIMEOUT_S = 0.2
-MOST_DOUBLINGS = 10
+MIN_TIMEOUT_S = 0.2
+MAX_DOUBLINGS = 10
 READ_BACK_TIMEOUT_S = 30.0
 
 
@@ -46,14 +46,14 @@ class Server(Protocol):
 class Writer:
     """Writes to whichever of the servers accepts writes."""
 
-    def __init__(self, servers: Sequence[Server], every_s: float, clock: Clock) -> None:
+    def __init__(self, servers: Sequence[Server], interval_s: float, clock: Clock) -> None:
         self.ledger = Ledger()
-        self.every_s = every_s
+        self.interval_s = interval_s
         self.connect_timeout_s = self.write_timeout_s = TIMEOUT_S
         self._servers = servers
         self._clock = clock
         self._slowest_connect_s = self._slowest_write_s = 0.0
-        self._number = self._abandoned = 0
+        self._number = self._abandoned_writes = 0
 
     def now_s(self) -> float:
         """Return the time in seconds of CLOCK_BOOTTIME, as in the agents' events."""
@@ -61,8 +61,8 @@ class Writer:
 
     def shorten_timeouts(self) -> None:
         """Set the timeouts to four times the slowest response so far, because waiting for a dead server adds to the measured outage."""
-        self.connect_timeout_s = min(max(SHORTEST_TIMEOUT_S, 4 * self._slowest_connect_s), TIMEOUT_S)
-        self.write_timeout_s = min(max(SHORTEST_TIMEOUT_S, 4 * self._slowest_write_s), TIMEOUT_S)
+        self.connect_timeout_s = min(max(MIN_TIMEOUT_S, 4 * self._slowest_connect_s), TIMEOUT_S)
+        self.write_timeout_s = min(max(MIN_TIMEOUT_S, 4 * self._slowest_write_s), TIMEOUT_S)
 
     async def run(self) -> None:
         """Write until cancelled. Late writes are not made up for."""
@@ -76,7 +76,7 @@ class Writer:
             except ActionError as error:
                 self.ledger.failures += 1
                 self.ledger.last_error = str(error)
-            await asyncio.sleep(self.every_s)
+            await asyncio.sleep(self.interval_s)
 
     async def _keep_writing(self, name: str, connection: Connection) -> None:
         """Write until an error occurs. The timeout doubles with each consecutive write that is abandoned.
@@ -88,27 +88,27 @@ class Writer:
         while True:
             self._number += 1
             sent_s = self.now_s()
-            async with _bounded(name, self.write_timeout_s * 2 ** min(self._abandoned, MOST_DOUBLINGS)):
+            async with _request_deadline(name, self.write_timeout_s * 2 ** min(self._abandoned_writes, MAX_DOUBLINGS)):
                 try:
                     await connection.write(self._number)
                 except asyncio.CancelledError:
-                    self._abandoned += 1
+                    self._abandoned_writes += 1
                     raise
-            self._abandoned = 0
+            self._abandoned_writes = 0
             now_s = self.ledger.acknowledged[self._number] = self.now_s()
             self._slowest_write_s = max(self._slowest_write_s, now_s - sent_s)
-            due_s = max(due_s + self.every_s, now_s)
+            due_s = max(due_s + self.interval_s, now_s)
             await asyncio.sleep(due_s - now_s)
 
     async def reset(self) -> None:
         """Remove all writes from the server. Raises ActionError."""
-        async with self._connected(TIMEOUT_S) as (name, connection), _bounded(name, TIMEOUT_S):
+        async with self._connected(TIMEOUT_S) as (name, connection), _request_deadline(name, TIMEOUT_S):
             await connection.reset()
 
     async def missing(self) -> tuple[int, ...] | None:
         """Return the acknowledged writes that the current primary lacks, or None if the service stores nothing. Raises ActionError."""
         acknowledged = set(self.ledger.acknowledged)  # the query may not see what is written from now on
-        async with self._connected(TIMEOUT_S) as (name, connection), _bounded(name, READ_BACK_TIMEOUT_S):
+        async with self._connected(TIMEOUT_S) as (name, connection), _request_deadline(name, READ_BACK_TIMEOUT_S):
             stored = await connection.stored()
         return None if stored is None else tuple(sorted(acknowledged - stored))
 
@@ -116,22 +116,22 @@ class Writer:
     async def _connected(self, timeout_s: float) -> AsyncIterator[tuple[str, Connection]]:
         errors = []
         for server in self._servers:
-            began_s = self.now_s()
+            started_s = self.now_s()
             async with contextlib.AsyncExitStack() as stack:
                 try:
-                    async with _bounded(server.name, timeout_s):
+                    async with _request_deadline(server.name, timeout_s):
                         connection = await stack.enter_async_context(server.connect())
                 except ActionError as error:
                     errors.append(str(error))
                     continue
-                self._slowest_connect_s = max(self._slowest_connect_s, self.now_s() - began_s)
+                self._slowest_connect_s = max(self._slowest_connect_s, self.now_s() - started_s)
                 yield server.name, connection
                 return
         raise ActionError(clean("; ".join(errors), 600))
 
 
 @contextlib.asynccontextmanager
-async def _bounded(name: str, timeout_s: float) -> AsyncIterator[None]:
+async def _request_deadline(name: str, timeout_s: float) -> AsyncIterator[None]:
     """Set a deadline, and turn every failure into an ActionError that names the server."""
     try:
         async with asyncio.timeout(timeout_s):

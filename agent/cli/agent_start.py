@@ -10,8 +10,8 @@ from pathlib import Path
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import say_error
 from agent.toolkit.errors import QuorateError
-from agent.toolkit.lean import without
-from agent.toolkit.memory import share_one_pool
+from agent.toolkit.lean import blocked_import
+from agent.toolkit.memory import use_single_arena
 from agent.toolkit.priority import high_priority
 
 NAMES = {"--config": "config", "-c": "config", "--node": "node"}
@@ -21,9 +21,9 @@ def run(config: Path, node: str | None) -> int:
     """Run this node's agent; the exit code."""
     with ExitStack() as until_started:
         until_started.enter_context(high_priority())  # on a restarted leader, the lease is running out
-        share_one_pool()
+        use_single_arena()
         gc.disable()  # until everything is loaded: nearly all of it stays, and looking through it takes a tenth of the start
-        with without("rich"):  # structlog takes 4 MB of it for tracebacks, which our log writes as plain text
+        with blocked_import("rich"):  # structlog takes 4 MB of it for tracebacks, which our log writes as plain text
             from agent.app import run_agent  # noqa: PLC0415 - the imports take most of the start
 
         return run_agent(config, node, until_started.close)

@@ -238,8 +238,8 @@ def _refuse_unconfigured(configuration: Configuration, group: str) -> None:
 
 
 def _tool(configuration: Configuration, group: str, node: str) -> BackupTool:
-    from agent.configuration.this_host import refuse_strange_users  # noqa: PLC0415 - slow, and not always needed
+    from agent.configuration.this_host import require_os_users  # noqa: PLC0415 - slow, and not always needed
     from agent.engines.backup_tool import backup_tool_of  # noqa: PLC0415 - slow, and not always needed
 
-    refuse_strange_users(configuration, node)
+    require_os_users(configuration, node)
     return backup_tool_of(configuration, group, node)

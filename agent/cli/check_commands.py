@@ -12,7 +12,7 @@ import typer
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.options import ConfigOption, NodeOption, console, load_configuration, note, own_node, say, say_json
 from agent.configuration.model import Configuration
-from agent.configuration.wording import nearest
+from agent.configuration.wording import did_you_mean
 from agent.monitoring.catalogue import catalogue_of
 from agent.monitoring.probing import Prober
 from agent.monitoring.scheduler import ScheduledCheck
@@ -69,7 +69,7 @@ def _known(configuration: Configuration, node: str, names: list[str]) -> frozens
     for name in names:
         entry = configuration.checks.get(name)
         if entry is None:
-            raise UsageError(f"unknown check {name}{nearest(name, configuration.checks)}")
+            raise UsageError(f"unknown check {name}{did_you_mean(name, configuration.checks)}")
         if entry.on is not None and node not in entry.on:
             raise UsageError(f"{name} runs on {', '.join(entry.on)}, not on {node}. Select the node with --node")
     return frozenset(names) or None

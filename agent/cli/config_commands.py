@@ -19,18 +19,18 @@ import yaml
 from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import NobodyAnswered
 from agent.cli.options import ConfigOption, NodeOption, note, own_node, say, say_json
-from agent.configuration.cautions import cautions, cautions_of_words
+from agent.configuration.cautions import configuration_warnings, value_warnings
 from agent.configuration.engine_section import seen_from
 from agent.configuration.group_spec import consul_sites, has_sites
-from agent.configuration.loader import load, read
+from agent.configuration.loader import load, load_with_document
 from agent.configuration.model import Configuration
-from agent.configuration.notification_files import missing_package, unreadable
+from agent.configuration.notification_files import missing_apprise_errors, notification_file_problems
 from agent.configuration.schema import schema as schema_of_file
-from agent.configuration.shown import shown
-from agent.configuration.this_host import lacking, unready
+from agent.configuration.shown import effective_configuration
+from agent.configuration.this_host import host_problems, missing_users_and_files
 from agent.engines.contract import Findings
 from agent.engines.parts import parts_of
-from agent.reload_result import WAIT_S, request_reload
+from agent.reload_result import WAIT_TIMEOUT_S, request_reload
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, UsageError
 
@@ -74,21 +74,21 @@ def check(
     Example: quorate config check --node pg1 /etc/quorate/quorate.yaml
     """
     file = _chosen(file, config)
-    configuration, document = read(file, os.environ)
+    configuration, document = load_with_document(file, os.environ)
     own = None if node is None else own_node(configuration, node)
-    here = () if own is None else (*unready(configuration, own), *unreadable(configuration))
-    for caution in (*cautions(configuration), *cautions_of_words(document), *missing_package(configuration), *here):
+    here = () if own is None else (*host_problems(configuration, own), *notification_file_problems(configuration))
+    for caution in (*configuration_warnings(configuration), *value_warnings(document), *missing_apprise_errors(configuration), *here):
         note(f"{file}: warning: {caution}")
     if has_sites(configuration):
         _report_sites(file, configuration, asks_consul=own is not None)
     if own is not None:
-        if missing := lacking(configuration, own):
+        if missing := missing_users_and_files(configuration, own):
             raise ConfigurationError(missing)
         found = _ask_servers(seen_from(configuration, own), own)
-        for caution in found.cautions:
+        for caution in found.warnings:
             note(f"{file}: warning: {caution}")
-        if found.faults:
-            raise ConfigurationError(found.faults)
+        if found.errors:
+            raise ConfigurationError(found.errors)
     say(f"{file} is valid ({_summary(configuration)})")
 
 
@@ -98,7 +98,7 @@ def _report_sites(file: Path, configuration: Configuration, *, asks_consul: bool
     servers = asyncio.run(_consul_servers(configuration)) if asks_consul and not consul_sites(configuration) else ()
     hosts = servers or site_loss.configured_servers(configuration)
     what = "Consul servers" if servers else "URLs of Consul"
-    for caution in (*site_loss.site_cautions(configuration), *site_loss.server_cautions(configuration, hosts, what)):
+    for caution in (*site_loss.site_warnings(configuration), *site_loss.consul_server_warnings(configuration, hosts, what)):
         note(f"{file}: warning: {caution}")
     for line in site_loss.site_losses(configuration, hosts):
         say(line)
@@ -126,8 +126,8 @@ def _chosen(argument: Path | None, option: Path | None) -> Path:
 
 def _ask_servers(configuration: Configuration, node: str) -> Findings:
     """Of Consul, and of all groups that this node is a member of."""
-    groups = [name for name, group in configuration.groups.items() if node in group.members and not group.is_led_elsewhere]
-    judges = {name: parts_of(configuration, name).judge for name in groups}
+    groups = [name for name, group in configuration.groups.items() if node in group.members and not group.has_external_failover]
+    judges = {name: parts_of(configuration, name).validate for name in groups}
 
     async def ask() -> list[Findings]:
         """One after another, because a group's check may change the effective user."""
@@ -135,7 +135,7 @@ def _ask_servers(configuration: Configuration, node: str) -> Findings:
         return [*consuls, *[await judge(configuration, name, node) for name, judge in judges.items() if judge is not None]]
 
     found = asyncio.run(ask())
-    return Findings(tuple(fault for each in found for fault in each.faults), tuple(caution for each in found for caution in each.cautions))
+    return Findings(tuple(fault for each in found for fault in each.errors), tuple(caution for each in found for caution in each.warnings))
 
 
 async def _ask_consul(configuration: Configuration, node: str, site: str | None = None) -> Findings:
@@ -150,12 +150,12 @@ async def _ask_consul(configuration: Configuration, node: str, site: str | None 
     coordinator = await open_coordinator(configuration.model_copy(update={"coordination": only}), SystemClock())
     try:
         for name, group in configuration.groups.items():
-            if not group.is_led_elsewhere and (node in group.members or node in group.witnesses):
+            if not group.has_external_failover and (node in group.members or node in group.witnesses):
                 await check_permissions(coordinator, name, node)
     except CoordinationRefused as error:
-        return Findings(faults=(f"{key}: {error}. Use a valid ACL token with the policy in config/consul/policy.hcl",))
+        return Findings(errors=(f"{key}: {error}. Use a valid ACL token with the policy in config/consul/policy.hcl",))
     except CoordinationError as error:
-        return Findings(cautions=(f"{key}: {error}",))
+        return Findings(warnings=(f"{key}: {error}",))
     finally:
         await coordinator.close()
     return Findings()
@@ -174,7 +174,9 @@ def reload(config: ConfigOption = DEFAULT_FILE, node: NodeOption = None) -> None
     name = own_node(configuration, node)
     result = asyncio.run(request_reload(configuration.state_dir / name, SystemClock().wall_s()))
     if result is None:
-        raise NobodyAnswered(f"the agent on {name} did not confirm the reload within {WAIT_S:g} s. See its log, and: quorate status")
+        raise NobodyAnswered(
+            f"the agent on {name} did not confirm the reload within {WAIT_TIMEOUT_S:g} s. See its log, and: quorate status"
+        )
     if result.problems:
         raise ConfigurationError(result.problems)
     say(f"the agent on {name} has reloaded its configuration")
@@ -203,7 +205,7 @@ def show(
 
     Example: quorate config show --output json /etc/quorate/quorate.yaml
     """
-    tree = shown(load(_chosen(file, config), os.environ))
+    tree = effective_configuration(load(_chosen(file, config), os.environ))
     if output is Output.JSON:
         say_json(tree)
     else:

@@ -72,12 +72,12 @@ def drill(
     configuration = asked.configuration()
     command = JobCommand(client_for(asked, configuration, group), group, f"{kind}-drill", parameters, asked.output)
     section = configuration.groups[group]
-    if section.is_led_elsewhere and kind is not Drill.SWITCHOVER:
+    if section.has_external_failover and kind is not Drill.SWITCHOVER:
         raise UsageError(f"Sentinel manages {group}, so it has only the switchover drill")
     if dry_run:
         command.dry_run()
         return
-    if section.is_led_elsewhere:
+    if section.has_external_failover:
         may_lose = warn_of_switchover(group_status(command.client, group))
     else:
         may_lose = kind is Drill.KILL and section.engine != "service" and section.durability != "sync"

@@ -58,10 +58,10 @@ def _text(path: PurePosixPath) -> str:
 
 
 def _write(texts: dict[Path, str], *, force: bool) -> None:
-    from agent.setup.whole_files import has_text, put_file  # noqa: PLC0415 - --help does without
+    from agent.setup.whole_files import has_text, write_if_changed  # noqa: PLC0415 - --help does without
 
     differing = [str(path) for path, text in texts.items() if os.path.lexists(path) and not has_text(path, text)]
     if differing and not force:
         raise Refused(f"nothing was written, because these files exist and differ: {', '.join(differing)}. To replace them, add --force")
     for path, text in texts.items():
-        say(put_file(path, text, 0o644))
+        say(write_if_changed(path, text, 0o644))

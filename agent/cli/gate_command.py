@@ -16,7 +16,7 @@ from agent.cli.api_client import ApiClient
 from agent.cli.errors import NobodyAnswered, Refused
 from agent.cli.options import Asked, Output, asking, note, refuse_unknown, say, say_json
 from agent.reporting.gate_status import health_text
-from agent.reporting.status import GateStatus, lasting
+from agent.reporting.status import GateStatus, format_elapsed
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import observer_elapsed_s, remaining_s
@@ -99,7 +99,7 @@ def _wait(client: ApiClient, name: str, wait_s: float) -> GateStatus:
             lines = [f"still waiting for gate {name}"]
         for line in lines:
             printed = now
-            note(f"{lasting(observer_elapsed_s(began, now)):>6}  {line}")
+            note(f"{format_elapsed(observer_elapsed_s(began, now)):>6}  {line}")
         time.sleep(max(0.0, min(POLL_S, remaining_s(end, now))))
 
 
@@ -117,10 +117,10 @@ def _changes(found: GateStatus, states: dict[str, str]) -> Iterator[str]:
 
 def gate_lines(found: GateStatus, wall_s: float) -> Iterator[str]:
     """The gate as a person reads it: what it is, then each thing that blocks it, since when, and what to do."""
-    yield f"gate {found.name} has been {found.state} for {lasting(wall_s - found.since_wall_s)}: {found.sentence}"
+    yield f"gate {found.name} has been {found.state} for {format_elapsed(wall_s - found.since_wall_s)}: {found.sentence}"
     blocking = [need for need in found.needs if need.blocks]
     for need in blocking:
-        yield f"  {need.name} has been {health_text(need.state)} for {lasting(wall_s - need.since_wall_s)}"
+        yield f"  {need.name} has been {health_text(need.state)} for {format_elapsed(wall_s - need.since_wall_s)}"
         todo = "" if need.suggests_rerun else need.todo
         yield from (f"    {line}" for line in (need.sentence, todo) if line)
     if any(need.suggests_rerun for need in blocking):

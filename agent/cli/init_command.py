@@ -70,11 +70,11 @@ def init(
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
     from agent.setup import assembly, here  # noqa: PLC0415 - pydantic and a client library; --help does without
-    from agent.setup.reading import name_of  # noqa: PLC0415 - slow, and not always needed
-    from agent.setup.whole_files import put_file  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.reading import to_name  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.whole_files import write_if_changed  # noqa: PLC0415 - slow, and not always needed
 
     wishes = assembly.InitOptions(
-        node=node or name_of(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
+        node=node or to_name(os.environ.get("QUORATE_NODE") or socket.gethostname().partition(".")[0]),
         address=address,
         data_dir=data_dir,
         port=port,
@@ -85,7 +85,7 @@ def init(
         consul=tuple(consul or ()),
         vip=vip,
     )
-    draft, server = assembly.found(wishes)
+    draft, server = assembly.discover(wishes)
     if not yes and sys.stdin.isatty():
         wishes = _ask(draft, wishes)
     assembly.complete(draft, wishes, output.absolute().parent)
@@ -93,7 +93,7 @@ def init(
     for_consul = _for_consul(draft, consul_config, consul_policy)  # what it refuses, it refuses before anything is written
     is_whole = _write(draft, output, _agents_user(draft, server))
     for file, text in for_consul.items():
-        say(put_file(file, text, 0o644))
+        say(write_if_changed(file, text, 0o644))
     if isinstance(server, here.RunningPostgres):
         _prepare_postgres(draft, output.absolute().parent, server, apply=apply)
     elif apply and any(group["engine"] == "postgres" for group in draft.groups().values()):
@@ -156,7 +156,7 @@ def create(
 def _report(draft: Draft) -> None:
     """Print each remark once, and the warnings last, where they are seen."""
     for source, remark in sorted(dict.fromkeys(draft.remarks), key=lambda each: each[1].is_warning):
-        note(clean(f"{'warning: ' if remark.is_warning else ''}{source}: {clean(remark.what, 2000)}: {remark.sentence}", 4000))
+        note(clean(f"{'warning: ' if remark.is_warning else ''}{source}: {clean(remark.setting, 2000)}: {remark.sentence}", 4000))
 
 
 def _ask(draft: Draft, wishes: InitOptions) -> InitOptions:
@@ -197,21 +197,21 @@ def _agents_user(draft: Draft, server: Server | None) -> int | None:
 
 def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
     """Write the secrets, then the file that refers to them. Return whether the configuration is complete."""
-    from agent.setup.page import page  # noqa: PLC0415 - slow, and not always needed
-    from agent.setup.whole_files import owned_by, put_file, put_whole  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.page import render_configuration  # noqa: PLC0415 - slow, and not always needed
+    from agent.setup.whole_files import set_owner, write_atomically, write_if_changed  # noqa: PLC0415 - slow, and not always needed
 
-    text = page(draft.keys)
+    text = render_configuration(draft.keys)
     folder = output.absolute().parent
     made = [path for path in (folder, output) if not path.exists()]
     for name, secret in draft.secrets.items():
         path = folder / name
         if not path.exists():
-            put_whole(path, f"{secret}\n")
+            write_atomically(path, f"{secret}\n")
             made.append(path)
         elif path.read_bytes().rstrip(b"\r\n") != secret.encode():
             note(f"{path} already exists with different content and was not changed")
-    say(put_file(output, text, 0o640))
-    owned_by(owner_uid, made)
+    say(write_if_changed(output, text, 0o640))
+    set_owner(owner_uid, made)
     problems = [*draft.problems]
     try:
         parse(text, str(output), os.environ)
@@ -229,21 +229,21 @@ def _prepare_postgres(draft: Draft, folder: Path, server: RunningPostgres, *, ap
     group = next(group for group in draft.groups().values() if group["engine"] == "postgres")
     section = group["postgres"]
     assert isinstance(section, dict)
-    wanted = postgres_rights.roles(section)
+    wanted = postgres_rights.roles_in(section)
     addresses = [str(node.get("address", "127.0.0.1")) for node in draft.nodes().values()]
     requires_tls = isinstance(tls := section.get("tls"), dict) and tls.get("mode") not in ("disable", "allow", "prefer")
     database = str(section.get("database", "postgres"))
-    lines = [*postgres_rights.lines(wanted, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
+    lines = [*postgres_rights.pg_hba_entries(wanted, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
     if apply:
         with here.session(server, database) as connection:
-            for sentence in (*postgres_rights.make(connection, wanted), postgres_rights.let_in(connection, lines)):
+            for sentence in (*postgres_rights.create_roles(connection, wanted), postgres_rights.update_pg_hba(connection, lines)):
                 say(sentence)
             postgres_rights.verify_logins(connection, wanted)
         say("each role can log in")
         say("Add these pg_hba.conf entries on the other members too, and copy to every node the files in " + str(folder))
         return
     say(f"\nRun this on the primary as a superuser, in the database {database} (or repeat the command with --apply):\n")
-    for line in postgres_rights.script(wanted):
+    for line in postgres_rights.role_script(wanted):
         say(f"  {line}")
     say("\nAdd these entries at the top of pg_hba.conf on every member, then run SELECT pg_reload_conf():\n")
     for line in lines:

@@ -11,8 +11,8 @@ from agent.cli.defaults import DEFAULT_FILE
 from agent.cli.errors import Refused
 from agent.cli.options import ConfigOption, NodeOption, load_configuration, own_node, refuse_unknown, say
 from agent.configuration.notifications import Channel
-from agent.notifications.notices import Notice, Stage, message_of
-from agent.notifications.transports import DeliveryResult, way_of
+from agent.notifications.notices import Notice, Stage, build_message
+from agent.notifications.transports import DeliveryResult, build_transport
 from agent.reporting.status import Level
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
@@ -46,8 +46,8 @@ def send_test(
     wanted = {name: given for name, given in known.items() if channel in (None, name)}
     said = asyncio.run(_try(wanted, own_node(configuration, node)))
     for name, each in said:
-        say(f"{name}: {'delivered to' if each.is_taken else 'NOT delivered to'} {each.known_as} ({each.sentence})")
-    refused = sorted({name for name, each in said if not each.is_taken})
+        say(f"{name}: {'delivered to' if each.is_delivered else 'NOT delivered to'} {each.label} ({each.sentence})")
+    refused = sorted({name for name, each in said if not each.is_delivered})
     if refused:
         raise Refused(f"delivery failed for {', '.join(refused)}")
 
@@ -58,6 +58,6 @@ async def _try(channels: dict[str, Channel], node: str) -> list[tuple[str, Deliv
     notice = Notice(
         "notify.test", node, Stage.HAPPENED, Level.GOOD, f"This is a test notification from quorate on {node}. No action is needed.", wall_s
     )
-    message = message_of("test", node, wall_s, "", (notice,))
-    said = await asyncio.gather(*(way_of(channel, node).send(message, wall_s) for channel in channels.values()))
+    message = build_message("test", node, wall_s, "", (notice,))
+    said = await asyncio.gather(*(build_transport(channel, node).send(message, wall_s) for channel in channels.values()))
     return [(name, each) for name, of in zip(channels, said, strict=True) for each in of]

@@ -224,14 +224,14 @@ def leave(group: GroupArgument, *, asked: Asked) -> None:
     Example: quorate leave pg-main
     """
     from agent.engines.parts import parts_of  # noqa: PLC0415 - slow, and not always needed
-    from agent.group.fences.kernel_lease import take_away  # noqa: PLC0415 - slow, and not always needed
+    from agent.group.fences.kernel_lease import remove_stale_rules  # noqa: PLC0415 - slow, and not always needed
 
     configuration = asked.configuration()
     refuse_unknown("group", group, configuration.groups)
     name = own_node(configuration, asked.node)
     if name not in configuration.groups[group].members:
         raise UsageError(f"{name} is not a member of {group}")
-    hand_back = None if configuration.groups[group].is_led_elsewhere else parts_of(configuration, group).hand_back
+    hand_back = None if configuration.groups[group].has_external_failover else parts_of(configuration, group).hand_back
     if hand_back is None:
         raise Refused(f"{group} is not a PostgreSQL group. Pause it, stop the agents, and remove quorate's lines from its configuration")
     try:
@@ -246,7 +246,7 @@ def leave(group: GroupArgument, *, asked: Asked) -> None:
         now = asyncio.run(hand_back(configuration, group, name))
     except ActionError as error:
         raise Refused(str(error)) from None
-    table = take_away(configuration, group_spec_of(configuration, group), name)
+    table = remove_stale_rules(configuration, group_spec_of(configuration, group), name)
     say(f"quorate no longer manages this host's server: {now}")
     say(f"not removed: {configuration.state_dir / name}, the replication slots named quorate_*, and quorate's keys in the coordinator")
     if table:

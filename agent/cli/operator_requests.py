@@ -17,7 +17,7 @@ from agent.cli.api_client import ApiClient
 from agent.cli.errors import NobodyAnswered
 from agent.cli.options import note
 from agent.coordination.intents import StoredIntent
-from agent.reporting.client_access import VERIFY_S, client_problem, needs_operator
+from agent.reporting.client_access import VERIFY_TIMEOUT_S, client_problem, needs_operator
 from agent.reporting.status import GroupStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
@@ -59,11 +59,11 @@ def prompt(question: str) -> str:
 
 def refuse_stranger(configuration: Configuration, group: str, node: str, option: str) -> None:
     """Raise UsageError, with the nearest name, unless the node is a member. The message begins with `option`."""
-    from agent.configuration.wording import nearest  # noqa: PLC0415 - slow, and not always needed
+    from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - slow, and not always needed
 
     members = configuration.groups[group].members
     if node not in members:
-        raise UsageError(f"{option}{node} is not a member of {group}{nearest(node, members)}; members: {', '.join(sorted(members))}")
+        raise UsageError(f"{option}{node} is not a member of {group}{did_you_mean(node, members)}; members: {', '.join(sorted(members))}")
 
 
 def who() -> str:
@@ -116,7 +116,7 @@ def await_clients(
     `before` is the status before a switchover, after which another member must lead. `has_routing` matters only for Sentinel.
     """
     clock = SystemClock()
-    end = clock.now().after(VERIFY_S)
+    end = clock.now().after(VERIFY_TIMEOUT_S)
     shown = ""
     while True:
         is_late = interrupted() or has_passed(end, clock.now())

@@ -135,17 +135,17 @@ def load_configuration(path: Path) -> Configuration:
 
 def own_node(configuration: Configuration, given: str | None) -> str:
     """The node this command is about. Raises UsageError or ConfigurationError when nobody can tell."""
-    from agent.configuration.group_spec import node_named  # noqa: PLC0415 - the same
+    from agent.configuration.group_spec import local_node_name  # noqa: PLC0415 - the same
 
-    return node_named(configuration, given, os.environ, socket.gethostname())
+    return local_node_name(configuration, given, os.environ, socket.gethostname())
 
 
 def refuse_unknown(what: str, name: str, known: Collection[str]) -> None:
     """Raises UsageError with the nearest name when this one is not known. `what`: group, gate or channel."""
     if name not in known:
-        from agent.configuration.wording import nearest  # noqa: PLC0415 - the same
+        from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - the same
 
-        raise UsageError(f"unknown {what} {name}{nearest(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
+        raise UsageError(f"unknown {what} {name}{did_you_mean(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
 
 
 def refuse_with_site(given: Mapping[str, object]) -> None:

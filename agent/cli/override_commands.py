@@ -149,7 +149,7 @@ def _override(group: str, arguments: Arguments, given: Confirmation, asked: Aske
 def _validate(configuration: Configuration, group: str, arguments: Arguments) -> None:
     """The agent validates --assume-down, because a node that was removed from this file may still be a voter."""
     refuse_unknown("group", group, configuration.groups)
-    if configuration.groups[group].is_led_elsewhere:
+    if configuration.groups[group].has_external_failover:
         raise Refused(f"Redis Sentinel fails over {group}, so {arguments.kind} does not apply to it")
     refuse_stranger(configuration, group, arguments.node or "", "" if arguments.kind == "reinit" else "--to ")
     if arguments.node in arguments.assume_down:

@@ -14,7 +14,7 @@ from agent.cli.errors import CANNOT_TELL, INTERRUPTED, NO, OK, NobodyAnswered, R
 from agent.cli.operator_requests import POLL_S, WAIT_S, await_clients, who
 from agent.cli.options import note
 from agent.decision.command import IntentOutcome
-from agent.decision.order import ABANDONED_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
+from agent.decision.order import ABANDON_AFTER_S, ORDER_TIMEOUT_S, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, ServiceState
 from agent.reporting.group_status import is_streaming
 from agent.reporting.orders import percent_of, progress_text
@@ -23,7 +23,7 @@ from agent.reporting.verdict import error_line
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import has_passed
 
-OPEN_S = ORDER_TIMEOUT_S + 2 * ABANDONED_S
+OPEN_S = ORDER_TIMEOUT_S + 2 * ABANDON_AFTER_S
 """The agents close a failover or a recovery before this."""
 SETTLE_S = 15.0
 """How long the other members get to follow the new primary, or to be found diverged, before they are reported."""

@@ -16,9 +16,9 @@ from agent.cli.operator_requests import ReasonOption, who
 from agent.cli.options import Asked, ConfigOption, Output, asking, load_configuration, say, say_json
 from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
-from agent.configuration.remediation_references import action_of, places_of, remediation_specs
+from agent.configuration.remediation_references import action_of, node_aliases, remediation_specs
 from agent.policies.alert_message import MAX_BYTES, TRUNCATED, AlertMessage, BadMessage, parse_message
-from agent.reporting.status import RemediationStatus, StatusDocument, lasting, state_label
+from agent.reporting.status import RemediationStatus, StatusDocument, format_elapsed, state_label
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.secrets import hide_secrets
@@ -63,7 +63,7 @@ def line_of(run: RemediationStatus, wall_s: float) -> str:
     """One run as a person reads it."""
     todo = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
     why = f": {run.sentence}" if run.sentence else ""
-    alert = f"alert {run.alert}, {lasting(wall_s - run.arrived_wall_s)} ago"
+    alert = f"alert {run.alert}, {format_elapsed(wall_s - run.arrived_wall_s)} ago"
     return f"{run.identity}  {run.remediation} on {run.node} ({alert}), {state_label(run.state)}{why}{todo}"
 
 
@@ -159,13 +159,13 @@ def try_message(
     """
     import asyncio  # noqa: PLC0415 - only this command needs these
 
-    from agent.remediation.intake import calls_in_turns  # noqa: PLC0415 - slow, and not always needed
+    from agent.remediation.intake import match_alerts_cooperatively  # noqa: PLC0415 - slow, and not always needed
 
     configuration = load_configuration(config)
     message = _message(file)
     firing = [alert.labels for alert in message.alerts if alert.is_firing]
-    calls = asyncio.run(calls_in_turns(SystemClock(), remediation_specs(configuration), places_of(configuration), firing))
-    if message.is_cut:
+    calls = asyncio.run(match_alerts_cooperatively(SystemClock(), remediation_specs(configuration), node_aliases(configuration), firing))
+    if message.is_truncated:
         say(TRUNCATED)
     for (name, node), alert in calls.wanted.items():
         say(f"{alert} would trigger {name} on {node}")

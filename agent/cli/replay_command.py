@@ -124,7 +124,7 @@ def _as_json(file: str, replayed: Replayed) -> dict[str, object]:
         "commands": to_json(record.commands),
         "now": {
             "situation": decision.situation,
-            "rules": [{"concern": rule.concern, "name": rule.name, "sentence": rule.sentence} for rule in decision.rules],
+            "rules": [{"concern": rule.resource, "name": rule.name, "sentence": rule.sentence} for rule in decision.rules],
             "sentence": decision.reason,
             "commands": to_json(decision.commands),
         },

@@ -83,7 +83,7 @@ def simulate(
     from agent.cli import simulation_view as view  # noqa: PLC0415 - the simulator is the whole agent; `--help` needs nothing of it
     from agent.decision.lease import RATE_ERROR  # noqa: PLC0415 - the same
     from agent.simulation.engines import EngineName  # noqa: PLC0415 - the same
-    from agent.simulation.pool import cores  # noqa: PLC0415 - the same
+    from agent.simulation.pool import cpu_count  # noqa: PLC0415 - the same
 
     if interleavings is not None:
         raise typer.Exit(view.explore_all(interleavings, output))
@@ -95,7 +95,7 @@ def simulate(
     shrinks = not no_shrink and plan is None
     name = EngineName(engine or Engine.POSTGRES)
     order = view.SimulateOptions(
-        runs or RUNS, seed, jobs or cores(), share, name, plan, save, output, trace=trace, mutants=mutants, shrinks=shrinks
+        runs or RUNS, seed, jobs or cpu_count(), share, name, plan, save, output, trace=trace, mutants=mutants, shrinks=shrinks
     )
     raise typer.Exit(view.simulate(order))
 

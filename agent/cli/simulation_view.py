@@ -16,13 +16,13 @@ from agent.simulation import run, trace
 from agent.simulation.engines import EngineName
 from agent.simulation.mutants import hunting
 from agent.simulation.plan import Plan
-from agent.simulation.report import Bar, Failed, Healing, MutantResult, Tally
-from agent.simulation.search import Found, search, shrink_plan, shrink_seed
-from agent.simulation.shrink import Shrunk
+from agent.simulation.report import Bucket, FailedRun, MutantResult, RecoveryTimes, RunTotals
+from agent.simulation.search import SearchResult, search, shrink_plan, shrink_seed
+from agent.simulation.shrink import ShrinkResult
 from agent.simulation.stepped import interleavings
-from agent.simulation.stepped.interleavings import Explored
+from agent.simulation.stepped.interleavings import ExplorationResult
 from agent.simulation.trace import Tone
-from agent.simulation.world import Ending, Line, World
+from agent.simulation.world import RunResult, TraceLine, World
 from agent.toolkit import codec
 from agent.toolkit.codec import Json
 from agent.toolkit.errors import UsageError
@@ -45,7 +45,7 @@ class Progress:
         self._shown_s = 0.0
         self._is_shown = False
 
-    def tell(self, tally: Tally, seconds: float) -> None:
+    def tell(self, tally: RunTotals, seconds: float) -> None:
         """After each run; it writes only now and then."""
         if seconds - self._shown_s >= PROGRESS_EVERY_S:
             self._shown_s = seconds
@@ -69,16 +69,16 @@ class Progress:
 # ------------------------------------------------------------------ many runs
 
 
-def report(found: Found) -> RenderableType:
+def report(found: SearchResult) -> RenderableType:
     """What came of many runs."""
-    tally = found.tally
-    healing = tally.healing()
-    parts: list[RenderableType] = [_headline(tally, is_whole=found.is_whole)]
-    parts += [Text(f"  {count:>6}  {name}", "red") for name, count in tally.counted().items()]
+    tally = found.totals
+    healing = tally.recovery_times()
+    parts: list[RenderableType] = [_headline(tally, is_whole=found.is_complete)]
+    parts += [Text(f"  {count:>6}  {name}", "red") for name, count in tally.violations_by_invariant().items()]
     parts += [
         Text(f"  seed {each.seed} after {each.at_s:.1f} s: {each.invariant}: {each.sentence}") for each in tally.failed[:SHOWN_FAILURES]
     ]
-    parts.append(Text(f"promotions {tally.promotions}, takeovers {tally.takeovers}, runs that need an operator {tally.needs_person}"))
+    parts.append(Text(f"promotions {tally.promotions}, takeovers {tally.takeovers}, runs that need an operator {tally.needs_operator}"))
     parts.append(_healing(healing))
     parts += [_bar(bar, before, healing.runs) for before, bar in _with_bound_before(tally.histogram())]
     rate = tally.runs / found.seconds if found.seconds else 0.0
@@ -86,14 +86,14 @@ def report(found: Found) -> RenderableType:
     return Group(*parts)
 
 
-def _headline(tally: Tally, *, is_whole: bool) -> Text:
+def _headline(tally: RunTotals, *, is_whole: bool) -> Text:
     line = Text(f"{tally.runs} runs", "bold")
     line.append("" if is_whole else " (interrupted)", "yellow")
     verdict = f", {tally.violations} violations" if tally.violations else ", no invariant broken"
     return line.append(verdict, "bold red" if tally.violations else "bold green")
 
 
-def _healing(healing: Healing) -> Text:
+def _healing(healing: RecoveryTimes) -> Text:
     if healing.p50_s is None:
         return Text("no run recovered")
     return Text(
@@ -102,11 +102,11 @@ def _healing(healing: Healing) -> Text:
     )
 
 
-def _with_bound_before(bars: Sequence[Bar]) -> Iterator[tuple[float, Bar]]:
+def _with_bound_before(bars: Sequence[Bucket]) -> Iterator[tuple[float, Bucket]]:
     return zip((0.0, *(bar.upto_s or 0.0 for bar in bars)), bars, strict=False)
 
 
-def _bar(bar: Bar, before_s: float, runs: int) -> Text:
+def _bar(bar: Bucket, before_s: float, runs: int) -> Text:
     bound = f"over {before_s:g} s" if bar.upto_s is None else f"up to {bar.upto_s:g} s"
     return Text(f"  {bound:>12} {bar.runs:>7} {'█' * round(BAR_WIDTH * bar.runs / runs) if runs else ''}")
 
@@ -114,7 +114,7 @@ def _bar(bar: Bar, before_s: float, runs: int) -> Text:
 # ------------------------------------------------------------------ one run
 
 
-def show_trace(console: Console, lines: Sequence[Line], hidden: int = 0) -> None:
+def show_trace(console: Console, lines: Sequence[TraceLine], hidden: int = 0) -> None:
     """The legend, then a line an event. `hidden`: how many came before the first of them."""
     for sentence in trace.legend():
         console.print(Text(sentence, "dim"), soft_wrap=True)
@@ -131,23 +131,23 @@ def show_lines(console: Console, lines: Iterator[str]) -> None:
         console.print(Text(line), soft_wrap=True)
 
 
-def show_verdict(console: Console, ending: Ending) -> None:
+def show_verdict(console: Console, ending: RunResult) -> None:
     """The last word of a run."""
-    if ending.broken is not None:
-        console.print(Text(f"{ending.at_s:8.3f} BROKEN {ending.broken}: {ending.sentence}", "bold red"), soft_wrap=True)
-        console.print(Text(f"         {ending.broken} requires: {trace.meaning_of(ending.broken)}"), soft_wrap=True)
+    if ending.violation is not None:
+        console.print(Text(f"{ending.at_s:8.3f} BROKEN {ending.violation}: {ending.sentence}", "bold red"), soft_wrap=True)
+        console.print(Text(f"         {ending.violation} requires: {trace.meaning_of(ending.violation)}"), soft_wrap=True)
         return
     if ending.healed_s is not None:
         how = f"recovered {ending.healed_s:.1f} s after the last fault"
     else:
-        how = "recovery needs an operator" if ending.needs_person else "the run ended"
+        how = "recovery needs an operator" if ending.needs_operator else "the run ended"
     console.print(Text(f"{ending.at_s:8.3f} no invariant broken: {how}", "bold green"), soft_wrap=True)
 
 
 # ------------------------------------------------------------------ mutants
 
 
-def mutants(hunted: Sequence[MutantResult], failed: Sequence[Failed] = ()) -> RenderableType:
+def mutants(hunted: Sequence[MutantResult], failed: Sequence[FailedRun] = ()) -> RenderableType:
     """Each with how long it lived. `failed`: where the agent with all its rules fails, too."""
     table = Table(box=None, pad_edge=False, header_style="bold", title_justify="left")
     for column in ("mutant", "breaks", "caught"):
@@ -201,12 +201,12 @@ class SimulationReport:
     drift_percent: float = 0.0
     interrupted: bool = False
     by_invariant: dict[str, int] = field(default_factory=dict)
-    failed: list[Failed] = field(default_factory=list)
+    failed: list[FailedRun] = field(default_factory=list)
     needs_person: int = 0
     promotions: int = 0
     takeovers: int = 0
-    healing: Healing | None = None
-    histogram: tuple[Bar, ...] = ()
+    healing: RecoveryTimes | None = None
+    histogram: tuple[Bucket, ...] = ()
     seconds: float = 0.0
     runs_per_second: float = 0.0
     runs_per_core_second: float = 0.0
@@ -230,13 +230,13 @@ def _many(order: SimulateOptions) -> int:
     answer = _answer(order, found)
     if order.output is Output.TABLE:
         console().print(report(found), soft_wrap=True)
-    if found.tally.failed and found.is_whole:
-        seed = found.tally.failed[0].seed
+    if found.totals.failed and found.is_complete:
+        seed = found.totals.failed[0].seed
         progress.say(f"minimising seed {seed}")
         shrunk = shrink_seed(seed, order.drift, order.engine)
         progress.clear()
         _show_failure(order, answer, shrunk, seed)
-    is_whole = found.is_whole and (not order.mutants or _mutants(order, answer, progress))
+    is_whole = found.is_complete and (not order.mutants or _mutants(order, answer, progress))
     answer.interrupted = not is_whole
     if order.output is Output.JSON:
         say_json(answer, indent=None)
@@ -246,19 +246,19 @@ def _many(order: SimulateOptions) -> int:
     return NO if answer.violations or survived else OK
 
 
-def _answer(order: SimulateOptions, found: Found) -> SimulationReport:
-    tally = found.tally
+def _answer(order: SimulateOptions, found: SearchResult) -> SimulationReport:
+    tally = found.totals
     return SimulationReport(
         runs=tally.runs,
         violations=tally.violations,
         seed=order.seed,
         drift_percent=round(order.drift * 100, 6),
-        by_invariant=dict(tally.counted()),
+        by_invariant=dict(tally.violations_by_invariant()),
         failed=tally.failed,
-        needs_person=tally.needs_person,
+        needs_person=tally.needs_operator,
         promotions=tally.promotions,
         takeovers=tally.takeovers,
-        healing=tally.healing(),
+        healing=tally.recovery_times(),
         histogram=tally.histogram(),
         seconds=round(found.seconds, 3),
         runs_per_second=round(tally.runs / found.seconds, 2) if found.seconds else 0.0,
@@ -273,8 +273,8 @@ def _mutants(order: SimulateOptions, answer: SimulationReport, progress: Progres
         answer.mutants.append(hunted)
         progress.say(f"{len(answer.mutants)} mutants tested, {sum(not each.caught for each in answer.mutants)} survived")
 
-    is_whole = hunting.hunt_all(told, order.jobs, first=order.seed)
-    failed = hunting.failures_of_the_whole(answer.mutants, order.jobs) if is_whole else []
+    is_whole = hunting.check_all_mutants(told, order.jobs, first_seed=order.seed)
+    failed = hunting.unmutated_failures(answer.mutants, order.jobs) if is_whole else []
     progress.clear()
     answer.mutants.sort(key=lambda each: each.name)
     answer.violations += len(failed)
@@ -287,10 +287,10 @@ def _mutants(order: SimulateOptions, answer: SimulationReport, progress: Progres
 def _one(order: SimulateOptions) -> int:
     plan = run.draw(order.seed, order.drift, order.engine) if order.plan is None else _load(order.plan)
     world, ending = run.run_traced(plan)
-    answer = SimulationReport(1, int(ending.broken is not None), plan.seed, drift_percent=round(order.drift * 100, 6))
-    if ending.broken is not None and order.shrinks:
+    answer = SimulationReport(1, int(ending.violation is not None), plan.seed, drift_percent=round(order.drift * 100, 6))
+    if ending.violation is not None and order.shrinks:
         progress = Progress(1)
-        progress.say(f"seed {plan.seed} breaks {ending.broken} after {ending.at_s:.1f} s; minimising it")
+        progress.say(f"seed {plan.seed} breaks {ending.violation} after {ending.at_s:.1f} s; minimising it")
         shrunk = shrink_plan(plan)
         progress.clear()
         _show_failure(order, answer, shrunk, plan.seed)
@@ -301,11 +301,11 @@ def _one(order: SimulateOptions) -> int:
             if order.trace:
                 show_trace(console(), ending.trace)
             _show_end(world, ending)
-        if ending.broken is not None:
+        if ending.violation is not None:
             _save(order, plan)
     if order.output is Output.JSON:
         say_json(answer, indent=None)
-    return NO if ending.broken is not None else OK
+    return NO if ending.violation is not None else OK
 
 
 def _load(path: Path) -> Plan:
@@ -328,7 +328,7 @@ def _save(order: SimulateOptions, plan: Plan) -> None:
     note(f"saved the plan. To replay it: quorate simulate --trace --plan {order.save}")
 
 
-def _show_failure(order: SimulateOptions, answer: SimulationReport, shrunk: Shrunk | None, seed: int) -> None:
+def _show_failure(order: SimulateOptions, answer: SimulationReport, shrunk: ShrinkResult | None, seed: int) -> None:
     """The plan that still breaks, its trace and what it takes to see it again."""
     if shrunk is None:
         note(f"seed {seed} did not fail when repeated. Runs must be deterministic, so this is a bug in the simulator")
@@ -336,7 +336,7 @@ def _show_failure(order: SimulateOptions, answer: SimulationReport, shrunk: Shru
     world, ending = run.run_traced(shrunk.plan)
     lines = ending.trace if order.trace else ending.trace[-LAST_LINES:]
     plan = codec.to_json(shrunk.plan)
-    answer.shrunk = ShrunkAnswer(ending.broken or "", ending.sentence, shrunk.tries, len(shrunk.plan.faults), plan)
+    answer.shrunk = ShrunkAnswer(ending.violation or "", ending.sentence, shrunk.tries, len(shrunk.plan.faults), plan)
     answer.trace = [str(line) for line in lines]
     if order.output is Output.TABLE:
         say(f"\nseed {seed}, minimised in {shrunk.tries} runs:")
@@ -350,11 +350,11 @@ def _show_failure(order: SimulateOptions, answer: SimulationReport, shrunk: Shru
     _save(order, shrunk.plan)
 
 
-def _show_end(world: World, ending: Ending) -> None:
+def _show_end(world: World, ending: RunResult) -> None:
     """What broke, or how it went; and where every host stood."""
     say("")
     show_verdict(console(), ending)
-    show_lines(console(), (f"  {sentence}" for sentence in trace.states(world)))
+    show_lines(console(), (f"  {sentence}" for sentence in trace.describe_final_state(world)))
 
 
 # ------------------------------------------------------------------ every order
@@ -362,7 +362,7 @@ def _show_end(world: World, ending: Ending) -> None:
 
 def explore_all(states: int, output: Output) -> int:
     """Explore all beginnings, print what was covered; the exit code."""
-    found: list[Explored] = []
+    found: list[ExplorationResult] = []
     for configuration in interleavings.CONFIGURATIONS:
         note(f"exploring: {configuration.name}")
         found.append(interleavings.explore(configuration, states))
@@ -380,7 +380,7 @@ def explore_all(states: int, output: Output) -> int:
 COLUMNS = ("initial state", "all orderings of", "deepest path", "states", "transitions", "seconds", "violated")
 
 
-def table(found: Sequence[Explored]) -> Table:
+def table(found: Sequence[ExplorationResult]) -> Table:
     """A line for each beginning. `depth`: every order of so many steps was tried; `all` when nothing was left to try. Never cropped."""
     rows = [_row(each) for each in found]
     shown = Table(box=None, header_style="bold")
@@ -391,7 +391,7 @@ def table(found: Sequence[Explored]) -> Table:
     return shown
 
 
-def _row(each: Explored) -> tuple[str, ...]:
+def _row(each: ExplorationResult) -> tuple[str, ...]:
     return (
         each.configuration,
         "all" if each.is_complete else f"{each.depth} steps",

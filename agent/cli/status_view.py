@@ -11,7 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from agent.cli.traffic_view import traffic_lines
-from agent.coordination.history import LED_ANEW, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
+from agent.coordination.history import LEADER_CHANGES, PAUSES, WITHOUT_DOWNTIME, HistoryEntry, HistoryReason
 from agent.decision.explain import PAUSED, Blocker
 from agent.decision.group import FenceLayer
 from agent.decision.view import ServiceState, VipState
@@ -33,7 +33,7 @@ from agent.reporting.status import (
     StatusDocument,
     SyncWaitStatus,
     WatchdogStatus,
-    lasting,
+    format_elapsed,
     state_label,
 )
 from agent.reporting.verdict import error_line
@@ -127,7 +127,7 @@ def _pause(entries: Sequence[HistoryEntry], wall_s: float) -> str:
     last = next((entry for entry in reversed(entries) if entry.reason in PAUSES), None)
     if last is None or last.reason is not HistoryReason.PAUSED:
         return ""
-    return f"paused {lasting(max(0.0, wall_s - last.ended_wall_s))} ago by {last.sentence}"
+    return f"paused {format_elapsed(max(0.0, wall_s - last.ended_wall_s))} ago by {last.sentence}"
 
 
 def _group(group: GroupStatus, columns: int, pause: str, *, details: bool) -> Iterator[RenderableType]:
@@ -215,7 +215,7 @@ def _faults(group: GroupStatus) -> Iterator[tuple[str, str]]:
         yield "required fencing is not in place", ", ".join(missing)
     for member in group.members:
         yield from ((member.name, route.sentence) for route in member.routes if route.state is VipState.CONFLICT)
-        yield from ((member.name, f"{signpost.name}: {signpost.sentence}") for signpost in member.signposts if signpost.sentence)
+        yield from ((member.name, f"{endpoint.name}: {endpoint.sentence}") for endpoint in member.signposts if endpoint.sentence)
     if group.fences.refused:
         yield "the watchdog could not be armed", group.fences.refused
     if group.fences.kernel_problem and FenceLayer.KERNEL in group.fences.required:
@@ -304,7 +304,7 @@ def _site_state(site: SiteStatus) -> str:
     """The web UI uses the same words."""
     words = ["active"] * site.is_active + ["unreachable"] * (not site.is_reachable)
     if site.lag_s is not None and not site.is_active:
-        lag = lasting(site.lag_s)
+        lag = format_elapsed(site.lag_s)
         words.append(f"up to {lag} behind" if site.lag_bytes is None else f"{lag} and {size_text(site.lag_bytes)} behind")
     return ", ".join(words) or "reachable"
 
@@ -359,13 +359,13 @@ def _to_replay(member: MemberStatus) -> str:
 def _pointing(member: MemberStatus) -> Iterator[str]:
     """What points to the node."""
     yield from (route.name for route in member.routes if route.present)
-    yield from (signpost.name for signpost in member.signposts if signpost.here)
+    yield from (endpoint.name for endpoint in member.signposts if endpoint.here)
 
 
 def _gates(document: StatusDocument) -> Table:
     table = Table("Gate", "State", "For", "Message", box=None, pad_edge=False)
     for gate in document.gates:
-        lasts = lasting(document.wall_s - gate.since_wall_s)
+        lasts = format_elapsed(document.wall_s - gate.since_wall_s)
         table.add_row(gate.name, Text(gate.state, GATE_COLOURS.get(gate.state, "")), lasts, Text(gate.sentence))
     return table
 
@@ -401,10 +401,10 @@ def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: 
 def _others(nodes: Iterable[OtherNode]) -> Iterator[RenderableType]:
     """The checks on other nodes that are not healthy."""
     for node in nodes:
-        age = f" (last reported {lasting(node.heard_s)} ago)" if node.heard_s is not None and node.heard_s > STALE_REPORT_S else ""
+        age = f" (last reported {format_elapsed(node.heard_s)} ago)" if node.heard_s is not None and node.heard_s > STALE_REPORT_S else ""
         for check in node.checks:
             yield Text(
-                f"! {check.name} on {node.name} has been {check.status} for {lasting(check.for_s)}: {check.sentence}{age}",
+                f"! {check.name} on {node.name} has been {check.status} for {format_elapsed(check.for_s)}: {check.sentence}{age}",
                 COLOURS.get(check.status, ""),
             )
 
@@ -420,7 +420,7 @@ def _backups(statuses: Iterable[BackupStatus], group: str) -> Iterable[Renderabl
 def _jobs(jobs: JobsStatus, group: str, wall_s: float) -> Iterable[RenderableType]:
     """The group's open job, and the backups and drills that have failed or are overdue."""
     for job in (job for job in jobs.open if job.subject == group):
-        since = lasting(max(0.0, wall_s - job.started_wall_s))
+        since = format_elapsed(max(0.0, wall_s - job.started_wall_s))
         yield Text(
             f"* {job.kind} running for {since}: {job.activity}. See: quorate job show {job.identity}", "yellow" if job.question else ""
         )
@@ -439,7 +439,7 @@ def _remediations(told: RemediationsStatus | None, wall_s: float) -> Iterable[Re
         yield Text(f"! remediations were paused by {told.paused}. To resume: quorate remediation resume", "yellow")
     for run in told.open:
         todo = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
-        since = lasting(max(0.0, wall_s - run.arrived_wall_s))
+        since = format_elapsed(max(0.0, wall_s - run.arrived_wall_s))
         yield Text(
             f"! {run.remediation} on {run.node} (alert {run.alert}, {since} ago): {run.sentence or state_label(run.state)}{todo}", "yellow"
         )
@@ -488,6 +488,6 @@ def _event(entry: HistoryEntry) -> str:
 
 
 def _lost(entry: HistoryEntry) -> str:
-    if entry.reason not in (*LED_ANEW, HistoryReason.REINIT) and not entry.lost_bytes:
+    if entry.reason not in (*LEADER_CHANGES, HistoryReason.REINIT) and not entry.lost_bytes:
         return NONE
     return "unknown" if entry.lost_bytes is None else size_text(entry.lost_bytes)

@@ -14,8 +14,8 @@ from agent.cli.job_progress import JobCommand, split_client
 from agent.cli.operator_requests import DetachOption, ReasonOption, who
 from agent.cli.options import Asked, Output, asking, say, say_json
 from agent.cli.traffic_view import traffic_lines
-from agent.configuration.traffic import rising_to_all
-from agent.reporting.traffic_status import CONFIRM_S, SETTLE_S, TrafficStatus, WeightsAccepted
+from agent.configuration.traffic import validate_rollout_steps
+from agent.reporting.traffic_status import CONFIRM_TIMEOUT_S, SETTLE_S, TrafficStatus, WeightsAccepted
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
 from agent.toolkit.instant import has_passed
@@ -59,7 +59,7 @@ def rollout(
 def _steps(written: str) -> tuple[int, ...]:
     words = written.replace("%", "").replace(",", " ").split()
     try:
-        return rising_to_all(tuple(int(word) if re.fullmatch(r"[0-9]{1,3}", word) else 0 for word in words))
+        return validate_rollout_steps(tuple(int(word) if re.fullmatch(r"[0-9]{1,3}", word) else 0 for word in words))
     except ValueError as error:
         raise UsageError(f"--steps: {error}") from None
 
@@ -153,7 +153,7 @@ def _weights(options: list[str]) -> dict[str, int]:
 def _await_proxies(client: ApiClient, name: str, serial: int) -> tuple[TrafficStatus, list[str]]:
     """The last status, and the nodes whose proxies have not confirmed the change."""
     clock = SystemClock()
-    deadline = clock.now().after(CONFIRM_S)
+    deadline = clock.now().after(CONFIRM_TIMEOUT_S)
     while True:
         status = client.read(TrafficStatus, _path(name))
         waiting = [proxy.node for proxy in status.proxies if min(proxy.serial, status.serial) < serial or proxy.problem]

@@ -23,7 +23,7 @@ def docker_address(text: str) -> str:
     return text
 
 
-def is_number(host: str) -> bool:
+def is_ip_address(host: str) -> bool:
     """Return whether `host` is an IP address rather than a host name."""
     try:
         ip_address(host)
@@ -32,8 +32,8 @@ def is_number(host: str) -> bool:
     return True
 
 
-def is_only_here(host: str) -> bool:
+def is_local_only(host: str) -> bool:
     """Return whether `host` is localhost, a loopback address or an unspecified address, none of which another host can reach."""
-    if not is_number(host):
+    if not is_ip_address(host):
         return host.lower() == "localhost"
     return ip_address(host).is_loopback or ip_address(host).is_unspecified

@@ -35,10 +35,10 @@ def backup_problems(configuration: Configuration) -> Iterator[Problem]:
 
 def _tool_problems(base: Path, backups: Backups, engine: str) -> Iterator[Problem]:
     tool = TOOL_KEYS[engine]
-    foreign = [key for key in TOOL_KEYS.values() if key != tool and getattr(backups, key) is not None]
-    for key in foreign:
+    unsupported_keys = [key for key in TOOL_KEYS.values() if key != tool and getattr(backups, key) is not None]
+    for key in unsupported_keys:
         yield Problem((*base, key), f"engine {engine} does not support this tool; use {tool}")
-    if getattr(backups, tool) is None and not foreign:
+    if getattr(backups, tool) is None and not unsupported_keys:
         hint = "pgbackrest (`pgbackrest: {}` uses the defaults)" if engine == "postgres" else tool
         yield Problem(base, f"no backup tool is configured; set {hint}", ((*base, tool),))
     for key in POSTGRES_KEYS:
@@ -48,9 +48,9 @@ def _tool_problems(base: Path, backups: Backups, engine: str) -> Iterator[Proble
 
 def _schedule_problems(base: Path, backups: Backups, engine: str) -> Iterator[Problem]:
     seen: set[tuple[str, str]] = set()
-    for place, entry in enumerate(backups.schedules or ()):
+    for index, entry in enumerate(backups.schedules or ()):
         if engine != "postgres" and entry.type != "full":
-            yield Problem((*base, "schedules", place, "type"), "a snapshot is always full; remove this key")
+            yield Problem((*base, "schedules", index, "type"), "a snapshot is always full; remove this key")
         if (entry.schedule, entry.timezone) in seen:
-            yield Problem((*base, "schedules", place, "schedule"), "an earlier entry has the same schedule; change or remove one of them")
+            yield Problem((*base, "schedules", index, "schedule"), "an earlier entry has the same schedule; change or remove one of them")
         seen.add((entry.schedule, entry.timezone))

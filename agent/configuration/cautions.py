@@ -4,43 +4,43 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.configuration.address import host_and_port, is_only_here
-from agent.configuration.document import Document, dotted
+from agent.configuration.address import host_and_port, is_local_only
+from agent.configuration.document import Document, dotted_path
 from agent.configuration.engine_section import instance_of
-from agent.configuration.gate_references import named
-from agent.configuration.group_spec import NO_KEY, failsafe_absence
+from agent.configuration.gate_references import needs_in
+from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
 from agent.configuration.model import Configuration, Lease
-from agent.configuration.wording import nearest
+from agent.configuration.wording import did_you_mean
 from agent.decision.group import Durability, FenceLayer
 from agent.toolkit.secrets import is_secret_key
 from agent.toolkit.units import format_duration
 
 
-def cautions(configuration: Configuration) -> tuple[str, ...]:
+def configuration_warnings(configuration: Configuration) -> tuple[str, ...]:
     """Return all warnings about the configuration."""
     return (
-        *device_cautions(configuration),
-        *failsafe_cautions(configuration),
-        *_unfenced(configuration),
+        *watchdog_device_warnings(configuration),
+        *failsafe_warnings(configuration),
+        *_no_watchdog_fence(configuration),
         *_no_synchronous_standby(configuration),
-        *_nobody_may(configuration),
-        *_lone_addresses(configuration),
-        *_unjudged(configuration),
-        *_parts(configuration),
-        *_one_cluster(configuration),
+        *_no_api_tokens(configuration),
+        *_loopback_addresses(configuration),
+        *_unlisted_required_checks(configuration),
+        *_unknown_pools(configuration),
+        *_same_cluster(configuration),
     )
 
 
-def cautions_of_words(document: Document) -> Iterator[str]:
+def value_warnings(document: Document) -> Iterator[str]:
     """Yield a warning for each secret that contains `$$`, which the loader reads as a single dollar sign."""
-    for path, spot in document.spots.items():
-        if "$$" in (spot.written or "") and any(isinstance(step, str) and is_secret_key(step) for step in path):
-            yield f"line {spot.line}: {dotted(path)}: `$$` is read as one dollar sign. Write `$$$$` for two, or put the secret in a file"
+    for path, location in document.locations.items():
+        if "$$" in (location.raw_text or "") and any(isinstance(step, str) and is_secret_key(step) for step in path):
+            yield f"line {location.line}: {dotted_path(path)}: `$$` is read as one dollar sign. Write `$$$$` for two, or put the secret in a file"
 
 
-def _unfenced(configuration: Configuration) -> Iterator[str]:
+def _no_watchdog_fence(configuration: Configuration) -> Iterator[str]:
     for name, group in configuration.groups.items():
-        if group.fence != "auto" and FenceLayer.WATCHDOG not in group.fence and not group.is_led_elsewhere:
+        if group.fence != "auto" and FenceLayer.WATCHDOG not in group.fence and not group.has_external_failover:
             yield (
                 f"group {name}: fence does not include watchdog, so the primary is not fenced if its agent hangs. This can cause split "
                 "brain"
@@ -49,23 +49,23 @@ def _unfenced(configuration: Configuration) -> Iterator[str]:
 
 def _no_synchronous_standby(configuration: Configuration) -> Iterator[str]:
     for name, group in configuration.groups.items():
-        able = [node for node, candidacy in group.candidacies.items() if candidacy.may_be_synchronous]
-        if group.durability is Durability.SYNC and len(able) < 2 and any(member.nosync for member in group.members.values()):
-            when = f" while {able[0]} is the primary" if able else ""
+        eligible = [node for node, candidacy in group.candidacies.items() if candidacy.may_be_synchronous]
+        if group.durability is Durability.SYNC and len(eligible) < 2 and any(member.nosync for member in group.members.values()):
+            when = f" while {eligible[0]} is the primary" if eligible else ""
             yield (
                 f"group {name}: nosync leaves no synchronous standby{when}, so commits wait for none and there is no failover "
                 "candidate. Remove nosync from a member"
             )
 
 
-def _nobody_may(configuration: Configuration) -> Iterator[str]:
+def _no_api_tokens(configuration: Configuration) -> Iterator[str]:
     """Warn if no API tokens are configured, because an agent without tokens accepts operator requests only over loopback."""
-    on_network = [name for name, node in configuration.nodes.items() if not is_only_here(host_and_port(node.api)[0])]
+    on_network = [name for name, node in configuration.nodes.items() if not is_local_only(host_and_port(node.api)[0])]
     if configuration.api.tokens_file is None and configuration.groups and on_network:
         yield "api.tokens_file is not set, so agents that listen on the network reject pause, resume and switchover requests"
 
 
-def _lone_addresses(configuration: Configuration) -> Iterator[str]:
+def _loopback_addresses(configuration: Configuration) -> Iterator[str]:
     """Warn about loopback addresses in a group that spans hosts, where they make each node connect to itself.
 
     This is an easy mistake, because loopback is the default address.
@@ -75,20 +75,21 @@ def _lone_addresses(configuration: Configuration) -> Iterator[str]:
         members = {node: nodes[node].address for node in group.members}
         voters = {node: host_and_port(nodes[node].api)[0] for node in (*group.members, *group.witnesses)}
         for key, hosts in (("address", members), ("api", voters)):
-            lone = [node for node, host in hosts.items() if is_only_here(host)]
-            if len(lone) < len(hosts):
+            loopback_nodes = [node for node, host in hosts.items() if is_local_only(host)]
+            if len(loopback_nodes) < len(hosts):
                 yield from (
-                    f"group {name}: nodes.{node}.{key} is {hosts[node]}, which other hosts cannot use to reach {node}" for node in lone
+                    f"group {name}: nodes.{node}.{key} is {hosts[node]}, which other hosts cannot use to reach {node}"
+                    for node in loopback_nodes
                 )
 
 
-def _unjudged(configuration: Configuration) -> Iterator[str]:
+def _unlisted_required_checks(configuration: Configuration) -> Iterator[str]:
     """Warn if a check in `health` requires a check that is not in `health`.
 
     While the required check is unhealthy, the dependent one is not run and is unknown, and an unknown check never causes a failover.
     """
     for name, group in configuration.groups.items():
-        health = {check for node in group.members for check in instance_of(group, node).judged_by}
+        health = {check for node in group.members for check in instance_of(group, node).health_checks}
         for check in sorted(health):
             for other in configuration.checks[check].requires:
                 if other not in health:
@@ -98,28 +99,32 @@ def _unjudged(configuration: Configuration) -> Iterator[str]:
                     )
 
 
-def _parts(configuration: Configuration) -> Iterator[str]:
+def _unknown_pools(configuration: Configuration) -> Iterator[str]:
     """Warn if a gate needs a node pool that is not configured. The name is usually misspelt, and the gate then never opens."""
     for name, gate in configuration.gates.items():
-        for check, part in sorted(need.split("/", 1) for need in named(gate) if "/" in need):
+        for check, part in sorted(need.split("/", 1) for need in needs_in(gate) if "/" in need):
             pools = getattr(getattr(configuration.checks[check].options, "provider", None), "pools", {})
             if pools and part not in pools:
-                yield f"gate {name}: check {check} has no pool {part}{nearest(part, pools)}; configured pools are {', '.join(pools)}"
+                yield f"gate {name}: check {check} has no pool {part}{did_you_mean(part, pools)}; configured pools are {', '.join(pools)}"
 
 
-def _one_cluster(configuration: Configuration) -> Iterator[str]:
+def _same_cluster(configuration: Configuration) -> Iterator[str]:
     """Warn if both cloudspaces of `ha` are the same Kubernetes cluster, which leaves nothing to fail over to."""
     ha = configuration.ha
     if ha is None or ha.secondary is None:
         return
-    one, other = (configuration.checks[name].options for name in (ha.primary, ha.secondary))
+    primary, secondary = (configuration.checks[name].options for name in (ha.primary, ha.secondary))
     for key in ("kubeconfig", "url"):
-        place = getattr(one, key, None)
-        if place is not None and place == getattr(other, key, None) and getattr(one, "context", None) == getattr(other, "context", None):
-            yield f"ha: {ha.primary} and {ha.secondary} check the same Kubernetes cluster ({key} is {place} for both)"
+        location = getattr(primary, key, None)
+        if (
+            location is not None
+            and location == getattr(secondary, key, None)
+            and getattr(primary, "context", None) == getattr(secondary, "context", None)
+        ):
+            yield f"ha: {ha.primary} and {ha.secondary} check the same Kubernetes cluster ({key} is {location} for both)"
 
 
-def device_cautions(configuration: Configuration) -> Iterator[str]:
+def watchdog_device_warnings(configuration: Configuration) -> Iterator[str]:
     """Warn about watchdog devices that reset the host so late that another member may already be the leader.
 
     This is not an error, because a late reset is still better than none.
@@ -128,20 +133,20 @@ def device_cautions(configuration: Configuration) -> Iterator[str]:
         for group_name, group in configuration.groups.items():
             if (
                 node.watchdog is None
-                or group.is_led_elsewhere
+                or group.has_external_failover
                 or name not in group.members
-                or node.watchdog.timeout <= longest_s(group.lease)
+                or node.watchdog.timeout <= max_watchdog_timeout_s(group.lease)
             ):
                 continue
-            given = format_duration(node.watchdog.timeout)
-            most = format_duration(longest_s(group.lease))
+            timeout = format_duration(node.watchdog.timeout)
+            limit = format_duration(max_watchdog_timeout_s(group.lease))
             yield (
-                f"node {name}: watchdog.timeout {given} exceeds the lease margin of group {group_name} (ttl + fence_budget - renew = "
-                f"{most}), so another member may be promoted before this host is reset"
+                f"node {name}: watchdog.timeout {timeout} exceeds the lease margin of group {group_name} (ttl + fence_budget - renew = "
+                f"{limit}), so another member may be promoted before this host is reset"
             )
 
 
-def longest_s(lease: Lease) -> float:
+def max_watchdog_timeout_s(lease: Lease) -> float:
     """Return the longest safe timeout of a watchdog device.
 
     This is what remains of the lease and fence_budget just before a renewal. A device that was last fed then must fire within that time.
@@ -149,13 +154,13 @@ def longest_s(lease: Lease) -> float:
     return round(lease.ttl + lease.fence_budget - lease.renew, 3)
 
 
-def failsafe_cautions(configuration: Configuration) -> Iterator[str]:
+def failsafe_warnings(configuration: Configuration) -> Iterator[str]:
     """Yield a warning for each group that has no failsafe mode only because api.peer_key_file is not set."""
     if configuration.coordination.consul is None:
         return
     for name, group in configuration.groups.items():
-        if not group.is_led_elsewhere and failsafe_absence(configuration, name) == NO_KEY:
+        if not group.has_external_failover and failsafe_off_reason(configuration, name) == NO_PEER_KEY:
             yield (
-                f"group {name}: failsafe mode is off because {NO_KEY}. A Consul leader election that takes longer than ttl causes a "
+                f"group {name}: failsafe mode is off because {NO_PEER_KEY}. A Consul leader election that takes longer than ttl causes a "
                 "write outage"
             )

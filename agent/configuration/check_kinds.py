@@ -9,27 +9,27 @@ from __future__ import annotations
 import functools
 from collections.abc import Mapping
 
-from agent.configuration.document import Path, Problem, Spot
+from agent.configuration.document import Path, Problem, SourceLocation
 from agent.configuration.engine_section import instance_of
 from agent.configuration.gate_references import checks_needed
 from agent.configuration.model import CheckEntry, Configuration
-from agent.configuration.remediation_references import checks_asked
+from agent.configuration.remediation_references import checks_used_by_remediations
 from agent.configuration.validation import Section, validate
-from agent.configuration.wording import nearest
+from agent.configuration.wording import did_you_mean
 from agent.decision.severity import Severity
 from agent.toolkit.errors import ConfigurationError
 from checks.base import AnyCheck, CheckOptions, Level
 from checks.default_level import DefaultLevelOptions
 from checks.loading import KindUnavailable, is_plugin, known_kinds, load_kind
 
-loaded_kind = functools.cache(load_kind)
+load_kind_cached = functools.cache(load_kind)
 """Cached, so that the installed packages are searched once for each check type instead of once for each check."""
 
 
 def build_check(entry: CheckEntry) -> AnyCheck:
     """Construct the check, importing its type if necessary. Raises ConfigurationError."""
     options = options_of(entry)
-    return loaded_kind(entry.type)(entry.level, options)
+    return load_kind_cached(entry.type)(entry.level, options)
 
 
 def options_of(entry: CheckEntry) -> CheckOptions:
@@ -39,38 +39,38 @@ def options_of(entry: CheckEntry) -> CheckOptions:
     """
     if entry.options is not None:
         return entry.options
-    options, problems = judge_options("", entry, {})
+    options, problems = validate_options("", entry, {})
     if options is None or problems:
         raise ConfigurationError(tuple(f"{entry.type}: {problem.sentence}" for problem in problems))
     return options
 
 
-def judge_options(name: str, entry: CheckEntry, spots: Mapping[Path, Spot]) -> tuple[CheckOptions | None, list[Problem]]:
+def validate_options(name: str, entry: CheckEntry, locations: Mapping[Path, SourceLocation]) -> tuple[CheckOptions | None, list[Problem]]:
     """Return the validated options of check `name`, and the errors in its type, level and options."""
     base: Path = ("checks", name)
     if entry.type not in known_kinds():
         kinds = ", ".join(known_kinds())
         return None, [
-            Problem((*base, "type"), f"unknown type {entry.type}{nearest(entry.type, known_kinds())}; available types are {kinds}")
+            Problem((*base, "type"), f"unknown type {entry.type}{did_you_mean(entry.type, known_kinds())}; available types are {kinds}")
         ]
     try:
-        kind = loaded_kind(entry.type)
+        kind = load_kind_cached(entry.type)
     except KindUnavailable as error:
         return None, [Problem((*base, "type"), " ".join(str(error).split()))]
-    keys = entry.others
+    keys = entry.extra_values
     if "severity" in kind.options_model.model_fields and "severity" in entry.model_fields_set:
         keys["severity"] = entry.severity
     elif entry.severity not in tuple(Severity):
         return None, [Problem((*base, "severity"), f"expected one of {', '.join(Severity)}")]
-    judged = validate(kind.options_model, keys, Section(spots, base, tuple(CheckEntry.model_fields)))
-    problems = [*_level(base, entry, kind), *judged.problems]
-    if judged.model is not None and not problems:
-        entry.keep_options(judged.model)
-    return judged.model, problems
+    validated = validate(kind.options_model, keys, Section(locations, base, tuple(CheckEntry.model_fields)))
+    problems = [*_level_problems(base, entry, kind), *validated.problems]
+    if validated.model is not None and not problems:
+        entry.cache_options(validated.model)
+    return validated.model, problems
 
 
-def _level(base: Path, entry: CheckEntry, kind: type[AnyCheck]) -> list[Problem]:
-    if entry.level in kind.levels or _takes_default_level(entry):
+def _level_problems(base: Path, entry: CheckEntry, kind: type[AnyCheck]) -> list[Problem]:
+    if entry.level in kind.levels or _uses_default_level(entry):
         return []
     levels = " or ".join(level.value for level in Level if level in kind.levels)
     return [
@@ -82,7 +82,7 @@ def _level(base: Path, entry: CheckEntry, kind: type[AnyCheck]) -> list[Problem]
     ]
 
 
-def _takes_default_level(entry: CheckEntry) -> bool:
+def _uses_default_level(entry: CheckEntry) -> bool:
     return "level" not in entry.model_fields_set and not is_plugin(entry.type)
 
 
@@ -91,31 +91,33 @@ def with_default_levels(configuration: Configuration) -> Configuration:
 
     A check that can cause an action gets its type's lowest level instead, so that no failover or closed gate depends on a default.
     """
-    acting = _acting_checks(configuration)
+    triggering = _checks_that_trigger_actions(configuration)
     checks = {
-        name: _with_level(entry, is_acting=name in acting) for name, entry in configuration.checks.items() if _takes_default_level(entry)
+        name: _with_level(entry, triggers_actions=name in triggering)
+        for name, entry in configuration.checks.items()
+        if _uses_default_level(entry)
     }
     return configuration.model_copy(update={"checks": configuration.checks | checks})
 
 
-def _with_level(entry: CheckEntry, *, is_acting: bool) -> CheckEntry:
-    kind = loaded_kind(entry.type)
-    level = next(level for level in Level if level in kind.levels) if is_acting else kind.default_level
+def _with_level(entry: CheckEntry, *, triggers_actions: bool) -> CheckEntry:
+    kind = load_kind_cached(entry.type)
+    level = next(level for level in Level if level in kind.levels) if triggers_actions else kind.default_level
     entry = entry.model_copy(update={"level": level})
-    if isinstance(entry.options, DefaultLevelOptions) and not is_acting:
-        entry.keep_options(entry.options.at_default_level())
+    if isinstance(entry.options, DefaultLevelOptions) and not triggers_actions:
+        entry.cache_options(entry.options.at_default_level())
     return entry
 
 
-def _acting_checks(configuration: Configuration) -> set[str]:
+def _checks_that_trigger_actions(configuration: Configuration) -> set[str]:
     """Return the checks that a service group, a gate, a traffic split or a remediation uses, and all checks that these require."""
     groups = configuration.groups.values()
-    pending = [name for group in groups for node in group.members for name in instance_of(group, node).judged_by]
-    pending += [*checks_needed(configuration), *checks_asked(configuration)]
-    acting: set[str] = set()
+    pending = [name for group in groups for node in group.members for name in instance_of(group, node).health_checks]
+    pending += [*checks_needed(configuration), *checks_used_by_remediations(configuration)]
+    names: set[str] = set()
     while pending:
         name = pending.pop()
-        if name not in acting:
-            acting.add(name)
+        if name not in names:
+            names.add(name)
             pending += configuration.checks[name].requires
-    return acting
+    return names

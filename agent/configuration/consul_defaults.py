@@ -48,24 +48,24 @@ def _inherit(entry: Entry, consuls: list[ConsulConnection], url: Tree, *, has_to
     """Add the inherited connection settings to `entry`. The first of `consuls` is that of the node's own site."""
     if "url" not in entry:
         entry["url"] = url
-        own = consuls[0]
+        local_consul = consuls[0]
         if not has_token:
-            token = None if own.token is None or own.token_file is not None else own.token.get_secret_value()
-            _default(entry, token=token, token_file=own.token_file)
+            token = None if local_consul.token is None or local_consul.token_file is not None else local_consul.token.get_secret_value()
+            _set_defaults(entry, token=token, token_file=local_consul.token_file)
     urls = entry["url"] if isinstance(entry["url"], list) else [entry["url"]]
     for consul in consuls:
-        if all(isinstance(each, str) and each.rstrip("/") in consul.urls for each in urls):
+        if all(isinstance(entry_url, str) and entry_url.rstrip("/") in consul.urls for entry_url in urls):
             if not consul.verify and "ca" not in entry:
                 entry.setdefault("verify", False)
-            _default(entry, ca=consul.ca or consul.ca_file)
-            _default(entry, cert=consul.cert, key=consul.key)
-            _default(entry, tls_server_name=consul.tls_server_name)
+            _set_defaults(entry, ca=consul.ca or consul.ca_file)
+            _set_defaults(entry, cert=consul.cert, key=consul.key)
+            _set_defaults(entry, tls_server_name=consul.tls_server_name)
 
 
-def _default(entry: Entry, **together: object) -> None:
+def _set_defaults(entry: Entry, **defaults: object) -> None:
     """Set these keys, unless the entry sets any of them."""
-    if entry.keys().isdisjoint(together):
-        entry.update({key: str(value) for key, value in together.items() if value is not None})
+    if entry.keys().isdisjoint(defaults):
+        entry.update({key: str(value) for key, value in defaults.items() if value is not None})
 
 
 def _routing_entries(values: Entry) -> Iterator[Tree]:
@@ -75,8 +75,8 @@ def _routing_entries(values: Entry) -> Iterator[Tree]:
 
 
 def _section(tree: Tree, key: str) -> Entry:
-    found = tree.get(key) if isinstance(tree, dict) else None
-    return found if isinstance(found, dict) else {}
+    value = tree.get(key) if isinstance(tree, dict) else None
+    return value if isinstance(value, dict) else {}
 
 
 def _is_consul(kind: Tree) -> bool:

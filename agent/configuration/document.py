@@ -39,7 +39,7 @@ _VARIABLE = re.compile(r"\$(?:\$|\{([^{}]*)(\}?))")
 _VARIABLE_NAME = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)(?::-(.*))?", re.ASCII | re.DOTALL)
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f\ud800-\udfff]")
 _ADDRESS = re.compile(r"\[[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*\]:[0-9]{1,5}(?=[\s,\]}\0]|$)", re.ASCII)
-_NOTHING_MORE = re.compile(r"[ \t]*[#\r\n\0]")
+_END_OF_LINE = re.compile(r"[ \t]*[#\r\n\0]")
 _LOOKALIKES = {
     "\xa0": "a no-break space (U+00A0), probably copied from a web page. Replace it with a plain space",
     "\u202f": "a narrow no-break space (U+202F), probably copied from a web page. Replace it with a plain space",
@@ -75,16 +75,16 @@ class Problem:
 
     path: Path
     sentence: str
-    rests_on: tuple[Path, ...] = ()
+    depends_on: tuple[Path, ...] = ()
     line: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Spot:
+class SourceLocation:
     """The line of a value and, for a scalar, its text before environment variables are expanded."""
 
     line: int
-    written: str | None = None
+    raw_text: str | None = None
 
 
 @dataclass(slots=True)
@@ -92,37 +92,37 @@ class Document:
     """A parsed file: its values, their positions and the errors so far. An unreadable value is None and is listed in `invalid_paths`."""
 
     values: dict[str, Tree] = field(default_factory=dict)
-    spots: dict[Path, Spot] = field(default_factory=dict)
+    locations: dict[Path, SourceLocation] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)
-    blanks: set[Path] = field(default_factory=set)
-    unsaid: set[Path] = field(default_factory=set)
+    invalid_paths: set[Path] = field(default_factory=set)
+    empty_paths: set[Path] = field(default_factory=set)
     """The subset of `invalid_paths` whose keys have no value at all."""
 
     def names(self, section: str) -> tuple[str, ...]:
         """Return all names that a section defines, including those of invalid entries, so that a reference to one is not a second error."""
-        given = self.values.get(section)
-        return tuple(each for each in given if isinstance(each, str)) if isinstance(given, (dict, list)) else ()
+        entries = self.values.get(section)
+        return tuple(name for name in entries if isinstance(name, str)) if isinstance(entries, (dict, list)) else ()
 
     def line(self, path: Path) -> int:
         """Return the line of `path`, or of its nearest ancestor that is in the file."""
         for length in range(len(path), 0, -1):
-            if path[:length] in self.spots:
-                return self.spots[path[:length]].line
+            if path[:length] in self.locations:
+                return self.locations[path[:length]].line
         return 1
 
 
 def read_document(text: str, environment: Mapping[str, str]) -> Document:
     """Parse `text`. Raises UnreadableDocument if it is not a YAML mapping; less severe errors are collected in `problems`."""
-    return _built(text, _Builder(environment))
+    return _build_document(text, _Builder(environment))
 
 
 def read_foreign_document(text: str) -> dict[str, Tree]:
     """Parse another tool's YAML or JSON mapping, within the same limits. Raises UnreadableDocument."""
-    return _built(text, _ForeignBuilder({})).values
+    return _build_document(text, _ForeignBuilder({})).values
 
 
-def _built(text: str, builder: _Builder) -> Document:
-    node = _composed(text)
+def _build_document(text: str, builder: _Builder) -> Document:
+    node = _compose(text)
     if not isinstance(node, MappingNode):
         line = 1 if node is None else node.start_mark.line + 1
         raise UnreadableDocument(
@@ -135,7 +135,7 @@ def _built(text: str, builder: _Builder) -> Document:
 # ------------------------------------------------------------------ YAML
 
 
-class _Bounded(Composer, BaseResolver):
+class _DepthLimitedComposer(Composer, BaseResolver):
     """Composes YAML nodes with their positions, up to MAX_DEPTH. It has no implicit resolvers, so each scalar remains text."""
 
     depth = 0
@@ -155,7 +155,7 @@ class _Bounded(Composer, BaseResolver):
         return node
 
 
-class _BoundedComposer(_Bounded, Reader, Scanner, Parser):
+class _PythonComposer(_DepthLimitedComposer, Reader, Scanner, Parser):
     """Composer on PyYAML's pure-Python parser, whose error messages `_syntax_message` recognises."""
 
     def __init__(self, text: str) -> None:
@@ -168,31 +168,31 @@ class _BoundedComposer(_Bounded, Reader, Scanner, Parser):
     def scan_to_next_token(self) -> None:
         """Also skip tabs that separate tokens within a line, as YAML 1.2 does. A tab is never accepted as indentation."""
         super().scan_to_next_token()
-        while self.peek() == "\t" and self._tab_parts():
+        while self.peek() == "\t" and self._is_tab_a_separator():
             while self.peek() in " \t":
                 self.forward()
             super().scan_to_next_token()
 
-    def _tab_parts(self) -> bool:
+    def _is_tab_a_separator(self) -> bool:
         before = self.buffer[self.pointer - self.column : self.pointer].rstrip(" \t")
-        return self.flow_level > 0 or before[-1:] in (":", "-") or _NOTHING_MORE.match(self.buffer, self.pointer) is not None
+        return self.flow_level > 0 or before[-1:] in (":", "-") or _END_OF_LINE.match(self.buffer, self.pointer) is not None
 
     def fetch_flow_sequence_start(self) -> None:
         """Scan an address such as `[2001:db8::1]:8480` as a scalar instead of the start of a list."""
-        found = _ADDRESS.match(self.buffer, self.pointer)
-        if found is None:
+        match = _ADDRESS.match(self.buffer, self.pointer)
+        if match is None:
             super().fetch_flow_sequence_start()
             return
         self.save_possible_simple_key()
         self.allow_simple_key = False
         start = self.get_mark()
-        self.forward(len(found[0]))
-        self.tokens.append(ScalarToken(value=found[0], plain=True, start_mark=start, end_mark=self.get_mark()))
+        self.forward(len(match[0]))
+        self.tokens.append(ScalarToken(value=match[0], plain=True, start_mark=start, end_mark=self.get_mark()))
 
 
 if yaml.__with_libyaml__:
 
-    class _FastComposer(_Bounded, yaml.CBaseLoader):
+    class _FastComposer(_DepthLimitedComposer, yaml.CBaseLoader):
         """Composer on libyaml, which is six times as fast."""
 
         def __init__(self, text: str) -> None:
@@ -200,13 +200,13 @@ if yaml.__with_libyaml__:
             Composer.__init__(self)
 
 
-def _composed(text: str) -> Node | None:
+def _compose(text: str) -> Node | None:
     if yaml.__with_libyaml__:
         # The pure-Python parser below reports the error.
         with contextlib.suppress(yaml.YAMLError, UnreadableDocument, ValueError, OverflowError):
             return _FastComposer(text).get_single_node()
     try:
-        node: Node | None = _BoundedComposer(text).get_single_node()
+        node: Node | None = _PythonComposer(text).get_single_node()
     except ReaderError as error:
         raise UnreadableDocument(
             text.count("\n", 0, error.position) + 1, "the line contains a character that YAML does not allow"
@@ -215,13 +215,13 @@ def _composed(text: str) -> Node | None:
         mark = error.problem_mark or error.context_mark
         line = 1 if mark is None else mark.line + 1
         hint = "; between { } and [ ] put `${…}` in quotes" if "${" in "".join(text.splitlines()[line - 1 : line]) else ""
-        raise _lookalike_above(text, line) or UnreadableDocument(line, _syntax_sentence(error) + hint) from None
+        raise _lookalike_error(text, line) or UnreadableDocument(line, _syntax_message(error) + hint) from None
     except (ValueError, OverflowError):  # an escape such as "\UFFFFFFFF" is not a valid character
         raise UnreadableDocument(1, "the file contains an escape sequence that is not a valid character") from None
     return node
 
 
-def _lookalike_above(text: str, line: int) -> UnreadableDocument | None:
+def _lookalike_error(text: str, line: int) -> UnreadableDocument | None:
     """Return an error for a lookalike character in the line where parsing failed or in the line above, or None if there is none.
 
     The line above is included because YAML reports an unfinished line at the next one.
@@ -233,7 +233,7 @@ def _lookalike_above(text: str, line: int) -> UnreadableDocument | None:
     return None
 
 
-_SYNTAX = (
+_SYNTAX_MESSAGES = (
     ("undefined alias", "`*` refers to an anchor that is not in this file; put text that begins with `*` in quotes"),
     ("second occurrence", "duplicate anchor"),
     ("found another document", "a second YAML document begins here; the file must contain only one"),
@@ -249,10 +249,10 @@ _SYNTAX = (
 """Fragments of PyYAML's error messages, and the message to show instead. PyYAML's own text would quote the file."""
 
 
-def _syntax_sentence(error: yaml.MarkedYAMLError) -> str:
+def _syntax_message(error: yaml.MarkedYAMLError) -> str:
     problem = error.problem or ""
-    for piece, sentence in _SYNTAX:
-        if piece in problem:
+    for fragment, sentence in _SYNTAX_MESSAGES:
+        if fragment in problem:
             return sentence
     return "invalid YAML: " + " ".join(re.sub(r"'[^']{2,}'", "something else", problem).split())
 
@@ -269,84 +269,84 @@ class _Builder:
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.environment = environment
         self.document = Document()
-        self.values = 0
-        self.characters = 0
+        self.value_count = 0
+        self.character_count = 0
 
     def value(self, node: Node, path: Path) -> Tree:
-        self._count(node, len(path))
+        self._enforce_limits(node, len(path))
         if isinstance(node, MappingNode):
             return self.mapping(node, path)
         if isinstance(node, SequenceNode):
-            return [self._placed(item, item.start_mark.line, (*path, place)) for place, item in enumerate(node.value)]
+            return [self._value_with_location(item, item.start_mark.line, (*path, index)) for index, item in enumerate(node.value)]
         return self._scalar(node, path) if isinstance(node, ScalarNode) else None
 
     def mapping(self, node: MappingNode, path: Path) -> dict[str, Tree]:
-        return {key: self._placed(value, line, (*path, key)) for key, (line, value) in self._pairs(node, path, 0).items()}
+        return {key: self._value_with_location(value, line, (*path, key)) for key, (line, value) in self._pairs(node, path, 0).items()}
 
-    def _placed(self, node: Node, line: int, path: Path) -> Tree:
-        self.document.spots[path] = Spot(line + 1, str(node.value) if isinstance(node, ScalarNode) else None)
+    def _value_with_location(self, node: Node, line: int, path: Path) -> Tree:
+        self.document.locations[path] = SourceLocation(line + 1, str(node.value) if isinstance(node, ScalarNode) else None)
         return self.value(node, path)
 
     def _pairs(self, node: MappingNode, path: Path, depth: int) -> dict[str, tuple[int, Node]]:
         """Return the line and the value node of each key. The mapping's own keys override those that `<<` merges into it."""
-        own: dict[str, tuple[int, Node]] = {}
+        explicit: dict[str, tuple[int, Node]] = {}
         merged: dict[str, tuple[int, Node]] = {}
         for key, value in node.value:
-            self._count(key, depth)
+            self._enforce_limits(key, depth)
             line = key.start_mark.line
             if not isinstance(key, ScalarNode) or _CONTROL.search(key.value):
-                self._problem(path, line, "a key must be plain text")
-            elif strange := _lookalike(key):
-                raise UnreadableDocument(line + 1, f"a key contains {strange}")
+                self._add_problem(path, line, "a key must be plain text")
+            elif lookalike := _describe_lookalike(key):
+                raise UnreadableDocument(line + 1, f"a key contains {lookalike}")
             elif key.value == "<<" and key.style is None:
                 for source in value.value if isinstance(value, SequenceNode) else [value]:
-                    merged = {**self._source(source, path, depth), **merged}
-            elif key.value in own and not self.allows_duplicates:
-                self._problem((*path, key.value), line, f"duplicate key; the first is on line {own[key.value][0] + 1}")
+                    merged = {**self._merged_pairs(source, path, depth), **merged}
+            elif key.value in explicit and not self.allows_duplicates:
+                self._add_problem((*path, key.value), line, f"duplicate key; the first is on line {explicit[key.value][0] + 1}")
             else:
-                own[key.value] = (line, value)
-        return {**merged, **own}
+                explicit[key.value] = (line, value)
+        return {**merged, **explicit}
 
-    def _source(self, node: Node, path: Path, depth: int) -> dict[str, tuple[int, Node]]:
+    def _merged_pairs(self, node: Node, path: Path, depth: int) -> dict[str, tuple[int, Node]]:
         if isinstance(node, MappingNode):
             return self._pairs(node, path, depth + 1)
-        self._problem(path, node.start_mark.line, "`<<` takes an anchored mapping or a list of them")
+        self._add_problem(path, node.start_mark.line, "`<<` takes an anchored mapping or a list of them")
         return {}
 
     def _scalar(self, node: ScalarNode, path: Path) -> Tree:
-        written = str(node.value)
-        if node.style is None and written in _EMPTY:
-            self.document.unsaid.add(path)
-            return self._blank(path, "the key has no value; set one or remove the key")
-        if strange := _lookalike(node):
-            return self._blank(path, f"the value contains {strange}")
+        raw_text = str(node.value)
+        if node.style is None and raw_text in _EMPTY:
+            self.document.empty_paths.add(path)
+            return self._reject_value(path, "the key has no value; set one or remove the key")
+        if lookalike := _describe_lookalike(node):
+            return self._reject_value(path, f"the value contains {lookalike}")
         try:
-            text = expand(written, self.environment)
+            text = expand(raw_text, self.environment)
         except ValueError as error:
-            return self._blank(path, str(error))
-        self.characters += len(text)
+            return self._reject_value(path, str(error))
+        self.character_count += len(text)
         if _CONTROL.search(text):
-            return self._blank(path, "the value contains a control character")
+            return self._reject_value(path, "the value contains a control character")
         # Inside { } and [ ], YAML requires quotes around `${PORT}`, so a quoted variable may still be a number.
-        return _resolved(text) if node.style is None or _VARIABLE.fullmatch(written) else text
+        return _resolve_scalar(text) if node.style is None or _VARIABLE.fullmatch(raw_text) else text
 
-    def _count(self, node: Node, depth: int) -> None:
-        self.values += 1
+    def _enforce_limits(self, node: Node, depth: int) -> None:
+        self.value_count += 1
         line = node.start_mark.line + 1
-        if self.values > MAX_VALUES:
+        if self.value_count > MAX_VALUES:
             sentence = f"the file is too large (more than {MAX_VALUES} keys and values after expanding anchors{self.size_hint})"
             raise UnreadableDocument(line, sentence)
-        if self.characters > MAX_CHARACTERS:
+        if self.character_count > MAX_CHARACTERS:
             raise UnreadableDocument(line, f"the file is too large (more than {MAX_CHARACTERS >> 20} MiB of text after expanding anchors)")
         if depth > MAX_DEPTH:
             raise UnreadableDocument(line, f"the file is nested deeper than {MAX_DEPTH} levels after expanding anchors")
 
-    def _blank(self, path: Path, sentence: str) -> Tree:
-        self.document.blanks.add(path)
+    def _reject_value(self, path: Path, sentence: str) -> Tree:
+        self.document.invalid_paths.add(path)
         self.document.problems.append(Problem(path, sentence))
         return None
 
-    def _problem(self, path: Path, line: int, sentence: str) -> None:
+    def _add_problem(self, path: Path, line: int, sentence: str) -> None:
         self.document.problems.append(Problem(path, sentence, line=line + 1))
 
 
@@ -357,23 +357,23 @@ class _ForeignBuilder(_Builder):
     size_hint = ""
 
     def _scalar(self, node: ScalarNode, path: Path) -> Tree:  # noqa: ARG002 - the base class needs the path
-        if strange := _lookalike(node):
-            raise UnreadableDocument(node.start_mark.line + 1, f"the value contains {strange}")
-        self.characters += len(node.value)
+        if lookalike := _describe_lookalike(node):
+            raise UnreadableDocument(node.start_mark.line + 1, f"the value contains {lookalike}")
+        self.character_count += len(node.value)
         if "\0" in node.value or re.search("[\ud800-\udfff]", node.value):
             raise UnreadableDocument(node.start_mark.line + 1, "the value contains an escape sequence that is not a valid character")
         return None if node.style is None and node.value in _EMPTY else str(node.value)
 
 
-def _lookalike(node: ScalarNode) -> str:
+def _describe_lookalike(node: ScalarNode) -> str:
     """Describe the lookalike character in an unquoted scalar, or return "" if it has none. In quotes it is assumed to be intended."""
     if node.style is not None or node.value.isascii():
         return ""
-    found = _INVISIBLE.search(node.value) or _CURLY.fullmatch(node.value)
-    return "" if found is None else _LOOKALIKES[found[0][0]]
+    match = _INVISIBLE.search(node.value) or _CURLY.fullmatch(node.value)
+    return "" if match is None else _LOOKALIKES[match[0][0]]
 
 
-def _resolved(text: str) -> Tree:
+def _resolve_scalar(text: str) -> Tree:
     if text in ("true", "false"):
         return text == "true"
     return int(text) if _WHOLE_NUMBER.fullmatch(text) and text != "-0" else text
@@ -388,26 +388,26 @@ def expand(text: str, environment: Mapping[str, str]) -> str:
     Raises ValueError with a message that contains no value.
     """
 
-    def replacement(found: re.Match[str]) -> str:
-        if found[0] == "$$":
+    def replacement(match: re.Match[str]) -> str:
+        if match[0] == "$$":
             return "$"
-        named = _VARIABLE_NAME.fullmatch(found[1])
-        if named is None or not found[2]:
+        variable = _VARIABLE_NAME.fullmatch(match[1])
+        if variable is None or not match[2]:
             raise ValueError("invalid variable reference after `${`; write ${NAME} or ${NAME:-default}, or $$ for a dollar sign")
-        given = environment.get(named[1], "")
-        if not given and named[2] is None and named[1] not in environment:
-            raise ValueError(f"the environment variable {named[1]} is not set; set it, or write ${{{named[1]}:-default}}")
-        return given or named[2] or ""
+        value = environment.get(variable[1], "")
+        if not value and variable[2] is None and variable[1] not in environment:
+            raise ValueError(f"the environment variable {variable[1]} is not set; set it, or write ${{{variable[1]}:-default}}")
+        return value or variable[2] or ""
 
     return _VARIABLE.sub(replacement, text)
 
 
-def dotted(path: Path) -> str:
+def dotted_path(path: Path) -> str:
     """Format a path as in `groups.pg-main.witnesses[0]`. A segment that does not look like a key is shown as `?`."""
-    return "".join(_steps(path)).removeprefix(".")
+    return "".join(_path_segments(path)).removeprefix(".")
 
 
-def _steps(path: Path) -> Iterator[str]:
+def _path_segments(path: Path) -> Iterator[str]:
     for step in path:
         if isinstance(step, int):
             yield f"[{step}]"

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from agent.configuration.document import Document, Path, Problem
 from agent.configuration.drills import DrillClient, Drills
 from agent.configuration.model import Configuration, Group
-from agent.configuration.wording import nearest
+from agent.configuration.wording import did_you_mean
 from agent.decision.group import Durability
 
 _REDIS_KEYS = ("host", "port", "user", "password_file", "tls")
@@ -20,7 +20,7 @@ CLIENT_KEYS: Mapping[str, tuple[str, ...]] = {
 """The keys of `drills.client` for each engine. The first is required."""
 
 
-def judge_drills(configuration: Configuration, document: Document) -> Iterator[Problem]:
+def validate_drills(configuration: Configuration, document: Document) -> Iterator[Problem]:
     """Yield an error for each drill that could never run as configured."""
     gates = document.names("gates")
     for name, group in configuration.groups.items():
@@ -29,7 +29,7 @@ def judge_drills(configuration: Configuration, document: Document) -> Iterator[P
         if drills is None:
             continue
         if drills.only_while is not None and drills.only_while not in gates:
-            yield Problem((*base, "only_while"), f"unknown gate {drills.only_while}{nearest(drills.only_while, gates)}")
+            yield Problem((*base, "only_while"), f"unknown gate {drills.only_while}{did_you_mean(drills.only_while, gates)}")
         if "restore" in drills.model_fields_set and group.backups is None:
             yield Problem(
                 (*base, "restore"), "the restore drill requires a `backups` section in this group", (("groups", name, "backups"),)
@@ -37,25 +37,25 @@ def judge_drills(configuration: Configuration, document: Document) -> Iterator[P
         for key in sorted({"database", "sql"} & drills.restore.model_fields_set) if group.engine == "redis" else ():
             yield Problem((*base, "restore", key), "only engine postgres supports this key; remove it")
         if drills.client is not None:
-            yield from _client((*base, "client"), drills.client, group.engine)
-        yield from _failover_drills(base, drills, group)
-        hosts = {node.address for each, node in configuration.nodes.items() if each in group.members}
-        if drills.switchover.schedule and group.is_led_elsewhere and configuration.coordination.local and len(hosts) > 1:
+            yield from _client_problems((*base, "client"), drills.client, group.engine)
+        yield from _failover_drill_problems(base, drills, group)
+        hosts = {node.address for node_name, node in configuration.nodes.items() if node_name in group.members}
+        if drills.switchover.schedule and group.has_external_failover and configuration.coordination.local and len(hosts) > 1:
             sentence = "with a local coordinator, every host would run this drill by itself; use Consul, or run the drill by command"
             yield Problem((*base, "switchover", "schedule"), sentence)
 
 
-def _client(base: Path, client: DrillClient, engine: str) -> Iterator[Problem]:
+def _client_problems(base: Path, client: DrillClient, engine: str) -> Iterator[Problem]:
     keys = CLIENT_KEYS[engine]
-    foreign = [key for key in DrillClient.model_fields if getattr(client, key) is not None and key not in keys]
-    for key in foreign:
+    unsupported_keys = [key for key in DrillClient.model_fields if getattr(client, key) is not None and key not in keys]
+    for key in unsupported_keys:
         yield Problem((*base, key), f"this key does not apply to engine {engine}, whose client has the keys {', '.join(keys)}")
-    if getattr(client, keys[0]) is None and not foreign:
+    if getattr(client, keys[0]) is None and not unsupported_keys:
         yield Problem(base, f"{keys[0]} is required for engine {engine}", ((*base, keys[0]),))
 
 
-def _failover_drills(base: Path, drills: Drills, group: Group) -> Iterator[Problem]:
-    if group.is_led_elsewhere and "kill" in drills.model_fields_set:
+def _failover_drill_problems(base: Path, drills: Drills, group: Group) -> Iterator[Problem]:
+    if group.has_external_failover and "kill" in drills.model_fields_set:
         yield Problem((*base, "kill"), "quorate does not control the servers of a Sentinel group, so it has no kill drill; remove this key")
     elif drills.kill.schedule and group.engine != "service" and group.durability is Durability.ASYNC and not drills.kill.allow_data_loss:
         sentence = "replication is asynchronous, so this drill can lose real writes; set allow_data_loss: true, or remove the schedule"

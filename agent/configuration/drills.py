@@ -13,19 +13,19 @@ from agent.decision.group import Durability
 from agent.toolkit.hosts import is_host
 from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrZero
 from agent.toolkit.tls_options import TlsOptions
-from checks.network import host_alone
+from checks.network import parse_host
 
 ASYNC_RPO_S = 5.0
 
 
-def _dsn(dsn: str) -> str:
+def _validate_dsn(dsn: str) -> str:
     from actions.workload.postgres import servers_of  # noqa: PLC0415 - import psycopg only if the file has this key
 
     servers_of(dsn)
     return dsn
 
 
-def _url(url: str) -> str:
+def _validate_url(url: str) -> str:
     try:
         parts = urlsplit(url)
         is_valid = url.startswith(("http://", "https://")) and is_host(parts.hostname or "") and parts.port != 0 and url.isprintable()
@@ -36,7 +36,7 @@ def _url(url: str) -> str:
     return url
 
 
-Url = Annotated[str, Field(max_length=2048), AfterValidator(_url)]
+Url = Annotated[str, Field(max_length=2048), AfterValidator(_validate_url)]
 
 
 class FailoverObjectives(Section):
@@ -74,9 +74,9 @@ class Objectives(Section):
 class DrillClient(Section):
     """The address that applications use (a VIP, a DNS name or a proxy). The switchover and kill drills measure through it."""
 
-    dsn: Annotated[str, Field(max_length=4096), AfterValidator(_dsn)] | None = Field(default=None, repr=False)
+    dsn: Annotated[str, Field(max_length=4096), AfterValidator(_validate_dsn)] | None = Field(default=None, repr=False)
     """Postgres: libpq connection string. The role must be able to create the table quorate_drill, or to use an existing one."""
-    host: Annotated[str, Field(max_length=253), AfterValidator(host_alone)] | None = None
+    host: Annotated[str, Field(max_length=253), AfterValidator(parse_host)] | None = None
     """Redis: host name or IP address."""
     port: Annotated[int, Field(ge=1, le=65535)] | None = None
     """Redis: TCP port. Default: 6379."""

@@ -15,11 +15,11 @@ from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema, PydanticKnownError, core_schema
 
 from actions.dns.options import DnsOptions
-from actions.loading import Folder, known_kinds, load_kind
+from actions.loading import Package, known_kinds, load_kind
 
 ModelT = TypeVar("ModelT", bound=BaseModel)
 
-CHOOSER = "provider"
+PROVIDER_KEY = "provider"
 """The key of a `dns` entry that selects the model for its other keys."""
 
 
@@ -27,37 +27,37 @@ CHOOSER = "provider"
 class OptionsOf:
     """Type annotation that validates a value with the option model of `kind`, or of the provider that the entry names."""
 
-    folder: Folder
+    package: Package
     kind: str = ""
 
     def models(self) -> tuple[type[BaseModel], ...]:
         """Return all option models that the value can have."""
-        return tuple(load_kind(self.folder, kind).options_model for kind in ((self.kind,) if self.kind else known_kinds(self.folder)))
+        return tuple(load_kind(self.package, kind).options_model for kind in ((self.kind,) if self.kind else known_kinds(self.package)))
 
-    def leads_by(self) -> str:
+    def description(self) -> str:
         """Return a sentence that describes what this type of entry updates."""
-        words = load_kind(self.folder, self.kind).leads_by
-        return f"{words[:1].upper()}{words[1:]}."
+        text = load_kind(self.package, self.kind).description
+        return f"{text[:1].upper()}{text[1:]}."
 
     def __get_pydantic_core_schema__(self, source: object, handler: GetCoreSchemaHandler) -> CoreSchema:
-        return core_schema.with_info_plain_validator_function(self._read)
+        return core_schema.with_info_plain_validator_function(self._validate)
 
     def __get_pydantic_json_schema__(self, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
         models = self.models()
         if not self.kind:
-            one_of: Any = Annotated[Union[models], Field(discriminator=CHOOSER)]  # noqa: UP007 - the models are known only at run time
+            one_of: Any = Annotated[Union[models], Field(discriminator=PROVIDER_KEY)]  # noqa: UP007 - the models are known only at run time
             return handler(TypeAdapter(one_of).core_schema)
-        return {**handler(_by_name(models[0])), "description": self.leads_by()}
+        return {**handler(_named_schema(models[0])), "description": self.description()}
 
-    def _read(self, value: object, info: ValidationInfo) -> BaseModel:
+    def _validate(self, value: object, info: ValidationInfo) -> BaseModel:
         """Validate `value` with its option model. Errors get their full path, because pydantic prefixes them with the key."""
         if isinstance(value, BaseModel):
             return value
-        model: type[BaseModel] = load_kind(self.folder, self.kind or _provider(value)).options_model
+        model: type[BaseModel] = load_kind(self.package, self.kind or _provider_of(value)).options_model
         return model.model_validate_json(json.dumps(value), strict=True) if info.mode == "json" else model.model_validate(value)
 
 
-def _by_name(model: type[BaseModel]) -> CoreSchema:
+def _named_schema(model: type[BaseModel]) -> CoreSchema:
     """Return the model's schema as a named definition. By default, pydantic would inline it."""
     schema = TypeAdapter(model).core_schema
     name = f"{model.__module__}.{model.__name__}:0"
@@ -66,29 +66,29 @@ def _by_name(model: type[BaseModel]) -> CoreSchema:
     return core_schema.definitions_schema(core_schema.definition_reference_schema(name), [{**schema, "ref": name}])
 
 
-def _provider(value: object) -> str:
+def _provider_of(value: object) -> str:
     """Return the DNS provider that an entry names. Raises the same errors as pydantic does for a discriminated union."""
     if not isinstance(value, Mapping):
         raise PydanticKnownError("model_attributes_type")
-    if CHOOSER not in value:
-        raise PydanticKnownError("union_tag_not_found", {"discriminator": repr(CHOOSER)})
-    chosen = str(value[CHOOSER])
-    known = known_kinds(Folder.DNS)
-    if chosen not in known:
-        tags = ", ".join(map(repr, known))
-        raise PydanticKnownError("union_tag_invalid", {"discriminator": repr(CHOOSER), "tag": chosen, "expected_tags": tags})
-    return chosen
+    if PROVIDER_KEY not in value:
+        raise PydanticKnownError("union_tag_not_found", {"discriminator": repr(PROVIDER_KEY)})
+    provider = str(value[PROVIDER_KEY])
+    providers = known_kinds(Package.DNS)
+    if provider not in providers:
+        tags = ", ".join(map(repr, providers))
+        raise PydanticKnownError("union_tag_invalid", {"discriminator": repr(PROVIDER_KEY), "tag": provider, "expected_tags": tags})
+    return provider
 
 
-Dns = Annotated[DnsOptions, OptionsOf(Folder.DNS)]
+Dns = Annotated[DnsOptions, OptionsOf(Package.DNS)]
 """A DNS name that follows the leader, with the options of its provider."""
 
 
-def with_kinds(folder: Folder) -> Callable[[type[ModelT]], type[ModelT]]:
+def with_kinds(package: Package) -> Callable[[type[ModelT]], type[ModelT]]:
     """Return a class decorator that adds one optional key to a model for each type in the given package of actions/."""
 
     def extended(model: type[ModelT]) -> type[ModelT]:
-        keys: dict[str, Any] = {kind: (Annotated[BaseModel, OptionsOf(folder, kind)] | None, None) for kind in known_kinds(folder)}
+        keys: dict[str, Any] = {kind: (Annotated[BaseModel, OptionsOf(package, kind)] | None, None) for kind in known_kinds(package)}
         return create_model(model.__name__, __base__=model, __module__=model.__module__, __doc__=model.__doc__, **keys)
 
     return extended

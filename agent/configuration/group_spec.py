@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from agent.configuration.engine_section import instance_of
 from agent.configuration.followers import hook_roles
 from agent.configuration.model import Configuration, Group
-from agent.configuration.wording import nearest
+from agent.configuration.wording import did_you_mean
 from agent.decision.group import FenceLayer, GroupSpec, Sites
 from agent.decision.lease import Terms
 from agent.toolkit.errors import ConfigurationError, UsageError
@@ -15,15 +15,17 @@ from agent.toolkit.errors import ConfigurationError, UsageError
 NODE_VARIABLE = "QUORATE_NODE"
 AUTO_FENCES = frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG})
 """The layers that `fence: auto` requires. The kernel layer is added if the host supports it, and is dropped again if it fails."""
-NO_KEY = "api.peer_key_file is not set, so the agents cannot authenticate each other"
+NO_PEER_KEY = "api.peer_key_file is not set, so the agents cannot authenticate each other"
 
 
 def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
     """Return the group's settings for the decision core. Raises UsageError, with the closest name, for an unknown group."""
     if group_name not in configuration.groups:
-        raise UsageError(f"unknown group {group_name}{nearest(group_name, configuration.groups) or _list(configuration.groups)}")
+        raise UsageError(
+            f"unknown group {group_name}{did_you_mean(group_name, configuration.groups) or _configured_names_hint(configuration.groups)}"
+        )
     group = configuration.groups[group_name]
-    absence = failsafe_absence(configuration, group_name)
+    off_reason = failsafe_off_reason(configuration, group_name)
     spec = GroupSpec(
         name=group_name,
         engine=group.engine,
@@ -45,9 +47,9 @@ def group_spec_of(configuration: Configuration, group_name: str) -> GroupSpec:
         holds_diverged=group.on_diverged == "hold",
         required_fences=required_fences_of(group),
         hooks=hook_roles(group),
-        dns_ttl_s=float(max((follower.dns.ttl for follower in group.follows_leader if follower.dns is not None), default=0)),
-        failsafe=not absence,
-        failsafe_absence=absence,
+        dns_ttl_s=float(max((routing.dns.ttl for routing in group.follows_leader if routing.dns is not None), default=0)),
+        failsafe=not off_reason,
+        failsafe_absence=off_reason,
         sites=_sites_of(configuration, group),
     )
     return spec.with_active_site(group.sites.first if group.sites is not None and consul_sites(configuration) else None)
@@ -74,11 +76,11 @@ def nodes_sharing_coordinator(configuration: Configuration, node: str) -> tuple[
 def _sites_of(configuration: Configuration, group: Group) -> Sites | None:
     if group.sites is None:
         return None
-    of = {name: configuration.nodes[name].site or "" for name in (*group.members, *group.witnesses)}
-    return Sites(of, group.sites.sync_standby, group.sites.failover_delay)
+    site_by_node = {name: configuration.nodes[name].site or "" for name in (*group.members, *group.witnesses)}
+    return Sites(site_by_node, group.sites.sync_standby, group.sites.failover_delay)
 
 
-def failsafe_absence(configuration: Configuration, group_name: str) -> str:
+def failsafe_off_reason(configuration: Configuration, group_name: str) -> str:
     """Return why the group has no failsafe mode, or "" if it has.
 
     Without a shared key, the agents neither request nor give failsafe acknowledgements.
@@ -86,13 +88,13 @@ def failsafe_absence(configuration: Configuration, group_name: str) -> str:
     group = configuration.groups[group_name]
     if not group.lease.failsafe:
         return "lease.failsafe is false"
-    alone = len({*group.members, *group.witnesses}) == 1
-    return "" if alone or configuration.api.peer_key_file is not None else NO_KEY
+    is_single_node = len({*group.members, *group.witnesses}) == 1
+    return "" if is_single_node or configuration.api.peer_key_file is not None else NO_PEER_KEY
 
 
 def required_fences_of(group: Group) -> frozenset[FenceLayer]:
     """Return the fencing layers that must be armed before a member may lead. There are none if Sentinel manages failover."""
-    if group.is_led_elsewhere:
+    if group.has_external_failover:
         return frozenset()
     return AUTO_FENCES if group.fence == "auto" else frozenset(group.fence)
 
@@ -105,34 +107,34 @@ def is_in_a_group(configuration: Configuration, node: str) -> bool:
     return any(node in group.members or node in group.witnesses for group in configuration.groups.values())
 
 
-def node_named(configuration: Configuration, given: str | None, environment: Mapping[str, str], hostname: str) -> str:
+def local_node_name(configuration: Configuration, requested: str | None, environment: Mapping[str, str], hostname: str) -> str:
     """Return this node's name: `requested` (--node), else QUORATE_NODE, else the file's only node, else the host name.
 
     The host name matches in full, up to its first dot, or with - for each dot. Raises UsageError if `requested` is unknown, and
     ConfigurationError if the variable or the host name is.
     """
-    if given is not None:
-        if given not in configuration.nodes:
-            raise UsageError(f"unknown node {given} in --node{_hint(given, configuration)}")
-        return given
-    named = environment.get(NODE_VARIABLE)
-    if named:
-        if named not in configuration.nodes:
-            raise ConfigurationError((f"unknown node {named} in {NODE_VARIABLE}{_hint(named, configuration)}",))
-        return named
+    if requested is not None:
+        if requested not in configuration.nodes:
+            raise UsageError(f"unknown node {requested} in --node{_node_hint(requested, configuration)}")
+        return requested
+    from_environment = environment.get(NODE_VARIABLE)
+    if from_environment:
+        if from_environment not in configuration.nodes:
+            raise ConfigurationError((f"unknown node {from_environment} in {NODE_VARIABLE}{_node_hint(from_environment, configuration)}",))
+        return from_environment
     if len(configuration.nodes) == 1:
         return next(iter(configuration.nodes))
-    small = hostname.lower()
-    for candidate in (hostname, small, small.partition(".")[0], small.replace(".", "-")):
+    lowercase = hostname.lower()
+    for candidate in (hostname, lowercase, lowercase.partition(".")[0], lowercase.replace(".", "-")):
         if candidate in configuration.nodes:
             return candidate
-    sentence = f"host name {hostname} matches no node{_hint(hostname, configuration)}. Select the node with --node or {NODE_VARIABLE}"
+    sentence = f"host name {hostname} matches no node{_node_hint(hostname, configuration)}. Select the node with --node or {NODE_VARIABLE}"
     raise ConfigurationError((sentence,))
 
 
-def _hint(name: str, configuration: Configuration) -> str:
-    return nearest(name, configuration.nodes) or _list(configuration.nodes)
+def _node_hint(name: str, configuration: Configuration) -> str:
+    return did_you_mean(name, configuration.nodes) or _configured_names_hint(configuration.nodes)
 
 
-def _list(names: Mapping[str, object]) -> str:
+def _configured_names_hint(names: Mapping[str, object]) -> str:
     return f"; the configuration has {', '.join(sorted(names)[:20]) or 'none'}"

@@ -27,21 +27,21 @@ class Instance(Section):
     """TCP port for clients."""
     published_port: Port | None = None
     """Port that other hosts connect to, if it differs from `port` (for example a container's published port)."""
-    why_not_sync: ClassVar[str] = ""
+    sync_unsupported_reason: ClassVar[str] = ""
     """The reason why the engine does not support `durability: sync`, or "" if it does."""
 
     @property
-    def outer_port(self) -> int | None:
+    def external_port(self) -> int | None:
         """The port that clients and other nodes connect to."""
         return self.published_port or self.port
 
     @property
-    def folder(self) -> Path | None:
+    def exclusive_directory(self) -> Path | None:
         """The directory that no other instance may use, or None if the instance has none."""
         return None
 
     @property
-    def shut_port(self) -> int | None:
+    def fenced_port(self) -> int | None:
         """The port that the kernel fence blocks for clients while this node is not the leader, or None if there is none."""
         return self.port
 
@@ -51,7 +51,7 @@ class Instance(Section):
         return True
 
     @property
-    def judged_by(self) -> tuple[str, ...]:
+    def health_checks(self) -> tuple[str, ...]:
         """The checks that decide whether the instance is healthy enough to lead."""
         return ()
 
@@ -72,7 +72,7 @@ class Login(Section):
     """File that contains only the password."""
 
     @model_validator(mode="after")
-    def _one_password(self) -> Self:
+    def _check_one_password(self) -> Self:
         if self.password is not None and self.password_file is not None:
             raise ValueError("password and password_file are mutually exclusive")
         return self
@@ -117,7 +117,7 @@ class Postgres(Instance):
     """A rewind or base backup that makes no progress for this long is aborted and restarted."""
 
     @property
-    def folder(self) -> Path:
+    def exclusive_directory(self) -> Path:
         return self.data_dir
 
 
@@ -158,13 +158,13 @@ class Redis(Instance):
     """Maximum time for a clean shutdown. After it, Redis is stopped by force once a replica has all data."""
     rejoin_timeout: Duration = 3600.0
     """A full resynchronisation that takes longer than this is restarted."""
-    why_not_sync: ClassVar[str] = (
+    sync_unsupported_reason: ClassVar[str] = (
         "sync is not supported because Redis acknowledges a write before any replica has it; use async (clients can reduce data "
         "loss with WAIT)"
     )
 
     @property
-    def folder(self) -> Path:
+    def exclusive_directory(self) -> Path:
         return self.data_dir
 
 
@@ -207,32 +207,32 @@ class Service(Instance):
     """Maximum time for a clean shutdown, after which the service is stopped by force."""
 
     @model_validator(mode="after")
-    def _one_way_to_run_it(self) -> Self:
-        ways = [self.unit is not None, self.program is not None, self.container is not None, self.start is not None]
-        if sum(ways) > 1:
+    def _check_control_method(self) -> Self:
+        methods = [self.unit is not None, self.program is not None, self.container is not None, self.start is not None]
+        if sum(methods) > 1:
             raise ValueError("expected only one of unit, program, container, and start with stop")
         if (self.start is None) != (self.stop is None):
             raise ValueError("start and stop must be set together")
-        if self.runs == "leader" and not any(ways):
+        if self.runs == "leader" and not any(methods):
             raise ValueError("a service that runs only on the leader needs unit, program, container, or start and stop")
         if self.directory is None and (self.program is not None or self.start is not None):
             raise ValueError("directory is required with program or start, because the processes are found by their working directory")
         return self
 
     @property
-    def folder(self) -> Path | None:
+    def exclusive_directory(self) -> Path | None:
         return self.directory
 
     @property
-    def shut_port(self) -> int | None:
+    def fenced_port(self) -> int | None:
         """The port to block, or None for a container.
 
         Docker forwards a container's connections past the packet filter, so blocking its port would only look like a fence.
         """
-        return self.asked_port if self.container is None else None
+        return self.probe_port if self.container is None else None
 
     @property
-    def asked_port(self) -> int | None:
+    def probe_port(self) -> int | None:
         """The port that other nodes probe to see whether the instance is active, or None if they ask its agent instead."""
         return self.port if self.runs == "leader" else None
 
@@ -241,7 +241,7 @@ class Service(Instance):
         return False
 
     @property
-    def judged_by(self) -> tuple[str, ...]:
+    def health_checks(self) -> tuple[str, ...]:
         return self.health
 
     @property
@@ -285,7 +285,7 @@ class Sentinel(Instance):
     """How long client routing stays in place after the Sentinels become unreachable."""
 
     @model_validator(mode="after")
-    def _fits_together(self) -> Self:
+    def _check_consistency(self) -> Self:
         if self.password is not None and self.password_file is not None:
             raise ValueError("password and password_file are mutually exclusive")
         if not self.sentinels:

@@ -14,11 +14,11 @@ from pathlib import Path
 
 from agent.configuration.check_kinds import with_default_levels
 from agent.configuration.consul_defaults import with_consul_defaults
-from agent.configuration.document import Document, Problem, Tree, UnreadableDocument, dotted, read_document
+from agent.configuration.document import Document, Problem, Tree, UnreadableDocument, dotted_path, read_document
 from agent.configuration.document import Path as Place
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
-from agent.configuration.references import judge
+from agent.configuration.references import cross_validate
 from agent.configuration.validation import Section, validate
 from agent.toolkit.errors import ConfigurationError
 
@@ -30,53 +30,59 @@ def load(path: Path, environment: Mapping[str, str], *, skip_plugins: bool = Fal
 
     With `skip_plugins`, no check plugin is imported, and the options of such checks are not validated.
     """
-    return _judged(read_text(path), str(path), environment, skip_plugins=skip_plugins)[0]
+    return _parse_and_validate(read_text(path), str(path), environment, skip_plugins=skip_plugins)[0]
 
 
-def read(path: Path, environment: Mapping[str, str]) -> tuple[Configuration, Document]:
+def load_with_document(path: Path, environment: Mapping[str, str]) -> tuple[Configuration, Document]:
     """Like `load`, but also return the parsed document, which has the values as they were written."""
-    return _judged(read_text(path), str(path), environment)
+    return _parse_and_validate(read_text(path), str(path), environment)
 
 
 def parse(text: str, name: str, environment: Mapping[str, str]) -> Configuration:
     """Load the configuration from `text`, using `name` as the file name in messages. Raises ConfigurationError with all errors."""
-    return _judged(text, name, environment)[0]
+    return _parse_and_validate(text, name, environment)[0]
 
 
-def _judged(text: str, name: str, environment: Mapping[str, str], *, skip_plugins: bool = False) -> tuple[Configuration, Document]:
+def _parse_and_validate(
+    text: str, name: str, environment: Mapping[str, str], *, skip_plugins: bool = False
+) -> tuple[Configuration, Document]:
     try:
         document = read_document(text, environment)
     except UnreadableDocument as error:
         raise ConfigurationError((f"{name}:{error.line}: {error.sentence}",)) from None
     values = with_consul_defaults(document.values, environment)
-    configuration = _valid(values, name, document, skip_plugins=skip_plugins)
+    configuration = _validate_values(values, name, document, skip_plugins=skip_plugins)
     for site in consul_sites(configuration):
-        there = with_consul_defaults(document.values, environment, site)
-        if there != values:
-            configuration.keep_for_site(site, _valid(there, name, document, skip_plugins=skip_plugins))
+        site_values = with_consul_defaults(document.values, environment, site)
+        if site_values != values:
+            configuration.set_site_variant(site, _validate_values(site_values, name, document, skip_plugins=skip_plugins))
     return configuration, document
 
 
-def _valid(values: dict[str, Tree], name: str, document: Document, *, skip_plugins: bool) -> Configuration:
-    validated = validate(Configuration, values, Section(document.spots))
-    bare_sites = {path for path in document.unsaid if path[::2] == ("groups", "sites") and len(path) == 3}
-    filled = document.unsaid.intersection(validated.filled) | bare_sites
-    said_nothing = document.blanks - filled
-    blanks = Places(said_nothing)
+def _validate_values(values: dict[str, Tree], name: str, document: Document, *, skip_plugins: bool) -> Configuration:
+    validated = validate(Configuration, values, Section(document.locations))
+    bare_sites = {path for path in document.empty_paths if path[::2] == ("groups", "sites") and len(path) == 3}
+    filled = document.empty_paths.intersection(validated.filled) | bare_sites
+    invalid_paths = document.invalid_paths - filled
+    invalid = PathSet(invalid_paths)
     problems = [problem for problem in document.problems if problem.path not in filled]
-    problems += [problem for problem in validated.problems if not blanks.hold(problem.path)]
+    problems += [problem for problem in validated.problems if not invalid.covers(problem.path)]
     if validated.model is not None:
-        spoiled = Places((*validated.cut, *said_nothing))
-        problems += [problem for problem in judge(validated.model, document, skip_plugins=skip_plugins) if not _is_void(problem, spoiled)]
+        faulty = PathSet((*validated.removed, *invalid_paths))
+        problems += [
+            problem
+            for problem in cross_validate(validated.model, document, skip_plugins=skip_plugins)
+            if not _is_suppressed(problem, faulty)
+        ]
     if problems or validated.model is None:
-        raise ConfigurationError(lines_of(name, document, problems))
+        raise ConfigurationError(format_problems(name, document, problems))
     return with_default_levels(validated.model)
 
 
 def read_text(path: Path, errors: str = "strict") -> str:
     """Return the file's text, decoded as UTF-8 or UTF-16. `errors` is as for `bytes.decode`. Raises ConfigurationError."""
     try:
-        with open(path, "rb", opener=_without_waiting) as file:
+        with open(path, "rb", opener=_open_nonblocking) as file:
             if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
                 raise ConfigurationError((f"{path} is not a regular file",))
             content = file.read(MAX_FILE_BYTES + 1)
@@ -93,33 +99,33 @@ def read_text(path: Path, errors: str = "strict") -> str:
         raise ConfigurationError((f"{path}:{line}: invalid UTF-8; save the file as UTF-8",)) from None
 
 
-def _without_waiting(path: str, flags: int) -> int:
+def _open_nonblocking(path: str, flags: int) -> int:
     """Open with O_NONBLOCK, so that a named pipe without a writer does not block the caller."""
     return os.open(path, flags | os.O_NONBLOCK)
 
 
-def lines_of(name: str, document: Document, problems: Iterable[Problem]) -> tuple[str, ...]:
+def format_problems(name: str, document: Document, problems: Iterable[Problem]) -> tuple[str, ...]:
     """Format the problems as lines, in file order and without duplicates."""
-    placed = sorted({(problem.line or document.line(problem.path), dotted(problem.path), problem.sentence) for problem in problems})
-    return tuple(f"{name}:{line}: {path + ': ' if path else ''}{sentence}" for line, path, sentence in placed)
+    located = sorted({(problem.line or document.line(problem.path), dotted_path(problem.path), problem.sentence) for problem in problems})
+    return tuple(f"{name}:{line}: {path + ': ' if path else ''}{sentence}" for line, path, sentence in located)
 
 
-class Places:
+class PathSet:
     """A set of paths that have errors, indexed for fast lookup because there may be thousands."""
 
-    def __init__(self, places: Iterable[Place]) -> None:
-        self._places = frozenset(places)
-        self._on_the_way = frozenset(place[:length] for place in self._places for length in range(len(place) + 1))
+    def __init__(self, paths: Iterable[Place]) -> None:
+        self._paths = frozenset(paths)
+        self._prefixes = frozenset(entry[:length] for entry in self._paths for length in range(len(entry) + 1))
 
-    def hold(self, path: Place) -> bool:
+    def covers(self, path: Place) -> bool:
         """Return whether `path` is in the set or below a path in it."""
-        return any(path[:length] in self._places for length in range(len(path) + 1))
+        return any(path[:length] in self._paths for length in range(len(path) + 1))
 
-    def touch(self, path: Place) -> bool:
+    def overlaps(self, path: Place) -> bool:
         """Return whether `path` is in the set, or above or below a path in it."""
-        return path in self._on_the_way or self.hold(path)
+        return path in self._prefixes or self.covers(path)
 
 
-def _is_void(problem: Problem, spoiled: Places) -> bool:
+def _is_suppressed(problem: Problem, faulty: PathSet) -> bool:
     """Return whether the problem depends on a path that overlaps an invalid one, so that it may be only a follow-on error."""
-    return any(spoiled.touch(ground) for ground in problem.rests_on or (problem.path,))
+    return any(faulty.overlaps(dependency) for dependency in problem.depends_on or (problem.path,))

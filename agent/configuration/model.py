@@ -22,7 +22,7 @@ from pydantic import (
     WithJsonSchema,
 )
 
-from actions.loading import Folder
+from actions.loading import Package
 from actions.vip.options import Vip
 from agent.configuration.address import host_and_port
 from agent.configuration.backups import Backups
@@ -32,7 +32,7 @@ from agent.configuration.follower_kinds import Dns, with_kinds
 from agent.configuration.gates import Gate, Ha
 from agent.configuration.notifications import Channel
 from agent.configuration.remediations import Alerts, Remediation
-from agent.configuration.section import SHOWN_SECRET, Name, Secret, Section
+from agent.configuration.section import MASKED_SECRET, Name, Secret, Section
 from agent.configuration.traffic import Split
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash, SyncStandby
 from agent.decision.severity import Severity
@@ -41,7 +41,7 @@ from agent.toolkit.option_types import AbsolutePath, Duration, DurationOrNever, 
 from agent.toolkit.tls import Tls
 from agent.toolkit.tls_options import TlsOptions
 from checks.base import CheckOptions, Level
-from checks.network import as_written, host_alone
+from checks.network import parse_host, validated_by
 
 
 def consul_url(url: str) -> str:
@@ -52,24 +52,24 @@ def consul_url(url: str) -> str:
     return url.removesuffix("/")
 
 
-def key_folder(folder: str) -> str:
+def key_prefix(prefix: str) -> str:
     """Return `prefix` if it is a valid key prefix for Consul's KV store. Raises ValueError otherwise."""
-    if re.fullmatch(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*", folder, re.ASCII) is None:
+    if re.fullmatch(r"[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*", prefix, re.ASCII) is None:
         raise ValueError("expected letters, digits, dots, - and _, with single slashes between them only")
-    return folder
+    return prefix
 
 
-def _lower(word: object) -> object:
-    return word.lower() if isinstance(word, str) else word
+def _lower(value: object) -> object:
+    return value.lower() if isinstance(value, str) else value
 
 
 EngineName = Literal["postgres", "redis", "service", "sentinel"]
 """A type of service that quorate fails over, or whose own failover it follows. instances.py has the model of each."""
-LED_ELSEWHERE: frozenset[EngineName] = frozenset({"sentinel"})
+EXTERNAL_FAILOVER_ENGINES: frozenset[EngineName] = frozenset({"sentinel"})
 """Engines whose failover another system manages. quorate neither elects nor fences in such a group."""
-Host = Annotated[str, AfterValidator(host_alone), Field(max_length=253)]
+Host = Annotated[str, AfterValidator(parse_host), Field(max_length=253)]
 """A host name or IP address, without a port."""
-HostPort = Annotated[str, as_written(host_and_port)]
+HostPort = Annotated[str, validated_by(host_and_port)]
 ConsulUrl = Annotated[str, AfterValidator(consul_url), Field(max_length=300)]
 Text = Annotated[str, Field(min_length=1, max_length=4096)]
 
@@ -80,13 +80,13 @@ class OpenSection(Section):
     model_config = ConfigDict(extra="allow", frozen=True, defer_build=True)
 
     @property
-    def others(self) -> dict[str, Tree]:
+    def extra_values(self) -> dict[str, Tree]:
         """The keys and values that belong to the other model, not yet validated."""
         return dict(self.model_extra or {})
 
     def __repr_args__(self) -> Iterator[tuple[str | None, Any]]:
         yield from ((name, getattr(self, name)) for name in type(self).model_fields)
-        yield from ((name, SHOWN_SECRET) for name in self.others)
+        yield from ((name, MASKED_SECRET) for name in self.extra_values)
 
 
 class ConsulConnection(TlsOptions):
@@ -98,7 +98,7 @@ class ConsulConnection(TlsOptions):
     """ACL token. Prefer token_file."""
     token_file: AbsolutePath | None = None
     """File that contains the ACL token. Reloaded when it changes."""
-    prefix: Annotated[str, AfterValidator(key_folder), Field(max_length=200)] = "quorate"
+    prefix: Annotated[str, AfterValidator(key_prefix), Field(max_length=200)] = "quorate"
     """Prefix of all keys in the KV store, without a trailing slash."""
     ca_file: AbsolutePath | None = None
     """An earlier name of `ca`."""
@@ -122,11 +122,11 @@ class Consul(ConsulConnection):
         """Return the connection that the nodes of this site use."""
         if self.sites is None or site not in self.sites:
             return self
-        own = self.sites[site]
-        given = {key: getattr(own, key) for key in own.model_fields_set}
+        site_connection = self.sites[site]
+        overrides = {key: getattr(site_connection, key) for key in site_connection.model_fields_set}
         alternatives = (("token", "token_file"), ("ca", "ca_file"))  # a site that sets one key of a pair inherits neither
-        replaced = {key: None for keys in alternatives if given.keys() & keys for key in keys}
-        return self.model_copy(update={**replaced, **given, "sites": None})
+        cleared = {key: None for keys in alternatives if overrides.keys() & keys for key in keys}
+        return self.model_copy(update={**cleared, **overrides, "sites": None})
 
 
 class Local(Section):
@@ -193,7 +193,7 @@ class Node(Section):
     """Watchdog device that can reset the host. Default: none."""
 
     @property
-    def listens_on(self) -> str:
+    def listen_address(self) -> str:
         return self.listen or self.api
 
 
@@ -230,7 +230,9 @@ class CheckEntry(OpenSection):
     requires: tuple[Name, ...] = ()
     """Checks that this one depends on. While one of them is unhealthy, this check is unknown."""
     # Validated with the type's options, because a plugin may have an option of this name from before the key existed.
-    severity: Annotated[Any, WithJsonSchema({"type": "string", "enum": [each.value for each in Severity]})] = Severity.CRITICAL.value
+    severity: Annotated[Any, WithJsonSchema({"type": "string", "enum": [severity.value for severity in Severity]})] = (
+        Severity.CRITICAL.value
+    )
     """Severity of its alerts and notifications: critical, warning or info. A degraded or unknown check is at most a warning."""
     _options: CheckOptions | None = PrivateAttr(None)
 
@@ -239,7 +241,7 @@ class CheckEntry(OpenSection):
         """The validated type-specific options. They are cached so that thousands of checks are not validated again at each use."""
         return self._options
 
-    def keep_options(self, options: CheckOptions) -> None:
+    def cache_options(self, options: CheckOptions) -> None:
         self._options = options
 
 
@@ -330,7 +332,7 @@ class Hook(Section):
     """A command that takes longer is killed, with its child processes."""
 
 
-@with_kinds(Folder.PROXIES)
+@with_kinds(Package.PROXIES)
 class FollowsLeaderEntry(Section):
     """One client routing target or hook that follows the leader. Set exactly one of these keys."""
 
@@ -353,9 +355,9 @@ class GroupSites(Section):
     """With one Consul cluster: how long the members of other sites wait before they take an expired lease."""
 
 
-def _or_defaults(given: GroupSites | None) -> GroupSites:
+def _or_defaults(sites: GroupSites | None) -> GroupSites:
     """Treat a key without a value as an empty section. A missing key remains None, because pydantic does not validate defaults."""
-    return given or GroupSites()
+    return sites or GroupSites()
 
 
 SYNC_TIMEOUT_S = 3.0
@@ -412,9 +414,9 @@ class Group(Section):
     """Settings for engine sentinel. Each member can override them."""
 
     @property
-    def is_led_elsewhere(self) -> bool:
+    def has_external_failover(self) -> bool:
         """Whether another system, such as Sentinel, manages the group's failover, so that quorate only follows it."""
-        return self.engine in LED_ELSEWHERE
+        return self.engine in EXTERNAL_FAILOVER_ENGINES
 
     @property
     def standby_timeout_s(self) -> float:
@@ -423,7 +425,10 @@ class Group(Section):
 
     @property
     def candidacies(self) -> dict[str, Candidacy]:
-        return {name: Candidacy(m.priority, m.nofailover, m.nosync, m.noloadbalance) for name, m in self.members.items()}
+        return {
+            name: Candidacy(member.priority, member.nofailover, member.nosync, member.noloadbalance)
+            for name, member in self.members.items()
+        }
 
     def section(self) -> EngineSection | None:
         """Return the engine section that applies to all members, or None if the group has none."""
@@ -466,5 +471,5 @@ class Configuration(Section):
         """Return the variant of the configuration in which checks and client routing inherit the Consul connection of this site."""
         return self._by_site.get(site or "", self)
 
-    def keep_for_site(self, site: str, configuration: Configuration) -> None:
+    def set_site_variant(self, site: str, configuration: Configuration) -> None:
         self._by_site[site] = configuration

@@ -14,7 +14,7 @@ from agent.policies.matchers import parse_matcher
 from agent.policies.remediation import Mode
 from agent.toolkit.option_types import AbsolutePath, Duration
 from agent.toolkit.tls_options import TlsOptions
-from checks.network import as_written
+from checks.network import validated_by
 
 ALL = "all"
 """As the value of `switchover`: every group that the node leads."""
@@ -24,29 +24,29 @@ LABEL = re.compile(r"\{([A-Za-z_][A-Za-z0-9_]*)\}", re.ASCII)
 _URL = re.compile(r"https?://[^\s/?#@]+(/[^\s?#]*)?", re.ASCII)
 
 
-def place(text: str) -> str:
+def validate_target_node(text: str) -> str:
     """Return `text` if it is a node name or a label name in braces. Raises ValueError otherwise."""
     if LABEL.fullmatch(text) is None and re.fullmatch(NAME_PATTERN, text, re.ASCII) is None:
         raise ValueError('expected a node, or "{LABEL}" for the node that the alert\'s label names')
     return text
 
 
-def address(text: str) -> str:
+def validate_alertmanager_url(text: str) -> str:
     """Return the base URL of an Alertmanager without a trailing slash. Raises ValueError if it is invalid."""
     if _URL.fullmatch(text) is None:
         raise ValueError("expected a URL such as http://192.0.2.11:9093")
     return text.rstrip("/")
 
 
-def sureness(given: object) -> object:
+def validate_confirmation(value: object) -> object:
     """Return the value if it is `there` or a positive number of nodes. Raises ValueError otherwise."""
-    if given != "there" and (not isinstance(given, int) or isinstance(given, bool) or given < 1):
+    if value != "there" and (not isinstance(value, int) or isinstance(value, bool) or value < 1):
         raise ValueError("expected `there` or a number of nodes")
-    return given
+    return value
 
 
-Words = Annotated[tuple[Annotated[str, Field(min_length=1, max_length=4096)], ...], Field(min_length=1, max_length=64)]
-Sureness = Annotated[int | Literal["there"], BeforeValidator(sureness)]
+Arguments = Annotated[tuple[Annotated[str, Field(min_length=1, max_length=4096)], ...], Field(min_length=1, max_length=64)]
+Confirmation = Annotated[int | Literal["there"], BeforeValidator(validate_confirmation)]
 
 
 class RunBudget(Section):
@@ -61,7 +61,7 @@ class RunBudget(Section):
 class Alerts(TlsOptions):
     """Handling of Alertmanager's alerts, and limits for all remediations together."""
 
-    alertmanagers: tuple[Annotated[str, AfterValidator(address)], ...] = ()
+    alertmanagers: tuple[Annotated[str, AfterValidator(validate_alertmanager_url)], ...] = ()
     """Alertmanager URLs, queried before each step to confirm that the alert still fires. A URL in an alert is never used."""
     headers_file: AbsolutePath | None = None
     """File of `Name: value` lines with secret headers for the Alertmanagers, such as Authorization."""
@@ -91,7 +91,7 @@ class Restart(Section):
 class FixedCommand(Section):
     """Runs a custom command on the node. Alert labels are never passed as arguments."""
 
-    run: Words
+    run: Arguments
     """Absolute path and arguments. No shell is used."""
     timeout: Duration = 60.0
     """A command that takes longer is killed, with its child processes."""
@@ -124,11 +124,11 @@ class Step(Section):
 class Remediation(Section):
     """The automatic response to a confirmed alert."""
 
-    matchers: Annotated[tuple[Annotated[str, as_written(parse_matcher)], ...], Field(min_length=1)]
+    matchers: Annotated[tuple[Annotated[str, validated_by(parse_matcher)], ...], Field(min_length=1)]
     """Label matchers, as in Alertmanager's routes. All must match."""
-    node: Annotated[str, AfterValidator(place)]
+    node: Annotated[str, AfterValidator(validate_target_node)]
     """Target node, or "{LABEL}" for the node whose name or address is in that alert label."""
-    confirm: dict[Name, Sureness] = Field(default={})
+    confirm: dict[Name, Confirmation] = Field(default={})
     """Checks that must be unhealthy, each with a number of nodes or `there` (the target). agent: it is unreachable and not a leader."""
     only_while: tuple[Name, ...] = ()
     """Checks that must be healthy, such as those of the instances that serve in the meantime."""

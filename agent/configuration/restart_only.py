@@ -11,8 +11,8 @@ from agent.configuration.instances import Instance
 from agent.configuration.model import Configuration, Group
 from agent.toolkit.errors import ConfigurationError
 
-MOST_NAMED = 12
-OF_A_GROUP: Mapping[str, Callable[[Group], object]] = {
+MAX_LISTED_KEYS = 12
+GROUP_SETTINGS: Mapping[str, Callable[[Group], object]] = {
     "fence of a group": lambda group: group.fence,
     "follows_leader of a group": lambda group: group.follows_leader,
     "remote_fence of a group": lambda group: group.remote_fence,
@@ -29,37 +29,45 @@ class RestartNeeded(ConfigurationError):
     operator must restart them together.
     """
 
-    def __init__(self, what: str, *, is_a_move: bool) -> None:
-        super().__init__((f"changing {what} requires a restart of the agent; the configuration was not reloaded",))
-        self.what = what
-        self.is_a_move = is_a_move
+    def __init__(self, changed_keys: str, *, moves_state: bool) -> None:
+        super().__init__((f"changing {changed_keys} requires a restart of the agent; the configuration was not reloaded",))
+        self.changed_keys = changed_keys
+        self.moves_state = moves_state
 
 
 def refuse_restart_only(old: Configuration, new: Configuration) -> None:
     """Raise RestartNeeded if the new configuration changes a setting that takes effect only after a restart."""
-    kept = [name for name in old.groups if name in new.groups]
+    common_groups = [name for name in old.groups if name in new.groups]
     changed = [
-        path for name in ("state_dir", "coordination", "api", "nodes") for path in _differing(getattr(old, name), getattr(new, name), name)
+        path
+        for name in ("state_dir", "coordination", "api", "nodes")
+        for path in _changed_keys(getattr(old, name), getattr(new, name), name)
     ]
     changed += ["the list of groups"] if old.groups.keys() != new.groups.keys() else []
-    changed += [what for what, part in OF_A_GROUP.items() if any(part(old.groups[name]) != part(new.groups[name]) for name in kept)]
-    changed += ["the instance settings of a group"] if _instances(old, new, kept) != _instances(new, old, kept) else []
+    changed += [
+        label
+        for label, setting_of in GROUP_SETTINGS.items()
+        if any(setting_of(old.groups[name]) != setting_of(new.groups[name]) for name in common_groups)
+    ]
+    changed += ["the instance settings of a group"] if _instances(old, new, common_groups) != _instances(new, old, common_groups) else []
     if changed:
-        more = f" and {len(changed) - MOST_NAMED} more" if len(changed) > MOST_NAMED else ""
-        raise RestartNeeded(f"{', '.join(changed[:MOST_NAMED])}{more}", is_a_move=changed[0].startswith(("state_dir", "coordination")))
+        more = f" and {len(changed) - MAX_LISTED_KEYS} more" if len(changed) > MAX_LISTED_KEYS else ""
+        raise RestartNeeded(
+            f"{', '.join(changed[:MAX_LISTED_KEYS])}{more}", moves_state=changed[0].startswith(("state_dir", "coordination"))
+        )
 
 
-def _differing(before: object, after: object, path: str) -> Iterator[str]:
+def _changed_keys(before: object, after: object, path: str) -> Iterator[str]:
     """Yield the dotted path of each key whose value differs."""
-    old, new = (dict(each) if isinstance(each, (BaseModel, dict)) else None for each in (before, after))
+    old, new = (dict(value) if isinstance(value, (BaseModel, dict)) else None for value in (before, after))
     if old is None or new is None:
         yield from [path] if before != after else []
         return
     for key in (*old, *(key for key in new if key not in old)):
-        yield from _differing(old.get(key), new.get(key), f"{path}.{key}")
+        yield from _changed_keys(old.get(key), new.get(key), f"{path}.{key}")
 
 
 def _instances(configuration: Configuration, other: Configuration, names: list[str]) -> list[Instance]:
     """Return the settings of the instances that are in both configurations. Services and probes are built from them only at startup."""
     pairs = [(configuration.groups[name], other.groups[name]) for name in names]
-    return [instance_of(group, node) for group, theirs in pairs for node in sorted(group.members) if node in theirs.members]
+    return [instance_of(group, node) for group, other_group in pairs for node in sorted(group.members) if node in other_group.members]

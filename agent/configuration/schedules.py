@@ -12,7 +12,7 @@ from agent.configuration.section import Section
 CRON_EXPECTED = 'expected five cron fields (minute, hour, day of month, month, day of week), such as "30 2 * * *"'
 
 
-def zone_named(name: str) -> tzinfo:
+def time_zone_named(name: str) -> tzinfo:
     """Return the time zone with this name, or raise ValueError. UTC needs no time zone database."""
     if name == "UTC":
         return UTC
@@ -24,12 +24,12 @@ def zone_named(name: str) -> tzinfo:
         raise ValueError("expected a time zone such as UTC or Europe/Berlin. If the name is correct, install the tzdata package") from None
 
 
-def _time_zone(name: str) -> str:
-    zone_named(name)
+def _validate_time_zone(name: str) -> str:
+    time_zone_named(name)
     return name
 
 
-def _cron(expression: str) -> str:
+def _validate_cron(expression: str) -> str:
     from cronsim import CronSim, CronSimError  # noqa: PLC0415 - only for a file with a schedule
 
     fields = expression.split()
@@ -44,7 +44,7 @@ def _cron(expression: str) -> str:
     return " ".join(fields)
 
 
-Cron = Annotated[str, Field(max_length=200), AfterValidator(_cron)]
+Cron = Annotated[str, Field(max_length=200), AfterValidator(_validate_cron)]
 
 
 class Scheduled(Section):
@@ -52,5 +52,5 @@ class Scheduled(Section):
 
     schedule: Cron | None = None
     """When to run, as five cron fields. Default: only by command."""
-    timezone: Annotated[str, Field(max_length=64), AfterValidator(_time_zone)] = "UTC"
+    timezone: Annotated[str, Field(max_length=64), AfterValidator(_validate_time_zone)] = "UTC"
     """Time zone of the schedule."""

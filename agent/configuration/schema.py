@@ -33,29 +33,29 @@ class _Generator(GenerateJsonSchema):
     """Pydantic's schema generator, extended to use each field's docstring as its description."""
 
     def model_schema(self, schema: core_schema.ModelSchema) -> JsonSchemaValue:
-        made = super().model_schema(schema)
-        for name, sentence in sentences(schema["cls"]).items():
-            if name in made.get("properties", {}):
-                made["properties"][name].setdefault("description", sentence)
-        return made
+        json_schema = super().model_schema(schema)
+        for name, description in field_docstrings(schema["cls"]).items():
+            if name in json_schema.get("properties", {}):
+                json_schema["properties"][name].setdefault("description", description)
+        return json_schema
 
     def field_title_should_be_set(self, _schema: object) -> bool:
         """Omit field titles, which would only repeat the key."""
         return False
 
 
-def sentences(model: type[BaseModel]) -> dict[str, str]:
+def field_docstrings(model: type[BaseModel]) -> dict[str, str]:
     """Return the docstring of each field of the model, by field name.
 
     Pydantic can read them too, but it would do so at every agent start, which costs a sixth of the startup time.
     """
-    found: dict[str, str] = {}
-    for each in reversed([each for each in model.__mro__ if issubclass(each, BaseModel) and each is not BaseModel]):
-        for field, below in itertools.pairwise(_body_of(each)):
-            match field, below:
+    docstrings: dict[str, str] = {}
+    for base in reversed([base for base in model.__mro__ if issubclass(base, BaseModel) and base is not BaseModel]):
+        for field, next_statement in itertools.pairwise(_body_of(base)):
+            match field, next_statement:
                 case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
-                    found[name] = inspect.cleandoc(text)
-    return found
+                    docstrings[name] = inspect.cleandoc(text)
+    return docstrings
 
 
 @functools.cache
@@ -75,8 +75,8 @@ def _body_of(model: type[BaseModel]) -> list[ast.stmt]:
 
 def schema() -> Schema:
     """Return the JSON Schema of the file. It is identical for the same version, plugins and client libraries."""
-    whole = _model_schema(Configuration)
-    definitions = cast("Schema", whole["$defs"])
+    root = _model_schema(Configuration)
+    definitions = cast("Schema", root["$defs"])
     _add_engines(definitions)
     common = definitions["CheckEntry"]
     definitions["CheckEntry"] = {
@@ -84,9 +84,13 @@ def schema() -> Schema:
         "type": "object",
         "required": ["type"],
         "properties": {"type": {"enum": list(known_kinds()), "description": common["properties"]["type"]["description"]}},
-        "allOf": [_add_kind(kind, loaded, common, definitions) for kind in known_kinds() if (loaded := _loaded(kind)) is not None],
+        "allOf": [
+            _add_kind(kind, check_class, common, definitions)
+            for kind in known_kinds()
+            if (check_class := _load_if_available(kind)) is not None
+        ],
     }
-    return {"$schema": DIALECT, **whole, "title": "quorate.yaml"}
+    return {"$schema": DIALECT, **root, "title": "quorate.yaml"}
 
 
 def _add_engines(definitions: Schema) -> None:
@@ -105,14 +109,14 @@ def _add_engines(definitions: Schema) -> None:
         definitions[name] = {**section, "properties": properties, "additionalProperties": False, "title": f"engine: {engine}"}
         group["properties"][engine]["$ref"] = REFERENCE.format(model=name)
         for key, value in properties.items():
-            known = keys.setdefault(key, [])
-            if value not in known:
-                known.append(value)
-    own = {key: values[0] if len(values) == 1 else {"anyOf": values} for key, values in keys.items()}
-    member |= {"properties": {**own, **member["properties"]}, "additionalProperties": False}
+            variants = keys.setdefault(key, [])
+            if value not in variants:
+                variants.append(value)
+    engine_properties = {key: values[0] if len(values) == 1 else {"anyOf": values} for key, values in keys.items()}
+    member |= {"properties": {**engine_properties, **member["properties"]}, "additionalProperties": False}
 
 
-def _loaded(kind: str) -> type[AnyCheck] | None:
+def _load_if_available(kind: str) -> type[AnyCheck] | None:
     """Return the check class, or None if its client library is not installed. The schema then accepts any keys for this type."""
     try:
         return load_kind(kind)
@@ -120,13 +124,13 @@ def _loaded(kind: str) -> type[AnyCheck] | None:
         return None
 
 
-def _add_kind(kind: str, loaded: type[AnyCheck], common: Schema, definitions: Schema) -> Schema:
+def _add_kind(kind: str, check_class: type[AnyCheck], common: Schema, definitions: Schema) -> Schema:
     """Add the definition of one check type (common keys, its levels and its options), and return the if/then branch that selects it."""
-    definitions |= _definitions(loaded.options_model, f"check_{kind}")
+    definitions |= _definitions(check_class.options_model, f"check_{kind}")
     entry = definitions[f"check_{kind}"]
     properties = {**common["properties"], **entry.get("properties", {})}
     properties["type"] = {"const": kind}
-    levels = sorted(level.value for level in loaded.levels)
+    levels = sorted(level.value for level in check_class.levels)
     properties["level"] = {**_without(common["properties"]["level"], "$ref"), "enum": levels}
     entry |= {
         "properties": properties,
@@ -134,15 +138,15 @@ def _add_kind(kind: str, loaded: type[AnyCheck], common: Schema, definitions: Sc
         "additionalProperties": False,
         "title": f"type: {kind}",
     }
-    chosen = {"properties": {"type": {"const": kind}}, "required": ["type"]}
-    return {"if": chosen, "then": {"$ref": REFERENCE.format(model=f"check_{kind}")}}
+    condition = {"properties": {"type": {"const": kind}}, "required": ["type"]}
+    return {"if": condition, "then": {"$ref": REFERENCE.format(model=f"check_{kind}")}}
 
 
 def _definitions(model: type[BaseModel], name: str) -> Schema:
     """Return the model's schema as definition `name`, with those of its nested models, which are prefixed to avoid name clashes."""
-    own = _model_schema(model, prefix="" if name == model.__name__ else f"{name}_")
-    parts = cast("Schema", own.pop("$defs", {}))
-    return {**parts, name: own}
+    model_schema = _model_schema(model, prefix="" if name == model.__name__ else f"{name}_")
+    nested = cast("Schema", model_schema.pop("$defs", {}))
+    return {**nested, name: model_schema}
 
 
 def _model_schema(model: type[BaseModel], prefix: str = "") -> Schema:
@@ -158,17 +162,17 @@ def _for_editors(value: Any) -> Any:
         return [_for_editors(item) for item in value]
     if not isinstance(value, dict):
         return value
-    kept = {key: _for_editors(item) for key, item in value.items() if key not in ("gt", "ge") and item is not None}
-    choices = [choice for choice in kept.get("anyOf", ()) if choice != {"type": "null"}]
+    result = {key: _for_editors(item) for key, item in value.items() if key not in ("gt", "ge") and item is not None}
+    choices = [choice for choice in result.get("anyOf", ()) if choice != {"type": "null"}]
     if len(choices) == 1:
-        kept = {**choices[0], **_without(kept, "anyOf")}
+        result = {**choices[0], **_without(result, "anyOf")}
     elif choices:
-        kept["anyOf"] = choices
-    if "patternProperties" in kept:
-        kept["additionalProperties"] = False
-    if isinstance(kept.get("default"), (int, float)) and kept.get("pattern") in (DURATION_PATTERN, SIZE_PATTERN):
-        kept["default"] = (format_duration if kept["pattern"] == DURATION_PATTERN else format_size)(kept["default"])
-    return kept
+        result["anyOf"] = choices
+    if "patternProperties" in result:
+        result["additionalProperties"] = False
+    if isinstance(result.get("default"), (int, float)) and result.get("pattern") in (DURATION_PATTERN, SIZE_PATTERN):
+        result["default"] = (format_duration if result["pattern"] == DURATION_PATTERN else format_size)(result["default"])
+    return result
 
 
 def _without(value: Schema, key: str) -> Schema:

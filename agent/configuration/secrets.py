@@ -8,7 +8,7 @@ from pydantic import SecretStr
 
 from agent.configuration.document import Tree
 from agent.configuration.instances import Login
-from agent.configuration.section import SHOWN_SECRET
+from agent.configuration.section import MASKED_SECRET
 from agent.toolkit.secrets import current_secret, is_secret_key
 
 _IN_DSN = re.compile(r"(?i)(password\s*=\s*)('(?:[^'\\]|\\.)*'|[^\s&]+)")
@@ -36,6 +36,6 @@ def masked(tree: Tree, key: str = "") -> Tree:
         return [masked(value, key) for value in tree]
     if isinstance(tree, str):
         if (is_secret_key(key) and not key.lower().endswith("dsn")) or tree == str(SecretStr("any")):
-            return SHOWN_SECRET
-        return _IN_URL.sub(rf"\g<1>{SHOWN_SECRET}\g<2>", _IN_DSN.sub(rf"\g<1>{SHOWN_SECRET}", tree))
-    return SHOWN_SECRET if is_secret_key(key) and tree is not None else tree
+            return MASKED_SECRET
+        return _IN_URL.sub(rf"\g<1>{MASKED_SECRET}\g<2>", _IN_DSN.sub(rf"\g<1>{MASKED_SECRET}", tree))
+    return MASKED_SECRET if is_secret_key(key) and tree is not None else tree

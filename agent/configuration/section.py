@@ -6,14 +6,14 @@ from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, SecretStr
 
-SHOWN_SECRET = "********"  # noqa: S105 - the placeholder for a secret
+MASKED_SECRET = "********"  # noqa: S105 - the placeholder for a secret
 
 
-def _shown(_secret: SecretStr) -> str:
-    return SHOWN_SECRET
+def _mask(_secret: SecretStr) -> str:
+    return MASKED_SECRET
 
 
-Secret = Annotated[SecretStr, PlainSerializer(_shown, when_used="json")]
+Secret = Annotated[SecretStr, PlainSerializer(_mask, when_used="json")]
 NAME_PATTERN = r"^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$"
 Name = Annotated[str, Field(pattern=NAME_PATTERN)]
 """Lower-case letters, digits, `-` and `_`; at most 63; a letter or digit at both ends."""

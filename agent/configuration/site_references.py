@@ -6,75 +6,75 @@ import re
 from collections.abc import Iterator
 
 from agent.configuration.document import Document, Path, Problem
-from agent.configuration.gate_references import check_of, named
+from agent.configuration.gate_references import check_of, needs_in
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration, Consul, Group
-from agent.configuration.wording import nearest
+from agent.configuration.wording import did_you_mean
 from agent.decision.lease import Terms
 from agent.toolkit.units import format_duration
 
 SITE_PATTERN = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
 """Restrictive, because operators type the name and `--assume-down` separates names with commas."""
-LONGEST_TAKEOVER_WAIT_S = 20.0
+MAX_TAKEOVER_WAIT_S = 20.0
 """A site that cannot reach the other one stops promoting after about 50 s without a primary. A failover must finish well before that."""
 CONSUL_SITES: Path = ("coordination", "consul", "sites")
 
 
 def site_problems(configuration: Configuration, document: Document) -> Iterator[Problem]:
-    two = consul_sites(configuration)
-    yield from _site_names(configuration, document.names("nodes"))
+    sites = consul_sites(configuration)
+    yield from _site_name_problems(configuration, document.names("nodes"))
     consul = configuration.coordination.consul
-    if consul is not None and two:
-        yield from _two_consuls(consul)
-        yield from _nodes_in_two_sites(configuration, two)
-        yield from _gates(configuration, two)
+    if consul is not None and sites:
+        yield from _two_consul_problems(consul)
+        yield from _node_site_problems(configuration, sites)
+        yield from _gate_problems(configuration, sites)
         if configuration.api.peer_key_file is None and any(group.sites is not None for group in configuration.groups.values()):
             sentence = "two sites need api.peer_key_file, because the new primary tells the old site directly that the group has moved"
             yield Problem(CONSUL_SITES, sentence, (("api",),))
     for name, group in configuration.groups.items():
         base: Path = ("groups", name)
         if group.sites is None:
-            yield from _without_sites(base, group, configuration) if two else ()
-        elif group.is_led_elsewhere:
+            yield from _missing_sites_problems(base, group, configuration) if sites else ()
+        elif group.has_external_failover:
             yield Problem((*base, "sites"), f"{group.engine} manages failover for this group and knows no sites; remove this key")
         elif configuration.coordination.local is not None:
             yield Problem((*base, "sites"), "the local coordinator serves a single host; use coordination.consul, or remove this key")
-        elif two:
-            yield from _with_two_consuls(base, group, configuration, two)
+        elif sites:
+            yield from _group_problems_with_two_consuls(base, group, configuration, sites)
         else:
-            yield from _with_one_consul(base, group, configuration)
+            yield from _group_problems_with_one_consul(base, group, configuration)
 
 
 def _site_of_nodes(group: Group, configuration: Configuration) -> dict[str, str | None]:
     return {node: configuration.nodes[node].site for node in (*group.members, *group.witnesses) if node in configuration.nodes}
 
 
-def _site_names(configuration: Configuration, nodes: tuple[str, ...]) -> Iterator[Problem]:
+def _site_name_problems(configuration: Configuration, nodes: tuple[str, ...]) -> Iterator[Problem]:
     """Validate each site name once. A site that no group with `sites` uses is only a label and is not validated."""
-    places: dict[str, Path] = {site: (*CONSUL_SITES, site) for site in consul_sites(configuration)}
-    if not places:
+    paths: dict[str, Path] = {site: (*CONSUL_SITES, site) for site in consul_sites(configuration)}
+    if not paths:
         for group in configuration.groups.values():
             if group.sites is None:
                 continue
             for node, site in _site_of_nodes(group, configuration).items():
                 if site is not None:
-                    places.setdefault(site, ("nodes", node, "site"))
-    for site, path in places.items():
+                    paths.setdefault(site, ("nodes", node, "site"))
+    for site, path in paths.items():
         if re.fullmatch(SITE_PATTERN, site) is None:
             yield Problem(path, "expected a site name of letters, digits, dots, - and _ (at most 63, beginning with a letter or digit)")
         elif site in nodes:
             yield Problem(path, f"{site} is also the name of a node, and `--assume-down` takes both; rename the site")
 
 
-def _unknown_site(site: str, two: tuple[str, ...]) -> str:
-    shown = f" {site}" if re.fullmatch(SITE_PATTERN, site) else ""
-    return f"unknown site{shown}{nearest(site, two)}; coordination.consul.sites has {' and '.join(two)}"
+def _unknown_site_message(site: str, sites: tuple[str, ...]) -> str:
+    label = f" {site}" if re.fullmatch(SITE_PATTERN, site) else ""
+    return f"unknown site{label}{did_you_mean(site, sites)}; coordination.consul.sites has {' and '.join(sites)}"
 
 
 # ------------------------------------------------------------------ one Consul cluster
 
 
-def _with_one_consul(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
+def _group_problems_with_one_consul(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
     assert group.sites is not None
     for node, site in _site_of_nodes(group, configuration).items():
         if site is None:
@@ -88,87 +88,91 @@ def _with_one_consul(base: Path, group: Group, configuration: Configuration) -> 
 # ------------------------------------------------------------------ a Consul cluster in each of two sites
 
 
-def _two_consuls(consul: Consul) -> Iterator[Problem]:
+def _two_consul_problems(consul: Consul) -> Iterator[Problem]:
     assert consul.sites is not None
-    one, other = consul.sites
-    for url in sorted({*consul.in_site(one).urls} & {*consul.in_site(other).urls}):
-        sentence = f"{url} is also the Consul of {one}; each site needs its own cluster, at a URL that the nodes of both sites can reach"
-        yield Problem((*CONSUL_SITES, other, "url"), sentence, (("coordination",),))
-    if "url" in consul.model_fields_set and all("url" in own.model_fields_set for own in consul.sites.values()):
+    first_site, second_site = consul.sites
+    for url in sorted({*consul.in_site(first_site).urls} & {*consul.in_site(second_site).urls}):
+        sentence = (
+            f"{url} is also the Consul of {first_site}; each site needs its own cluster, at a URL that the nodes of both sites can reach"
+        )
+        yield Problem((*CONSUL_SITES, second_site, "url"), sentence, (("coordination",),))
+    if "url" in consul.model_fields_set and all("url" in connection.model_fields_set for connection in consul.sites.values()):
         yield Problem(("coordination", "consul", "url"), "this key has no effect, because each site has its own url; remove it")
 
 
-def _nodes_in_two_sites(configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
+def _node_site_problems(configuration: Configuration, sites: tuple[str, ...]) -> Iterator[Problem]:
     """Check that each node is in one of the two sites.
 
     If several nodes agree on an unknown name and one site has no nodes, the site's name is reported as the typo instead of each node.
     """
     used = {node.site for node in configuration.nodes.values() if node.site is not None}
-    unused = [site for site in two if site not in used]
-    strange = sorted(used - set(two))
-    is_misspelt = len(unused) == len(strange) == 1 and sum(node.site in strange for node in configuration.nodes.values()) > 1
-    for site in unused if is_misspelt or not strange else ():
-        hint = nearest(site, strange) or "; set the key site of its nodes"
+    unused = [site for site in sites if site not in used]
+    unknown = sorted(used - set(sites))
+    is_misspelt = len(unused) == len(unknown) == 1 and sum(node.site in unknown for node in configuration.nodes.values()) > 1
+    for site in unused if is_misspelt or not unknown else ():
+        hint = did_you_mean(site, unknown) or "; set the key site of its nodes"
         yield Problem((*CONSUL_SITES, site), f"no node is in this site{hint}", (("nodes",),))
     for name, node in configuration.nodes.items():
         if node.site is None:
-            sentence = f"the node has no site, so it has no Consul; add the key site, with {' or '.join(two)}"
+            sentence = f"the node has no site, so it has no Consul; add the key site, with {' or '.join(sites)}"
             yield Problem(("nodes", name), sentence, (("nodes", name, "site"),))
-        elif node.site not in two and not is_misspelt:
-            yield Problem(("nodes", name, "site"), _unknown_site(node.site, two))
+        elif node.site not in sites and not is_misspelt:
+            yield Problem(("nodes", name, "site"), _unknown_site_message(node.site, sites))
 
 
-def _are_sites_known(configuration: Configuration, two: tuple[str, ...]) -> bool:
-    return {node.site for node in configuration.nodes.values()} == set(two)
+def _are_sites_known(configuration: Configuration, sites: tuple[str, ...]) -> bool:
+    return {node.site for node in configuration.nodes.values()} == set(sites)
 
 
-def _without_sites(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
-    two = consul_sites(configuration)
-    if not group.is_led_elsewhere and set(two) <= {*_site_of_nodes(group, configuration).values()}:
-        sentence = f"the group has nodes in both sites, which would each elect a leader; add `sites: {{first: {two[0]}}}`"
+def _missing_sites_problems(base: Path, group: Group, configuration: Configuration) -> Iterator[Problem]:
+    sites = consul_sites(configuration)
+    if not group.has_external_failover and set(sites) <= {*_site_of_nodes(group, configuration).values()}:
+        sentence = f"the group has nodes in both sites, which would each elect a leader; add `sites: {{first: {sites[0]}}}`"
         yield Problem(base, sentence, ((*base, "sites"),))
 
 
-def _with_two_consuls(base: Path, group: Group, configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
+def _group_problems_with_two_consuls(base: Path, group: Group, configuration: Configuration, sites: tuple[str, ...]) -> Iterator[Problem]:
     assert group.sites is not None
-    at = (*base, "sites")
+    sites_path = (*base, "sites")
     first = group.sites.first
     if first is None:
-        yield Problem(at, f"the key first is required; set it to the site that has the primary now, {' or '.join(two)}")
-    elif first not in two and not any(node.site == first for node in configuration.nodes.values()):
-        yield Problem((*at, "first"), _unknown_site(first, two))
+        yield Problem(sites_path, f"the key first is required; set it to the site that has the primary now, {' or '.join(sites)}")
+    elif first not in sites and not any(node.site == first for node in configuration.nodes.values()):
+        yield Problem((*sites_path, "first"), _unknown_site_message(first, sites))
     for key in ("sync_standby", "failover_delay"):
         if key in group.sites.model_fields_set:
-            yield Problem((*at, key), "this key applies only if all sites share one Consul; with two, only an operator moves the group")
+            yield Problem(
+                (*sites_path, key), "this key applies only if all sites share one Consul; with two, only an operator moves the group"
+            )
     wait_s = Terms(group.lease.ttl, group.lease.fence_budget).takeover_wait_s
-    if wait_s > LONGEST_TAKEOVER_WAIT_S:
+    if wait_s > MAX_TAKEOVER_WAIT_S:
         sentence = (
             f"with two sites, the wait for an expired lease (ttl + fence_budget + the clock margin) may be at most "
-            f"{format_duration(LONGEST_TAKEOVER_WAIT_S)}, not {wait_s:.1f}s; lower ttl"
+            f"{format_duration(MAX_TAKEOVER_WAIT_S)}, not {wait_s:.1f}s; lower ttl"
         )
         yield Problem((*base, "lease", "ttl"), sentence, ((*base, "lease"),))
-    if not _are_sites_known(configuration, two) or not group.members.keys() <= configuration.nodes.keys():
+    if not _are_sites_known(configuration, sites) or not group.members.keys() <= configuration.nodes.keys():
         return
-    for site in two:
-        there = [each for node, each in group.candidacies.items() if configuration.nodes[node].site == site]
-        if not any(each.may_lead for each in there):
-            problem = "has no member" if not there else "has only members with nofailover or priority 0"
+    for site in sites:
+        site_members = [candidacy for node, candidacy in group.candidacies.items() if configuration.nodes[node].site == site]
+        if not any(candidacy.may_lead for candidacy in site_members):
+            problem = "has no member" if not site_members else "has only members with nofailover or priority 0"
             yield Problem((*base, "members"), f"site {site} {problem}, so the group could never move there; add one that may lead")
-        elif site == first and group.sync_timeout == "never" and sum(each.may_be_synchronous for each in there) < 2:
+        elif site == first and group.sync_timeout == "never" and sum(candidacy.may_be_synchronous for candidacy in site_members) < 2:
             sentence = (
                 f"never needs two possible synchronous standbys in {site}, or commits would wait for ever; add one, or set a duration"
             )
             yield Problem((*base, "sync_timeout"), sentence, ((*base, "members"),))
 
 
-def _gates(configuration: Configuration, two: tuple[str, ...]) -> Iterator[Problem]:
+def _gate_problems(configuration: Configuration, sites: tuple[str, ...]) -> Iterator[Problem]:
     """Check that each check of a gate runs in both sites, because results are shared only through the site's own Consul."""
-    if not _are_sites_known(configuration, two):
+    if not _are_sites_known(configuration, sites):
         return
     for name, gate in configuration.gates.items():
-        for check in sorted({check_of(need) for need in named(gate)} & configuration.checks.keys()):
+        for check in sorted({check_of(need) for need in needs_in(gate)} & configuration.checks.keys()):
             on = configuration.checks[check].on
-            there = {configuration.nodes[node].site for node in on or () if node in configuration.nodes}
-            for site in sorted(set(two) - there) if there else ():
+            sites_with_check = {configuration.nodes[node].site for node in on or () if node in configuration.nodes}
+            for site in sorted(set(sites) - sites_with_check) if sites_with_check else ():
                 sentence = f"no node of {site} runs check {check}, and each site evaluates gates by itself; add one to the check's `on`"
                 yield Problem(("gates", name, "needs"), sentence, (("checks", check),))

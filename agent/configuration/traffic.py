@@ -8,7 +8,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, WithJsonSchema
 
-from actions.loading import Folder, known_kinds
+from actions.loading import Package, known_kinds
 from agent.configuration.drills import Url
 from agent.configuration.follower_kinds import with_kinds
 from agent.configuration.gates import Condition
@@ -20,27 +20,27 @@ MAX_STEPS = 10
 _PERCENT = r"^([0-9]{1,3}(\.[0-9]{1,4})?) ?%$"
 
 
-def _fraction(written: object) -> float:
-    if isinstance(written, float):
-        return written
-    matched = re.match(_PERCENT, written, re.ASCII) if isinstance(written, str) else None
+def _fraction(value: object) -> float:
+    if isinstance(value, float):
+        return value
+    matched = re.match(_PERCENT, value, re.ASCII) if isinstance(value, str) else None
     if matched is None or not 0 < float(matched[1]) <= 100:
         raise ValueError("expected a percentage above 0 with its sign, such as 1% or 0.5%")
     return float(matched[1]) / 100
 
 
-def _whole_percent(written: object) -> object:
-    return int(written.rstrip("% ")) if isinstance(written, str) and re.fullmatch(r"[0-9]{1,3} ?%", written, re.ASCII) else written
+def _whole_percent(value: object) -> object:
+    return int(value.rstrip("% ")) if isinstance(value, str) and re.fullmatch(r"[0-9]{1,3} ?%", value, re.ASCII) else value
 
 
-def rising_to_all(steps: tuple[int, ...]) -> tuple[int, ...]:
+def validate_rollout_steps(steps: tuple[int, ...]) -> tuple[int, ...]:
     """Return the steps if they are rising percentages that end with 100. Raises ValueError otherwise."""
-    if not 1 <= len(steps) <= MAX_STEPS or steps[-1] != 100 or any(one >= other for one, other in pairwise((0, *steps))):
+    if not 1 <= len(steps) <= MAX_STEPS or steps[-1] != 100 or any(previous >= following for previous, following in pairwise((0, *steps))):
         raise ValueError(f"expected at most {MAX_STEPS} rising percentages that end with 100, such as 5, 25, 50, 100")
     return steps
 
 
-def _query(query: str) -> str:
+def _validate_query(query: str) -> str:
     if "{side}" not in query or "{window}" not in query:
         raise ValueError('expected a query with {side} and {window}, such as sum(increase(requests_total{side="{side}"}[{window}]))')
     return query
@@ -52,8 +52,8 @@ Percent = Annotated[
     PlainSerializer(lambda fraction: f"{100 * fraction:g}%", return_type=str, when_used="json"),
     WithJsonSchema({"type": "string", "pattern": _PERCENT, "examples": ["1%", "0.5%"]}),
 ]
-Steps = Annotated[tuple[Annotated[int, BeforeValidator(_whole_percent)], ...], AfterValidator(rising_to_all)]
-Query = Annotated[str, Field(max_length=2048), AfterValidator(_query)]
+Steps = Annotated[tuple[Annotated[int, BeforeValidator(_whole_percent)], ...], AfterValidator(validate_rollout_steps)]
+Query = Annotated[str, Field(max_length=2048), AfterValidator(_validate_query)]
 
 
 class Rollout(Section):
@@ -103,7 +103,7 @@ class Balance(Section):
     """A side that has recovered returns in three steps, each after it has been healthy for this much longer."""
 
 
-@with_kinds(Folder.WEIGHTS)
+@with_kinds(Package.WEIGHTS)
 class Split(Section):
     """Traffic that a proxy divides between two sides. Set exactly one proxy."""
 
@@ -123,7 +123,7 @@ class Split(Section):
     @property
     def proxies(self) -> dict[str, Any]:
         """The `WeightOptions` that are set, by kind. A valid split has one."""
-        return {kind: options for kind in known_kinds(Folder.WEIGHTS) if (options := getattr(self, kind)) is not None}
+        return {kind: options for kind in known_kinds(Package.WEIGHTS) if (options := getattr(self, kind)) is not None}
 
     @property
     def compares_latency(self) -> bool:

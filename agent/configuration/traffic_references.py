@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from actions.loading import Folder, known_kinds
+from actions.loading import Package, known_kinds
 from agent.configuration.document import Document, Path, Problem
-from agent.configuration.gate_references import check_of, condition_problems, named
+from agent.configuration.gate_references import check_of, condition_problems, needs_in
 from agent.configuration.group_spec import consul_sites
 from agent.configuration.model import Configuration
 from agent.configuration.traffic import Split
-from agent.configuration.wording import nearest
+from agent.configuration.wording import did_you_mean
 from agent.toolkit.units import format_duration
 from checks.base import Level
 from checks.loading import is_plugin
@@ -23,7 +23,9 @@ def proxy_nodes(configuration: Configuration, name: str) -> tuple[str, ...]:
 
 def cloudspace_check(configuration: Configuration, split: Split, side: str) -> str | None:
     """Return the first of the side's checks that can count the nodes of a Kubernetes cluster, or None."""
-    types = {check: configuration.checks[check].type for check in map(check_of, named(split.sides[side])) if check in configuration.checks}
+    types = {
+        check: configuration.checks[check].type for check in map(check_of, needs_in(split.sides[side])) if check in configuration.checks
+    }
     return next((check for check, kind in types.items() if kind == "cloudspace" or is_plugin(kind)), None)
 
 
@@ -34,15 +36,15 @@ def traffic_problems(configuration: Configuration, document: Document) -> Iterat
         base: Path = ("traffic", name)
         if name in configuration.groups:
             yield Problem(base, "a group has the same name, so their jobs could not be told apart; rename one of them", (("groups",),))
-        yield from _nodes(base, split, configuration, document.names("nodes"))
+        yield from _node_problems(base, split, configuration, document.names("nodes"))
         for side, condition in split.sides.items():
             yield from condition_problems((*base, "sides", side, "needs"), condition, configuration, checks)
         if len(split.sides) != 2:
             yield Problem((*base, "sides"), f"expected exactly two sides, such as blue and green, not {len(split.sides)}")
         if split.start is not None and split.start not in split.sides:
-            yield Problem((*base, "start"), f"unknown side {split.start}{nearest(split.start, split.sides)}", ((*base, "sides"),))
-        yield from _proxy(base, split)
-        yield from _rollout(base, split) if split.balance is None else _balance(base, split, configuration)
+            yield Problem((*base, "start"), f"unknown side {split.start}{did_you_mean(split.start, split.sides)}", ((*base, "sides"),))
+        yield from _proxy_problems(base, split)
+        yield from _rollout_problems(base, split) if split.balance is None else _balance_problems(base, split, configuration)
         for kind, options in split.proxies.items():
             target = getattr(options, "path", None) or f"{options.backend} at {options.socket}"
             for node in proxy_nodes(configuration, name):
@@ -50,54 +52,54 @@ def traffic_problems(configuration: Configuration, document: Document) -> Iterat
                     yield Problem((*base, kind), f"the split {owner} also controls {target}; each split needs its own")
 
 
-def _nodes(base: Path, split: Split, configuration: Configuration, nodes: tuple[str, ...]) -> Iterator[Problem]:
+def _node_problems(base: Path, split: Split, configuration: Configuration, nodes: tuple[str, ...]) -> Iterator[Problem]:
     if split.on == ():
         yield Problem((*base, "on"), "the list is empty; name the nodes that have a proxy, or remove the key to use all nodes")
-    for place, node in enumerate(split.on or ()):
+    for index, node in enumerate(split.on or ()):
         if node not in nodes:
-            yield Problem((*base, "on", place), f"unknown node {node}{nearest(node, nodes)}")
+            yield Problem((*base, "on", index), f"unknown node {node}{did_you_mean(node, nodes)}")
     if not consul_sites(configuration):
         return
     sites = {node.site for name, node in configuration.nodes.items() if split.on is None or name in split.on}
     if len(sites) > 1:
         yield Problem((*base, "on"), "each site has its own Consul, so list the nodes of one site; configure one split for each site")
-    for check in sorted({check_of(need) for side in split.sides.values() for need in named(side)} & configuration.checks.keys()):
-        runs_in = {node.site for name, node in configuration.nodes.items() if name in (configuration.checks[check].on or (name,))}
-        if len(sites) == 1 and not sites & runs_in:
+    for check in sorted({check_of(need) for side in split.sides.values() for need in needs_in(side)} & configuration.checks.keys()):
+        check_sites = {node.site for name, node in configuration.nodes.items() if name in (configuration.checks[check].on or (name,))}
+        if len(sites) == 1 and not sites & check_sites:
             yield Problem((*base, "sides"), f"no node in the site of these proxies runs check {check}; add one to the check's `on`")
 
 
-def _proxy(base: Path, split: Split) -> Iterator[Problem]:
-    kinds = known_kinds(Folder.WEIGHTS)
+def _proxy_problems(base: Path, split: Split) -> Iterator[Problem]:
+    kinds = known_kinds(Package.WEIGHTS)
     if len(split.proxies) != 1:
         yield Problem(base, f"expected exactly one of the keys {', '.join(kinds)}", tuple((*base, kind) for kind in kinds))
     for kind, options in split.proxies.items():
         path = (*base, kind, options.sides_key)
-        given = getattr(options, options.sides_key)
-        if given.keys() != split.sides.keys() and len(split.sides) == 2:
+        targets_by_side = getattr(options, options.sides_key)
+        if targets_by_side.keys() != split.sides.keys() and len(split.sides) == 2:
             yield Problem(path, f"expected one entry for each of the sides {' and '.join(split.sides)}", (path, (*base, "sides")))
-        names = Counter(name for each in given.values() for name in ((each,) if isinstance(each, str) else each))
+        names = Counter(name for targets in targets_by_side.values() for name in ((targets,) if isinstance(targets, str) else targets))
         yield from (Problem(path, f"{name} is listed twice; each side needs its own") for name, count in names.items() if count > 1)
         if (service := getattr(options, "service", None)) and {service, f"{service}@file"} & names.keys():
             yield Problem(path, f"{service} is the weighted service itself; the sides need other names")
 
 
-def _rollout(base: Path, split: Split) -> Iterator[Problem]:
+def _rollout_problems(base: Path, split: Split) -> Iterator[Problem]:
     rollout = split.rollout
-    grounds = ((*base, "counts"), (*base, "balance"), (*base, "rollout"))
+    depends_on = ((*base, "counts"), (*base, "balance"), (*base, "rollout"))
     if rollout.patience <= rollout.hold:
         sentence = f"patience ({format_duration(rollout.patience)}) must be longer than hold ({format_duration(rollout.hold)})"
         yield Problem((*base, "rollout"), sentence)
     for kind, options in split.proxies.items():
         if split.counts is None and not options.measures:
             sentence = f"{kind} has no counters. Set its `access_log`, or set `counts` to Prometheus queries or to none (checks only)"
-            yield Problem(base, sentence, grounds)
+            yield Problem(base, sentence, depends_on)
         elif "slow" in rollout.model_fields_set and (split.counts is not None or not split.compares_latency):
             sentence = "this key applies only to Traefik's counters and nginx's access_log. Remove it; `counts.slow` works with any proxy"
-            yield Problem((*base, "rollout", "slow"), sentence, grounds)
+            yield Problem((*base, "rollout", "slow"), sentence, depends_on)
 
 
-def _balance(base: Path, split: Split, configuration: Configuration) -> Iterator[Problem]:
+def _balance_problems(base: Path, split: Split, configuration: Configuration) -> Iterator[Problem]:
     assert split.balance is not None
     for key in sorted({"rollout", "counts", "start"} & split.model_fields_set):
         yield Problem((*base, key), "a split with `balance` has no rollouts; remove this key")

@@ -17,9 +17,9 @@ from typing import Generic, TypeVar
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
-from agent.configuration.document import Path, Problem, Spot, Tree
-from agent.configuration.spelling import Meant, chosen, meant
-from agent.configuration.wording import closest_key, known_keys, sentence_of
+from agent.configuration.document import Path, Problem, SourceLocation, Tree
+from agent.configuration.spelling import Coerced, coerce, coerce_discriminator
+from agent.configuration.wording import closest_key, error_message, known_keys
 
 ModelT = TypeVar("ModelT", bound=BaseModel)
 
@@ -35,7 +35,7 @@ class Validated(Generic[ModelT]):
 
     model: ModelT | None
     problems: tuple[Problem, ...]
-    cut: tuple[Path, ...]
+    removed: tuple[Path, ...]
     filled: tuple[Path, ...] = ()
 
 
@@ -46,153 +46,153 @@ class Section:
     `merged_from` lists the paths from which it was merged, highest precedence first.
     """
 
-    spots: Mapping[Path, Spot]
+    locations: Mapping[Path, SourceLocation]
     base: Path = ()
-    also_known: tuple[str, ...] = ()
+    extra_keys: tuple[str, ...] = ()
     merged_from: tuple[Path, ...] = ()
 
-    def written(self, path: Path) -> str | None:
+    def raw_text(self, path: Path) -> str | None:
         """Return the scalar at `path` as it was written in the file, or None if it is not a scalar."""
-        spots = (self.spots.get((*place, *path)) for place in self.merged_from or (self.base,))
-        return next((spot.written for spot in spots if spot is not None), None)
+        locations = (self.locations.get((*source, *path)) for source in self.merged_from or (self.base,))
+        return next((location.raw_text for location in locations if location is not None), None)
 
-    def known(self, model: type[BaseModel], path: Path) -> tuple[str, ...]:
+    def allowed_keys(self, model: type[BaseModel], path: Path) -> tuple[str, ...]:
         """Return the keys that are allowed in the section that contains `path`."""
-        return known_keys(model, path[:-1]) + (self.also_known if len(path) == 1 else ())
+        return known_keys(model, path[:-1]) + (self.extra_keys if len(path) == 1 else ())
 
 
 def validate(model: type[ModelT], values: Mapping[str, Tree], section: Section) -> Validated[ModelT]:
     """Validate `values`. Never raises."""
     tree = copy.deepcopy(dict(values))
     problems: tuple[Problem, ...] | None = None
-    cut: list[Path] = []
-    mended: dict[Path, Tree] = {}
+    removed: list[Path] = []
+    originals: dict[Path, Tree] = {}
     for _ in range(MAX_ROUNDS):
         try:
             valid = model.model_validate_json(json.dumps(tree), strict=True)
         except ValidationError as error:
-            faults = error.errors(include_url=False, include_input=False)
-            if _mend(tree, faults, mended):
+            details = error.errors(include_url=False, include_input=False)
+            if _coerce_all(tree, details, originals):
                 continue
             if problems is None:
-                problems = _problems(model, tree, faults, section)
-            gone = _cut_out(tree, faults)
-            cut += [(*section.base, *path) for path in gone]
-            if () in gone:
+                problems = _problems(model, tree, details, section)
+            removed_paths = _remove_invalid(tree, details)
+            removed += [(*section.base, *path) for path in removed_paths]
+            if () in removed_paths:
                 break
         else:
-            filled = [(*section.base, *path) for path, was in mended.items() if was is None]
-            return Validated(valid, problems or (), tuple(cut), tuple(path for path in filled if not _is_at_fault(path, problems)))
-    return Validated(None, problems or (), tuple(cut))
+            filled = [(*section.base, *path) for path, original in originals.items() if original is None]
+            return Validated(valid, problems or (), tuple(removed), tuple(path for path in filled if not _has_problem(path, problems)))
+    return Validated(None, problems or (), tuple(removed))
 
 
-def place_of(tree: Tree, loc: tuple[str | int, ...]) -> Path:
+def path_of_loc(tree: Tree, loc: tuple[str | int, ...]) -> Path:
     """Convert pydantic's `loc` to a path in the tree, skipping the steps that are not in it, such as names of types and validators."""
     path: Path = ()
     for step in loc:
         inside = isinstance(tree, dict) and step in tree
         inside |= isinstance(tree, list) and isinstance(step, int) and step < len(tree)
         if inside:
-            tree = _at(tree, (step,))
+            tree = _value_at(tree, (step,))
             path = (*path, step)
     return path
 
 
-def _place(tree: Tree, fault: ErrorDetails) -> Path:
-    place = place_of(tree, fault["loc"])
-    return (*place, fault["loc"][-1]) if fault["type"] == "missing" else place
+def _error_path(tree: Tree, error: ErrorDetails) -> Path:
+    path = path_of_loc(tree, error["loc"])
+    return (*path, error["loc"][-1]) if error["type"] == "missing" else path
 
 
-def _at(tree: Tree, path: Path) -> Tree:
+def _value_at(tree: Tree, path: Path) -> Tree:
     for step in path:
         tree = tree[step]  # type: ignore[index]  # path_of_loc found it there
     return tree
 
 
-def _is_at_fault(path: Path, problems: tuple[Problem, ...] | None) -> bool:
+def _has_problem(path: Path, problems: tuple[Problem, ...] | None) -> bool:
     return any(problem.path[: len(path)] == path for problem in problems or ())
 
 
-def _mend(tree: dict[str, Tree], faults: list[ErrorDetails], mended: dict[Path, Tree]) -> bool:
+def _coerce_all(tree: dict[str, Tree], errors: list[ErrorDetails], originals: dict[Path, Tree]) -> bool:
     """Coerce the rejected values whose meaning is unambiguous, and return whether any was changed.
 
     Each path is coerced at most once. `originals` records its previous value.
     """
-    before = len(mended)
-    places = [place_of(tree, fault["loc"]) for fault in faults]
-    for fault, place in zip(faults, places, strict=True):
-        path = place
-        value = _at(tree, place)
+    before = len(originals)
+    error_paths = [path_of_loc(tree, error["loc"]) for error in errors]
+    for error, error_path in zip(errors, error_paths, strict=True):
+        path = error_path
+        value = _value_at(tree, error_path)
         # `fence: atuo` is a typo, not a list.
-        is_one_of_many = isinstance(value, str) and fault["type"] == "tuple_type" and places.count(place) > 1
-        other = None if is_one_of_many else meant(fault, value)
-        if fault["type"] == "union_tag_invalid" and isinstance(value, dict):
-            key, other = chosen(fault, value) or ("", None)
+        is_mistyped_choice = isinstance(value, str) and error["type"] == "tuple_type" and error_paths.count(error_path) > 1
+        coerced = None if is_mistyped_choice else coerce(error, value)
+        if error["type"] == "union_tag_invalid" and isinstance(value, dict):
+            key, coerced = coerce_discriminator(error, value) or ("", None)
             path = (*path, key)
             value = value.get(key)
-        if other is not None and path and path not in mended:
-            mended[path] = value
-            _put(tree, path, other)
-    return len(mended) > before
+        if coerced is not None and path and path not in originals:
+            originals[path] = value
+            _set_value(tree, path, coerced)
+    return len(originals) > before
 
 
-def _put(tree: Tree, path: Path, value: Meant) -> None:
+def _set_value(tree: Tree, path: Path, value: Coerced) -> None:
     # path_of_loc found the path in the tree. A float is stored only until the next validation.
-    _at(tree, path[:-1])[path[-1]] = value  # type: ignore[index, assignment]
+    _value_at(tree, path[:-1])[path[-1]] = value  # type: ignore[index, assignment]
 
 
-def _cut_out(tree: dict[str, Tree], faults: list[ErrorDetails]) -> list[Path]:
+def _remove_invalid(tree: dict[str, Tree], errors: list[ErrorDetails]) -> list[Path]:
     """Remove the invalid parts and return their paths: a wrong key, a section that lacks a key, or a whole list with a wrong item."""
-    gone: list[Path] = []
-    for fault in faults:
-        path = _place(tree, fault)
-        if fault["type"] == "missing":
+    removed_paths: list[Path] = []
+    for error in errors:
+        path = _error_path(tree, error)
+        if error["type"] == "missing":
             path = path[:-1]
         while path and isinstance(path[-1], int):
             path = path[:-1]
-        if path not in gone:
-            gone.append(path)
-    for path in gone:
-        holder = _at(tree, path[:-1]) if path and place_of(tree, path) == path else None
-        if isinstance(holder, dict):
-            holder.pop(str(path[-1]), None)
-    return gone
+        if path not in removed_paths:
+            removed_paths.append(path)
+    for path in removed_paths:
+        parent = _value_at(tree, path[:-1]) if path and path_of_loc(tree, path) == path else None
+        if isinstance(parent, dict):
+            parent.pop(str(path[-1]), None)
+    return removed_paths
 
 
-def _problems(model: type[BaseModel], tree: dict[str, Tree], faults: list[ErrorDetails], section: Section) -> tuple[Problem, ...]:
+def _problems(model: type[BaseModel], tree: dict[str, Tree], errors: list[ErrorDetails], section: Section) -> tuple[Problem, ...]:
     """Return one problem for each path. For a union of types, report the alternative that matched most deeply."""
-    furthest: dict[Path, tuple[Path, ErrorDetails]] = {}
-    places = [_place(tree, fault) for fault in faults]
-    holders = {place[:-1] for place in places}
-    for fault, path in zip(faults, places, strict=True):
-        if fault["type"] == "too_short" and path in holders:  # it is too short only because its entries are invalid
+    deepest: dict[Path, tuple[Path, ErrorDetails]] = {}
+    error_paths = [_error_path(tree, error) for error in errors]
+    parents = {error_path[:-1] for error_path in error_paths}
+    for error, path in zip(errors, error_paths, strict=True):
+        if error["type"] == "too_short" and path in parents:  # it is too short only because its entries are invalid
             continue
-        fork = _fork(tree, fault, path)
-        if fork not in furthest or len(path) > len(furthest[fork][0]):
-            furthest[fork] = (path, fault)
-    suggested = {(path[:-1], _suggested(fault, path, model, section)) for path, fault in furthest.values()}
+        union_path = _union_path(tree, error, path)
+        if union_path not in deepest or len(path) > len(deepest[union_path][0]):
+            deepest[union_path] = (path, error)
+    suggested = {(path[:-1], _suggested_key(error, path, model, section)) for path, error in deepest.values()}
     result: list[Problem] = []
-    for path, fault in furthest.values():
-        if fault["type"] == "missing" and (path[:-1], path[-1]) in suggested:
+    for path, error in deepest.values():
+        if error["type"] == "missing" and (path[:-1], path[-1]) in suggested:
             continue
-        whole = (*section.base, *path)
-        value = None if fault["type"] == "missing" else _at(tree, path)
-        result.append(Problem(whole, sentence_of(fault, whole, section.written(path), value, section.known(model, path))))
+        full_path = (*section.base, *path)
+        value = None if error["type"] == "missing" else _value_at(tree, path)
+        result.append(Problem(full_path, error_message(error, full_path, section.raw_text(path), value, section.allowed_keys(model, path))))
     return tuple(result)
 
 
-def _fork(tree: Tree, fault: ErrorDetails, path: Path) -> Path:
+def _union_path(tree: Tree, error: ErrorDetails, path: Path) -> Path:
     """Return the path of the union on the way to this error, or the error's own path if there is none."""
-    loc = fault["loc"]
+    loc = error["loc"]
     for length in range(1, len(loc)):
-        before = place_of(tree, loc[:length])
-        if before == place_of(tree, loc[: length + 1]) and fault["type"] != "missing" and loc[length] != "[key]":
+        before = path_of_loc(tree, loc[:length])
+        if before == path_of_loc(tree, loc[: length + 1]) and error["type"] != "missing" and loc[length] != "[key]":
             return before
     return path
 
 
-def _suggested(fault: ErrorDetails, path: Path, model: type[BaseModel], section: Section) -> str:
+def _suggested_key(error: ErrorDetails, path: Path, model: type[BaseModel], section: Section) -> str:
     """Return the valid key that is closest to an unknown one, or "". That key is then not also reported as missing."""
-    if fault["type"] != "extra_forbidden" or not path:
+    if error["type"] != "extra_forbidden" or not path:
         return ""
-    return closest_key(str(path[-1]), section.known(model, path))
+    return closest_key(str(path[-1]), section.allowed_keys(model, path))

@@ -62,10 +62,10 @@ class Coordinator(Protocol):
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:
         """Run a transaction. Raises `CoordinationError` on a timeout or a lost response, in which case it may have committed."""
 
-    async def read(self, folder: str, timeout_s: float) -> Snapshot:
+    async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:
         """Return all entries whose key starts with `key_prefix`. The result is never stale."""
 
-    async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:
+    async def wait(self, key_prefix: str, index: int, timeout_s: float) -> Snapshot:
         """Like `read`, but block until the prefix's index differs from `index` or `timeout_s` has passed."""
 
     async def close(self) -> None:

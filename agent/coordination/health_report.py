@@ -15,18 +15,18 @@ from agent.coordination.values import decode
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.base import Status
 
-FOLDER = "_checks/"
+KEY_PREFIX = "_checks/"
 """Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
-MAX_SENTENCE = 150
+MAX_MESSAGE_LENGTH = 150
 """The limit on a check's message. A whole report must fit into one value."""
 
 
-MOST_ILL = 20
+MAX_UNHEALTHY_CHECKS = 20
 
 
-def bulletin_key(node: str) -> str:
+def health_report_key(node: str) -> str:
     """Return the key of a node's health report."""
-    return f"{FOLDER}{node}"
+    return f"{KEY_PREFIX}{node}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,27 +89,29 @@ class NodeHealthReport:
 class ReceivedHealthReport:
     """A node's latest report and its arrival time. `received_at` is None if it predates this agent's first read."""
 
-    bulletin: NodeHealthReport
-    at: Instant | None
+    report: NodeHealthReport
+    received_at: Instant | None
 
     def age_s(self, now: Instant) -> float | None:
         """Return the age of the report, or None if it is unknown. Such a report may be stale."""
-        return None if self.at is None else max(0.0, observer_elapsed_s(self.at, now))
+        return None if self.received_at is None else max(0.0, observer_elapsed_s(self.received_at, now))
 
 
-def hear(before: Mapping[str, ReceivedHealthReport] | None, snapshot: Snapshot, arrived: Instant) -> dict[str, ReceivedHealthReport]:
+def merge_reports(
+    previous: Mapping[str, ReceivedHealthReport] | None, snapshot: Snapshot, received_at: Instant
+) -> dict[str, ReceivedHealthReport]:
     """Return each node's latest report after a new read. `previous` is None for the first read. A delayed older report is ignored."""
-    heard = {}
+    reports = {}
     for key, entry in snapshot.entries.items():
-        node = key.removeprefix(FOLDER)
-        bulletin = decode(NodeHealthReport, entry.value)
-        if bulletin is None:
+        node = key.removeprefix(KEY_PREFIX)
+        report = decode(NodeHealthReport, entry.value)
+        if report is None:
             continue
-        known = None if before is None else before.get(node)
-        if known is None:
-            heard[node] = ReceivedHealthReport(bulletin, None if before is None else arrived)
-        elif bulletin.incarnation != known.bulletin.incarnation or bulletin.beat > known.bulletin.beat:
-            heard[node] = ReceivedHealthReport(bulletin, arrived)
+        last = None if previous is None else previous.get(node)
+        if last is None:
+            reports[node] = ReceivedHealthReport(report, None if previous is None else received_at)
+        elif report.incarnation != last.report.incarnation or report.beat > last.report.beat:
+            reports[node] = ReceivedHealthReport(report, received_at)
         else:
-            heard[node] = known
-    return heard
+            reports[node] = last
+    return reports

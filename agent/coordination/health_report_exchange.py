@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.health_report import FOLDER, NodeHealthReport, ReceivedHealthReport, bulletin_key, hear
+from agent.coordination.health_report import KEY_PREFIX, NodeHealthReport, ReceivedHealthReport, health_report_key, merge_reports
 from agent.coordination.values import encode
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import Clock
@@ -17,115 +17,121 @@ from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
 from agent.toolkit.waiting import wait_for_event
 
-TELL_S = 5.0
+PUBLISH_INTERVAL_S = 5.0
 """The interval between a node's reports while nothing changes."""
-SILENT_AFTER_S = 3 * TELL_S
+STALE_AFTER_S = 3 * PUBLISH_INTERVAL_S
 """A report that was received longer ago than this no longer counts."""
-SETTLE_S = 0.2
+MIN_PUBLISH_INTERVAL_S = 0.2
 """The minimum interval between two reports."""
 READ_GAP_PER_NODE_S = 0.02
 MAX_READ_GAP_S = 2.0
 """Each read returns all reports. If every node read after every write, the traffic would grow with the cube of the number of nodes."""
-WAIT_S = 10.0
-TRY_AGAIN_S = 1.0
-STOP_S = 1.0
+WAIT_TIMEOUT_S = 10.0
+RETRY_DELAY_S = 1.0
+STOP_TIMEOUT_S = 1.0
 
-Own = Callable[[], NodeHealthReport]
+ReportSource = Callable[[], NodeHealthReport]
 
 
 def is_current(received: ReceivedHealthReport, now: Instant) -> bool:
     """Return whether the report is recent enough to count."""
     age_s = received.age_s(now)
-    return age_s is not None and age_s < SILENT_AFTER_S
+    return age_s is not None and age_s < STALE_AFTER_S
 
 
 class HealthReportExchange:
     """Exchanges one node's health reports. `build_report` returns its current report; `on_reports` is called after each read."""
 
-    def __init__(self, node: str, clock: Clock, coordinator: Coordinator, own: Own, on_news: Callable[[], None]) -> None:
+    def __init__(
+        self, node: str, clock: Clock, coordinator: Coordinator, build_report: ReportSource, on_reports: Callable[[], None]
+    ) -> None:
         self._node = node
         self._clock = clock
         self._coordinator = coordinator
-        self._own = own
-        self._on_news = on_news
-        self._life = clock.nonce()
+        self._build_report = build_report
+        self._on_reports = on_reports
+        self._incarnation = clock.nonce()
         self._beat = 0
-        self._bell = asyncio.Event()
-        self._heard: dict[str, ReceivedHealthReport] | None = None
-        self._listens = asyncio.Event()
-        self.is_cut_off = False
+        self._wakeup = asyncio.Event()
+        self._reports: dict[str, ReceivedHealthReport] | None = None
+        self._first_read_done = asyncio.Event()
+        self.is_disconnected = False
         """Whether the last read from the coordinator failed."""
         self._tasks: tuple[asyncio.Task[None], ...] = ()
 
-    def heard(self) -> Mapping[str, ReceivedHealthReport]:
+    def peer_reports(self) -> Mapping[str, ReceivedHealthReport]:
         """Return the latest report of each other node, regardless of its age."""
-        return {node: heard for node, heard in (self._heard or {}).items() if node != self._node}
+        return {node: received for node, received in (self._reports or {}).items() if node != self._node}
 
     def start(self) -> None:
         """Start publishing and reading reports."""
         if not self._tasks:
-            self._listens.clear()
-            self._bell.set()
-            self._tasks = (start_loop(self._speak, "tell checks"), start_loop(self._listen, "hear checks"))
+            self._first_read_done.clear()
+            self._wakeup.set()
+            self._tasks = (start_loop(self._publish_loop, "tell checks"), start_loop(self._read_loop, "hear checks"))
 
     async def stop(self) -> None:
         """Stop publishing and reading. The other nodes notice when this node's report becomes stale."""
         tasks = self._tasks
         self._tasks = ()
-        self._heard = None
-        self.is_cut_off = False
+        self._reports = None
+        self.is_disconnected = False
         for task in tasks:
             task.cancel()
         if tasks:
-            await asyncio.wait(tasks, timeout=STOP_S)
+            await asyncio.wait(tasks, timeout=STOP_TIMEOUT_S)
 
-    def tell_soon(self) -> None:
+    def publish_soon(self) -> None:
         """Publish a report without waiting for the interval, because something has changed."""
-        self._bell.set()
+        self._wakeup.set()
 
-    async def _speak(self) -> None:
-        trouble = RepeatedWarning("checks.not_told", "", self._clock)
-        await self._listens.wait()  # read first, so that the reports sent in reply count as fresh
+    async def _publish_loop(self) -> None:
+        warning = RepeatedWarning("checks.not_told", "", self._clock)
+        await self._first_read_done.wait()  # read first, so that the reports sent in reply count as fresh
         while True:
-            await wait_for_event(self._bell, TELL_S)
-            self._bell.clear()
+            await wait_for_event(self._wakeup, PUBLISH_INTERVAL_S)
+            self._wakeup.clear()
             try:
-                await self._tell()
-                trouble.over()
+                await self._publish()
+                warning.clear()
             except CoordinationError as error:
-                trouble.tell(str(error))
-                self._bell.set()
-                await asyncio.sleep(TRY_AGAIN_S)
-            await asyncio.sleep(SETTLE_S)
+                warning.warn(str(error))
+                self._wakeup.set()
+                await asyncio.sleep(RETRY_DELAY_S)
+            await asyncio.sleep(MIN_PUBLISH_INTERVAL_S)
 
-    async def _tell(self) -> None:
+    async def _publish(self) -> None:
         self._beat += 1
-        value = encode(replace(self._own(), beat=self._beat, incarnation=self._life))
-        await self._coordinator.transact((Operation(Verb.SET, bulletin_key(self._node), value=value),), TELL_S)
+        value = encode(replace(self._build_report(), beat=self._beat, incarnation=self._incarnation))
+        await self._coordinator.transact((Operation(Verb.SET, health_report_key(self._node), value=value),), PUBLISH_INTERVAL_S)
 
-    async def _listen(self) -> None:
-        trouble = RepeatedWarning("checks.not_heard", "", self._clock)
+    async def _read_loop(self) -> None:
+        warning = RepeatedWarning("checks.not_heard", "", self._clock)
         index = 0
         while True:
             try:
-                ask = self._coordinator.read(FOLDER, WAIT_S) if self._heard is None else self._coordinator.wait(FOLDER, index, WAIT_S)
-                snapshot = await ask
-                self.is_cut_off = False
-                trouble.over()
+                request = (
+                    self._coordinator.read(KEY_PREFIX, WAIT_TIMEOUT_S)
+                    if self._reports is None
+                    else self._coordinator.wait(KEY_PREFIX, index, WAIT_TIMEOUT_S)
+                )
+                snapshot = await request
+                self.is_disconnected = False
+                warning.clear()
             except CoordinationError as error:
-                self.is_cut_off = True
-                trouble.tell(str(error))
-                await asyncio.sleep(TRY_AGAIN_S)
+                self.is_disconnected = True
+                warning.warn(str(error))
+                await asyncio.sleep(RETRY_DELAY_S)
                 continue
-            before = self._lives()
+            known_incarnations = self._peer_incarnations()
             index = snapshot.index
-            self._heard = hear(self._heard, snapshot, self._clock.now())
-            self._listens.set()
-            if not self._lives() <= before:
-                self.tell_soon()
-            self._on_news()
-            await asyncio.sleep(min(MAX_READ_GAP_S, READ_GAP_PER_NODE_S * len(self._heard)))
+            self._reports = merge_reports(self._reports, snapshot, self._clock.now())
+            self._first_read_done.set()
+            if not self._peer_incarnations() <= known_incarnations:
+                self.publish_soon()
+            self._on_reports()
+            await asyncio.sleep(min(MAX_READ_GAP_S, READ_GAP_PER_NODE_S * len(self._reports)))
 
-    def _lives(self) -> set[str]:
+    def _peer_incarnations(self) -> set[str]:
         """Return the incarnations of the other agents. A new one is sent a report at once, because the stored report may be stale."""
-        return {heard.bulletin.incarnation for heard in self.heard().values()}
+        return {received.report.incarnation for received in self.peer_reports().values()}

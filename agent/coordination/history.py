@@ -15,13 +15,13 @@ from agent.decision.lease import history_key
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.errors import CoordinationError
 
-KEPT = 1000
+MAX_ENTRIES = 1000
 """The number of entries that are kept for each group. Older ones are deleted."""
-CLEARED_AT_ONCE = 60
-HIGHEST_EPOCH_DIGITS = 10
+DELETE_BATCH_SIZE = 60
+EPOCH_DIGITS = 10
 VACATED = "vacated"
 """The step that both the old and the new leader record: the release of the lease."""
-HALF = "-before"
+PREDECESSOR_SUFFIX = "-before"
 """The suffix, after an epoch's key, of the key that holds the previous leader's steps."""
 
 
@@ -60,7 +60,7 @@ class HistoryReason(StrEnum):
 
 PAUSES = frozenset({HistoryReason.PAUSED, HistoryReason.UNPAUSED})
 WITHOUT_DOWNTIME = PAUSES | {HistoryReason.LEASE_REWRITTEN, HistoryReason.REINIT}
-LED_ANEW = tuple(reason for reason in HistoryReason if reason not in WITHOUT_DOWNTIME | {HistoryReason.BACK})
+LEADER_CHANGES = tuple(reason for reason in HistoryReason if reason not in WITHOUT_DOWNTIME | {HistoryReason.BACK})
 """The reasons that start a new epoch."""
 
 
@@ -96,7 +96,7 @@ class HistoryEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class _Half:
+class _PredecessorSteps:
     """The previous leader's steps, timed relative to its release of the lease, because clocks on different hosts are never compared."""
 
     may_grow: ClassVar[bool] = True
@@ -108,47 +108,55 @@ async def append(coordinator: Coordinator, group: str, entry: HistoryEntry, time
 
     An event within an epoch gets a separate key, which sorts after the epoch's key.
     """
-    within = "" if entry.reason in LED_ANEW else f"-{entry.ended_wall_s:.3f}"
-    write = Operation(Verb.SET, f"{history_key(group, entry.epoch)}{within}", value=encode(entry))
+    suffix = "" if entry.reason in LEADER_CHANGES else f"-{entry.ended_wall_s:.3f}"
+    write = Operation(Verb.SET, f"{history_key(group, entry.epoch)}{suffix}", value=encode(entry))
     await coordinator.transact((write,), timeout_s)
     with contextlib.suppress(CoordinationError):  # the entry is stored, and the next append retries the cleanup
-        snapshot = await coordinator.read(_folder(group), timeout_s)
-        surplus = sorted(snapshot.entries)[:-KEPT][:CLEARED_AT_ONCE]
+        snapshot = await coordinator.read(_history_prefix(group), timeout_s)
+        surplus = sorted(snapshot.entries)[:-MAX_ENTRIES][:DELETE_BATCH_SIZE]
         if surplus:
             await coordinator.transact(
                 tuple(Operation(Verb.DELETE_CAS, key, index=snapshot.entries[key].index) for key in surplus), timeout_s
             )
 
 
-async def append_half(coordinator: Coordinator, group: str, epoch: int, steps: tuple[HistoryStep, ...], timeout_s: float = 5.0) -> None:
+async def append_predecessor_steps(
+    coordinator: Coordinator, group: str, epoch: int, steps: tuple[HistoryStep, ...], timeout_s: float = 5.0
+) -> None:
     """Write the steps that the leader before `epoch` took until it released the lease. Each `at_s` is relative to that release."""
-    await coordinator.transact((Operation(Verb.SET, f"{history_key(group, epoch)}{HALF}", value=encode(_Half(steps))),), timeout_s)
+    await coordinator.transact(
+        (Operation(Verb.SET, f"{history_key(group, epoch)}{PREDECESSOR_SUFFIX}", value=encode(_PredecessorSteps(steps))),), timeout_s
+    )
 
 
 async def read_history(coordinator: Coordinator, group: str, timeout_s: float = 5.0) -> tuple[HistoryEntry, ...]:
     """Return all readable entries, oldest first."""
-    snapshot = await coordinator.read(_folder(group), timeout_s)
+    snapshot = await coordinator.read(_history_prefix(group), timeout_s)
     values = {key: stored.value for key, stored in snapshot.entries.items()}
-    entries = (_whole(decode(HistoryEntry, value), values.get(f"{key}{HALF}")) for key, value in values.items() if not key.endswith(HALF))
+    entries = (
+        _merge_steps(decode(HistoryEntry, value), values.get(f"{key}{PREDECESSOR_SUFFIX}"))
+        for key, value in values.items()
+        if not key.endswith(PREDECESSOR_SUFFIX)
+    )
     return tuple(sorted((entry for entry in entries if entry is not None), key=lambda entry: (entry.epoch, entry.ended_wall_s)))
 
 
-def _whole(entry: HistoryEntry | None, half: bytes | None) -> HistoryEntry | None:
+def _merge_steps(entry: HistoryEntry | None, predecessor_value: bytes | None) -> HistoryEntry | None:
     """Return the entry with the previous leader's steps merged in. A step that both leaders recorded gets the earlier time."""
-    gave_up_s = None if entry is None else next((step.at_s for step in entry.steps if step.name == VACATED), None)
-    before = None if half is None else decode(_Half, half)
-    if entry is None or before is None or gave_up_s is None:
+    released_at_s = None if entry is None else next((step.at_s for step in entry.steps if step.name == VACATED), None)
+    predecessor = None if predecessor_value is None else decode(_PredecessorSteps, predecessor_value)
+    if entry is None or predecessor is None or released_at_s is None:
         return entry
     at_s = {step.name: step.at_s for step in entry.steps}
-    for step in before.steps:
-        at_s[step.name] = min(at_s.get(step.name, math.inf), max(0.0, round(gave_up_s + step.at_s, 3)))
-    return replace(entry, steps=in_order(at_s))
+    for step in predecessor.steps:
+        at_s[step.name] = min(at_s.get(step.name, math.inf), max(0.0, round(released_at_s + step.at_s, 3)))
+    return replace(entry, steps=sorted_steps(at_s))
 
 
-def in_order(at_s: Mapping[str, float]) -> tuple[HistoryStep, ...]:
+def sorted_steps(at_s: Mapping[str, float]) -> tuple[HistoryStep, ...]:
     """Return the steps in chronological order."""
     return tuple(HistoryStep(name, at_s[name]) for name in sorted(at_s, key=at_s.__getitem__))
 
 
-def _folder(group: str) -> str:
-    return history_key(group, 0)[:-HIGHEST_EPOCH_DIGITS]
+def _history_prefix(group: str) -> str:
+    return history_key(group, 0)[:-EPOCH_DIGITS]

@@ -10,26 +10,26 @@ from collections.abc import Iterable
 
 from checks.network import RESOLVER, ProbeFailed
 
-LOOKUP_S = 0.1
+DNS_TIMEOUT_S = 0.1
 """The total time for resolving all names. It is short because a starting agent may have a lease to renew."""
 ANY_PORT = 9
 
 
-async def whereabouts(others: Iterable[str]) -> str:
+async def describe_host(peers: Iterable[str]) -> str:
     """Return the host name, the process ID, and this host's source address for the first of `peers` to which it has a route."""
     address = ""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(LOOKUP_S):
-            for other in others:
-                address = address or await _address_towards(other)
+        async with asyncio.timeout(DNS_TIMEOUT_S):
+            for peer in peers:
+                address = address or await _source_address(peer)
     return f"{socket.gethostname()} ({f'{address}, ' if address else ''}process {os.getpid()})"
 
 
-async def _address_towards(other: str) -> str:
+async def _source_address(peer: str) -> str:
     """Return the local address used to reach `peer`, or "" if there is no route. Connecting a UDP socket sends nothing."""
     with contextlib.suppress(ProbeFailed, OSError):
-        for found in await RESOLVER.resolve(other):
-            with socket.socket(socket.AF_INET6 if ":" in found else socket.AF_INET, socket.SOCK_DGRAM) as asked:
-                asked.connect((found, ANY_PORT))
-                return str(asked.getsockname()[0])
+        for address in await RESOLVER.resolve(peer):
+            with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as sock:
+                sock.connect((address, ANY_PORT))
+                return str(sock.getsockname()[0])
     return ""

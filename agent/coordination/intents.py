@@ -20,12 +20,12 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import Instant
 
-MAX_OPEN = 50
+MAX_PENDING = 50
 """The maximum number of pending requests for one group. Further requests are refused."""
-KEPT_FINISHED = 20
+MAX_FINISHED = 20
 """The number of finished requests that are kept for each group."""
-MAX_TEXT = 500
-CLEARED_AT_ONCE = 30
+MAX_TEXT_LENGTH = 500
+DELETE_BATCH_SIZE = 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,36 +60,36 @@ async def submit(
     Raises `CoordinationRefused` if too many requests are pending, and `CoordinationError` if the outcome is unknown.
     """
     identity = clock.nonce()
-    epoch = _epoch_in(await coordinator.read(lease_key(group), timeout_s), group)
-    stored = StoredIntent(kind, node, epoch, who[:MAX_TEXT], why[:MAX_TEXT], clock.wall_s())
+    epoch = _lease_epoch(await coordinator.read(lease_key(group), timeout_s), group)
+    stored = StoredIntent(kind, node, epoch, who[:MAX_TEXT_LENGTH], why[:MAX_TEXT_LENGTH], clock.wall_s())
     snapshot = await coordinator.read(intent_key(group, ""), timeout_s)
-    finished = {key: entry for key, entry in snapshot.entries.items() if _is_done(entry)}
-    if len(snapshot.entries) - len(finished) >= MAX_OPEN:
-        raise CoordinationRefused(f"group {group} already has {MAX_OPEN} pending requests")
+    finished = {key: entry for key, entry in snapshot.entries.items() if _is_deletable(entry)}
+    if len(snapshot.entries) - len(finished) >= MAX_PENDING:
+        raise CoordinationRefused(f"group {group} already has {MAX_PENDING} pending requests")
     write = Operation(Verb.CAS, intent_key(group, identity), index=0, value=encode(stored))
     outcome = await coordinator.transact((write,), timeout_s)
     if isinstance(outcome, Refused):
         raise CoordinationRefused(f"the request was not stored: {outcome.reason}")
-    surplus = sorted(finished, key=lambda key: finished[key].index)[:-KEPT_FINISHED][:CLEARED_AT_ONCE]
+    surplus = sorted(finished, key=lambda key: finished[key].index)[:-MAX_FINISHED][:DELETE_BATCH_SIZE]
     if surplus:
         with contextlib.suppress(CoordinationError):  # the request is stored, and the next submission retries the cleanup
             await coordinator.transact(tuple(Operation(Verb.DELETE_CAS, key, index=finished[key].index) for key in surplus), timeout_s)
     return identity
 
 
-def finishing(group: str, identity: str, index: int, stored: StoredIntent, outcome: IntentOutcome, sentence: str) -> Transaction:
+def finish_transaction(group: str, identity: str, index: int, stored: StoredIntent, outcome: IntentOutcome, sentence: str) -> Transaction:
     """Build the transaction that stores the request's outcome. It is refused if another node has finished the request first."""
-    value = encode(replace(stored, outcome=outcome, sentence=sentence[:MAX_TEXT]))
+    value = encode(replace(stored, outcome=outcome, sentence=sentence[:MAX_TEXT_LENGTH]))
     return (Operation(Verb.CAS, intent_key(group, identity), index=index, value=value),)
 
 
-def _epoch_in(snapshot: Snapshot, group: str) -> int:
+def _lease_epoch(snapshot: Snapshot, group: str) -> int:
     entry = snapshot.entries.get(lease_key(group))
     record = None if entry is None else decode_lease(entry.value)
     return 0 if record is None else record.epoch
 
 
-def _is_done(entry: Entry) -> bool:
+def _is_deletable(entry: Entry) -> bool:
     """Return whether the entry is a finished or unreadable request. Both kinds may be deleted."""
     stored = decode(StoredIntent, entry.value)
     return stored is None or stored.outcome is not None

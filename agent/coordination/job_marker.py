@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from agent.coordination.values import decode
-from agent.decision.lease import group_folder
+from agent.decision.lease import group_prefix
 from agent.decision.transaction import Entry
 
-TRAFFIC_FOLDER = "_traffic/"
+TRAFFIC_PREFIX = "_traffic/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,9 +24,9 @@ class JobMarker:
 
 
 def marker_key(subject: str, kind: str = "") -> str:
-    return f"{TRAFFIC_FOLDER}{subject}/job" if kind == "rollout" else f"{group_folder(subject)}jobs/open"
+    return f"{TRAFFIC_PREFIX}{subject}/job" if kind == "rollout" else f"{group_prefix(subject)}jobs/open"
 
 
-def marker_in(group: str, entries: Mapping[str, Entry]) -> JobMarker | None:
+def find_marker(group: str, entries: Mapping[str, Entry]) -> JobMarker | None:
     entry = entries.get(marker_key(group))
     return None if entry is None else decode(JobMarker, entry.value)

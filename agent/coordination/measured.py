@@ -40,10 +40,10 @@ RequestObserver = Callable[[Request, RequestOutcome, float], None]
 class MeasuredCoordinator:
     """Implements Coordinator by delegation. `observer` is called after each request and must not block."""
 
-    def __init__(self, inner: Coordinator, clock: Clock, told: RequestObserver) -> None:
+    def __init__(self, inner: Coordinator, clock: Clock, observer: RequestObserver) -> None:
         self._inner = inner
         self._clock = clock
-        self._told = told
+        self._observer = observer
 
     @property
     def description(self) -> str:
@@ -64,26 +64,26 @@ class MeasuredCoordinator:
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:
         return await self._timed(Request.TRANSACT, self._inner.transact(transaction, timeout_s))
 
-    async def read(self, folder: str, timeout_s: float) -> Snapshot:
-        return await self._timed(Request.READ, self._inner.read(folder, timeout_s))
+    async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:
+        return await self._timed(Request.READ, self._inner.read(key_prefix, timeout_s))
 
-    async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:
-        return await self._inner.wait(folder, index, timeout_s)
+    async def wait(self, key_prefix: str, index: int, timeout_s: float) -> Snapshot:
+        return await self._inner.wait(key_prefix, index, timeout_s)
 
     async def close(self) -> None:
         await self._inner.close()
 
-    async def _timed(self, request: Request, question: Awaitable[T]) -> T:
-        began = self._clock.now()
+    async def _timed(self, request: Request, call: Awaitable[T]) -> T:
+        started = self._clock.now()
         outcome = RequestOutcome.UNKNOWN
         try:
-            answer = await question
-            outcome = RequestOutcome.REFUSED if isinstance(answer, Refused) else RequestOutcome.ANSWERED
+            result = await call
+            outcome = RequestOutcome.REFUSED if isinstance(result, Refused) else RequestOutcome.ANSWERED
         except CoordinationRefused:
             outcome = RequestOutcome.REFUSED
             raise
         except CoordinationError:
             raise
         finally:
-            self._told(request, outcome, holder_elapsed_s(began, self._clock.now()))
-        return answer
+            self._observer(request, outcome, holder_elapsed_s(started, self._clock.now()))
+        return result

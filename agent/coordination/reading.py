@@ -15,10 +15,10 @@ from typing import TypeVar
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.intents import decode_intent
 from agent.coordination.values import ConsentValue, MemberValue, VipValue, VoteValue, decode, decode_lease
-from agent.decision.lease import LeaseRecord, ObservedLease, Receipt, group_folder, lease_key, look
+from agent.decision.lease import LeaseRecord, ObservedLease, Receipt, group_prefix, lease_key, observe
 from agent.decision.order import OpenOrder, Order
 from agent.decision.transaction import Entry
-from agent.decision.view import FormationConsent, Intent, LeaseView, MemberView, ReceiptView, VipView, VoteView
+from agent.decision.view import BootstrapConfirmation, Intent, LeaseView, MemberView, ReceiptView, VipView, VoteView
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 T = TypeVar("T")
@@ -26,11 +26,11 @@ V = TypeVar("V")
 
 LONG_AGO_S = 3600.0
 """A heartbeat that already exists at this agent's first read is treated as this old."""
-KEPT_LIVES = 8
+MAX_INCARNATIONS = 8
 """The number of a node's agent incarnations that are remembered, so that their delayed heartbeats are recognised."""
-RETURNS = 3
+DUPLICATE_THRESHOLD = 3
 """Two agents share a name if one incarnation reappears this often after another. Once is not enough: a last heartbeat may be late."""
-RETURNS_WITHIN_S = 60.0
+DUPLICATE_WINDOW_S = 60.0
 """The window for counting reappearances.
 
 An agent whose address is in use by the other one restarts repeatedly, with a heartbeat each time.
@@ -38,57 +38,61 @@ An agent whose address is in use by the other one restarts repeatedly, with a he
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
+class SeenHeartbeat:
     """A node's latest heartbeat: its index in the store, and when it was first seen."""
 
     index: int
-    at: Instant
+    seen_at: Instant
     beats: tuple[tuple[str, int], ...]
     """The highest beat of each incarnation. The most recently seen incarnation is last."""
     host: str = ""
     """The host of the most recently seen incarnation."""
-    other_host: str = ""
+    previous_host: str = ""
     """The host of the incarnation that was seen before that one."""
-    returns: tuple[tuple[str, Instant], ...] = ()
+    reappearances: tuple[tuple[str, Instant], ...] = ()
     """The last few times that an incarnation reappeared after a different one, each with that incarnation."""
 
-    def is_beyond(self, value: MemberValue) -> bool:
+    def is_newer_than(self, value: MemberValue) -> bool:
         """Return whether `value` repeats an earlier heartbeat, because it was delayed or the store was restored."""
-        return any(life == value.incarnation and value.beat <= beat for life, beat in self.beats)
+        return any(incarnation == value.incarnation and value.beat <= beat for incarnation, beat in self.beats)
 
-    def next(self, index: int, value: MemberValue, at: Instant) -> Heard:
+    def advanced_by(self, index: int, value: MemberValue, seen_at: Instant) -> SeenHeartbeat:
         """Return the state after a newer heartbeat.
 
         Its incarnation may have seemed to be over, if a delayed heartbeat from an earlier, unknown incarnation arrived in between.
         """
-        others = [each for each in self.beats if each[0] != value.incarnation]
-        beats = (*others[1 - KEPT_LIVES :], (value.incarnation, value.beat))
+        others = [pair for pair in self.beats if pair[0] != value.incarnation]
+        beats = (*others[1 - MAX_INCARNATIONS :], (value.incarnation, value.beat))
         if value.incarnation == self.beats[-1][0]:
-            return replace(self, index=index, at=at, beats=beats)
-        returns = self.returns if len(others) == len(self.beats) else (*self.returns, (value.incarnation, at))[-KEPT_LIVES:]
-        return Heard(index, at, beats, value.host, self.host, returns)
+            return replace(self, index=index, seen_at=seen_at, beats=beats)
+        reappearances = (
+            self.reappearances
+            if len(others) == len(self.beats)
+            else (*self.reappearances, (value.incarnation, seen_at))[-MAX_INCARNATIONS:]
+        )
+        return SeenHeartbeat(index, seen_at, beats, value.host, self.host, reappearances)
 
-    def namesakes(self, now: Instant) -> str:
+    def duplicate_name_warning(self, now: Instant) -> str:
         """Return a warning that names both hosts if two agents use this node's name, or "" otherwise."""
-        if len(self.returns) < RETURNS:
+        if len(self.reappearances) < DUPLICATE_THRESHOLD:
             return ""
-        lately = [life for life, at in self.returns if observer_elapsed_s(at, now) <= RETURNS_WITHIN_S]
-        if max(map(lately.count, lately), default=0) < RETURNS:
+        recent = [incarnation for incarnation, seen_at in self.reappearances if observer_elapsed_s(seen_at, now) <= DUPLICATE_WINDOW_S]
+        if max(map(recent.count, recent), default=0) < DUPLICATE_THRESHOLD:
             return ""
-        places = " and ".join(sorted(host or "an unknown host" for host in (self.host, self.other_host)))
-        return f"two agents use this node name, on {places}. Stop the wrong one, or give it its own node in the configuration"
+        hosts = " and ".join(sorted(host or "an unknown host" for host in (self.host, self.previous_host)))
+        return f"two agents use this node name, on {hosts}. Stop the wrong one, or give it its own node in the configuration"
 
 
 @dataclass(frozen=True, slots=True)
-class Sightings:
+class ObservedTimes:
     """The times at which this node saw each heartbeat and the lease change."""
 
-    sight: ObservedLease | None = None
-    moved: Mapping[str, Heard] = field(default_factory=dict)
+    observed_lease: ObservedLease | None = None
+    heartbeats: Mapping[str, SeenHeartbeat] = field(default_factory=dict)
     intents: Mapping[str, Instant] = field(default_factory=dict)
-    forced: tuple[tuple[int, Instant], ...] = ()
+    forced_epochs: tuple[tuple[int, Instant], ...] = ()
     """The epochs that the lease record lists as ended by a forced takeover, each with the time at which this node first saw that."""
-    answered: Instant | None = None
+    last_read_at: Instant | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,75 +103,81 @@ class GroupReading:
     lease: LeaseView
     members: Mapping[str, MemberView]
     votes: Mapping[str, VoteView]
-    words: Mapping[str, FormationConsent]
+    confirmations: Mapping[str, BootstrapConfirmation]
     intents: tuple[Intent, ...]
     receipts: Mapping[str, ReceiptView] = field(default_factory=dict)
     orders: tuple[OpenOrder, ...] = ()
     entries: Mapping[str, Entry] = field(default_factory=dict, repr=False, compare=False)
 
 
-NOTHING = GroupReading(0, LeaseView(), {}, {}, {}, ())
+EMPTY_READING = GroupReading(0, LeaseView(), {}, {}, {}, ())
 """The reading of a group that has no keys."""
 
 
 def read_group(
-    group: str, snapshot: Snapshot, before: Sightings, arrived: Instant, last: GroupReading | None = None
-) -> tuple[GroupReading, Sightings]:
+    group: str, snapshot: Snapshot, previous_times: ObservedTimes, received_at: Instant, last: GroupReading | None = None
+) -> tuple[GroupReading, ObservedTimes]:
     """Parse a snapshot, and return the reading with the updated times.
 
     `last` is the previous reading, which was returned with `previous_times`. Entries that have not changed since are not parsed again.
     """
-    folder = _Folder(group, snapshot, last)
+    diff = _SnapshotDiff(group, snapshot, last)
     entry = snapshot.entries.get(lease_key(group))
-    record = None if entry is None else folder.record(entry)
-    sight = None
+    record = None if entry is None else diff.record(entry)
+    observed_lease = None
     if record is not None and entry is not None:
-        sight = look(before.sight, record, entry.index, arrived)
-    members, moved = _members(folder, before, arrived)
-    same = last or NOTHING
-    changed = folder.changed
-    intents = tuple(_intents(folder, before, arrived)) if "intents" in changed else same.intents
+        observed_lease = observe(previous_times.observed_lease, record, entry.index, received_at)
+    members, heartbeats = _parse_members(diff, previous_times, received_at)
+    unchanged = last or EMPTY_READING
+    changed_kinds = diff.changed_kinds
+    intents = tuple(_parse_intents(diff, previous_times, received_at)) if "intents" in changed_kinds else unchanged.intents
     reading = GroupReading(
         index=snapshot.index,
-        lease=LeaseView(exists=entry is not None, record=record, entry=entry, sight=sight),
+        lease=LeaseView(exists=entry is not None, record=record, entry=entry, observed_lease=observed_lease),
         members=members,
-        votes=_read(folder, "votes", same.votes, VoteValue, _vote_view) if "votes" in changed else same.votes,
-        words=_read(folder, "formation", same.words, ConsentValue, _consent_view) if "formation" in changed else same.words,
+        votes=_parse_entries(diff, "votes", unchanged.votes, VoteValue, _vote_view) if "votes" in changed_kinds else unchanged.votes,
+        confirmations=_parse_entries(diff, "formation", unchanged.confirmations, ConsentValue, _confirmation_view)
+        if "formation" in changed_kinds
+        else unchanged.confirmations,
         intents=intents,
-        receipts=_receipts(folder) if "receipts" in changed else same.receipts,
-        orders=tuple(_orders(folder, same.orders, arrived)) if "orders" in changed else same.orders,
+        receipts=_parse_receipts(diff) if "receipts" in changed_kinds else unchanged.receipts,
+        orders=tuple(_parse_orders(diff, unchanged.orders, received_at)) if "orders" in changed_kinds else unchanged.orders,
         entries=snapshot.entries,
     )
-    forced = before.forced if record is None else _forced(record, before, arrived)
-    return reading, Sightings(sight, moved, {i.identity: i.seen for i in intents}, forced, arrived)
+    forced_epochs = previous_times.forced_epochs if record is None else _forced_epoch_times(record, previous_times, received_at)
+    return reading, ObservedTimes(
+        observed_lease, heartbeats, {intent.identity: intent.seen_at for intent in intents}, forced_epochs, received_at
+    )
 
 
-def _forced(record: LeaseRecord, before: Sightings, arrived: Instant) -> tuple[tuple[int, Instant], ...]:
+def _forced_epoch_times(record: LeaseRecord, previous_times: ObservedTimes, received_at: Instant) -> tuple[tuple[int, Instant], ...]:
     """Return when each forced takeover was first seen.
 
     One from before this agent started counts as new, which only extends the cooldown.
     """
-    known = dict(before.forced)
-    return tuple((epoch, known.get(epoch, arrived)) for epoch in record.forced_epochs)
+    first_seen = dict(previous_times.forced_epochs)
+    return tuple((epoch, first_seen.get(epoch, received_at)) for epoch in record.forced_epochs)
 
 
-class _Folder:
+class _SnapshotDiff:
     """Compares a snapshot with the previous reading. `changed_kinds` are the kinds of key with an added, removed or changed entry."""
 
     def __init__(self, group: str, snapshot: Snapshot, last: GroupReading | None) -> None:
         self.last = last
         self._group = group
         self._entries = snapshot.entries
-        before = NOTHING.entries if last is None else last.entries
-        self._new = {key for key, entry in snapshot.entries.items() if (old := before.get(key)) is not entry and old != entry}
-        self.changed = {_place(group, key)[0] for key in self._new | (before.keys() - snapshot.entries.keys())}
+        previous_entries = EMPTY_READING.entries if last is None else last.entries
+        self._changed_keys = {
+            key for key, entry in snapshot.entries.items() if (old := previous_entries.get(key)) is not entry and old != entry
+        }
+        self.changed_kinds = {_split_key(group, key)[0] for key in self._changed_keys | (previous_entries.keys() - snapshot.entries.keys())}
 
-    def below(self, kind: str) -> Iterator[tuple[str, Entry, bool]]:
+    def entries_of(self, kind: str) -> Iterator[tuple[str, Entry, bool]]:
         """Yield the name and entry of each key of one kind, and whether the entry is unchanged since the previous reading."""
         for key, entry in self._entries.items():
-            place, name = _place(self._group, key)
-            if place == kind and name:
-                yield name, entry, key not in self._new
+            key_kind, name = _split_key(self._group, key)
+            if key_kind == kind and name:
+                yield name, entry, key not in self._changed_keys
 
     def record(self, entry: Entry) -> LeaseRecord | None:
         if self.last is not None and self.last.lease.entry is not None and self.last.lease.entry.value == entry.value:
@@ -176,53 +186,55 @@ class _Folder:
 
 
 @lru_cache(1024)
-def _place(group: str, key: str) -> tuple[str, str]:
+def _split_key(group: str, key: str) -> tuple[str, str]:
     """Return a key's kind and its name within that kind. Cached, because the same few keys are read after every change."""
-    folder = group_folder(group)
-    kind, _, name = key.removeprefix(folder).partition("/")
-    return (kind, name) if key.startswith(folder) else ("", "")
+    key_prefix = group_prefix(group)
+    kind, _, name = key.removeprefix(key_prefix).partition("/")
+    return (kind, name) if key.startswith(key_prefix) else ("", "")
 
 
-def _members(folder: _Folder, before: Sightings, arrived: Instant) -> tuple[dict[str, MemberView], dict[str, Heard]]:
+def _parse_members(
+    diff: _SnapshotDiff, previous_times: ObservedTimes, received_at: Instant
+) -> tuple[dict[str, MemberView], dict[str, SeenHeartbeat]]:
     """Return each node's view and latest heartbeat.
 
     A heartbeat that exists at the first read counts as very old, because the node may have been dead for a long time. A delayed heartbeat
     is ignored: it shows neither that the node is alive nor what it sees now, so the last one stays in effect.
     """
     members: dict[str, MemberView] = {}
-    moved: dict[str, Heard] = {}
-    for name, entry, is_known in folder.below("members"):
-        known = before.moved.get(name)
-        if is_known and known is not None and known.index == entry.index and folder.last is not None:
-            members[name] = folder.last.members[name]
-            moved[name] = known
+    heartbeats: dict[str, SeenHeartbeat] = {}
+    for name, entry, is_unchanged in diff.entries_of("members"):
+        last_seen = previous_times.heartbeats.get(name)
+        if is_unchanged and last_seen is not None and last_seen.index == entry.index and diff.last is not None:
+            members[name] = diff.last.members[name]
+            heartbeats[name] = last_seen
             continue
         value = decode(MemberValue, entry.value)
         if value is None:
             continue
-        if known is None:
-            at = arrived.after(-LONG_AGO_S) if before.answered is None else arrived
-            moved[name] = Heard(entry.index, at, ((value.incarnation, value.beat),), value.host)
-        elif known.is_beyond(value):
-            moved[name] = replace(known, index=entry.index)
-            if folder.last is not None and name in folder.last.members:
-                members[name] = folder.last.members[name]
+        if last_seen is None:
+            seen_at = received_at.after(-LONG_AGO_S) if previous_times.last_read_at is None else received_at
+            heartbeats[name] = SeenHeartbeat(entry.index, seen_at, ((value.incarnation, value.beat),), value.host)
+        elif last_seen.is_newer_than(value):
+            heartbeats[name] = replace(last_seen, index=entry.index)
+            if diff.last is not None and name in diff.last.members:
+                members[name] = diff.last.members[name]
                 continue
         else:
-            moved[name] = known.next(entry.index, value, arrived)
-        members[name] = member_view(name, value, moved[name])
-    return members, moved
+            heartbeats[name] = last_seen.advanced_by(entry.index, value, received_at)
+        members[name] = member_view(name, value, heartbeats[name])
+    return members, heartbeats
 
 
-def member_view(name: str, value: MemberValue, heard: Heard) -> MemberView:
+def member_view(name: str, value: MemberValue, heartbeat: SeenHeartbeat) -> MemberView:
     """Return the view of a node from its heartbeat and the time at which that was seen."""
-    namesakes = heard.namesakes(heard.at)
+    duplicate_name_warning = heartbeat.duplicate_name_warning(heartbeat.seen_at)
     return MemberView(
         name=name,
-        moved=heard.at,
-        problem=namesakes or value.problem,
-        routes=tuple(VipView(route.name, route.present, route.rival, sentence=route.sentence) for route in value.routes),
-        is_double=bool(namesakes),
+        heartbeat_at=heartbeat.seen_at,
+        problem=duplicate_name_warning or value.problem,
+        vips=tuple(VipView(route.name, route.present, route.rival, sentence=route.sentence) for route in value.routes),
+        has_duplicate_name=bool(duplicate_name_warning),
         incarnation=value.incarnation,
         state=value.state,
         position=value.position,
@@ -232,21 +244,21 @@ def member_view(name: str, value: MemberValue, heard: Heard) -> MemberView:
         receiving=value.receiving,
         system_identifier=value.system_identifier,
         paused_epoch=value.paused_epoch,
-        signposts=value.signposts,
+        endpoints=value.signposts,
         version=value.version,
-        witnessed=value.witnessed,
-        shared=value.shared,
+        sightings=value.witnessed,
+        shared_settings=value.shared,
         promised_epoch=value.promised_epoch,
         leader_wrote_to=value.leader_wrote_to,
         highest_epoch=value.highest_epoch,
         highest_sequence=value.highest_sequence,
-        caution=value.caution,
-        refuses_writes=value.refuses_writes,
-        strangers=value.strangers,
-        streams_as=value.streams_as,
+        warning=value.caution,
+        write_refusal=value.refuses_writes,
+        unknown_replicas=value.strangers,
+        replication_name=value.streams_as,
         is_reloaded=value.is_reloaded,
         is_append_only=value.is_append_only,
-        replays_late=value.replays_late,
+        is_delayed=value.replays_late,
         pending_restore=value.pending_restore,
         archive_gap=value.archive_gap,
         last_error=value.last_error,
@@ -255,7 +267,7 @@ def member_view(name: str, value: MemberValue, heard: Heard) -> MemberView:
         inventory=value.inventory,
         is_shutting_down=value.is_shutting_down,
         max_lag_bytes=value.max_lag_bytes,
-        recollection=value.recollection,
+        epoch_state=value.recollection,
         consent=value.consent,
         diverged=value.diverged,
         last_write_wall_s=value.last_write_wall_s,
@@ -264,12 +276,12 @@ def member_view(name: str, value: MemberValue, heard: Heard) -> MemberView:
     )
 
 
-def published(member: MemberView, beat: int, standing: tuple[str, ...], host: str) -> MemberValue:
+def heartbeat_value(member: MemberView, beat: int, armed_fences: tuple[str, ...], host: str) -> MemberValue:
     """Convert this node's view of itself to the heartbeat that it publishes. This is the inverse of `member_view`."""
-    routes = tuple(VipValue(route.name, route.present, route.rival, route.sentence) for route in member.routes)
+    routes = tuple(VipValue(route.name, route.present, route.conflicting_mac, route.sentence) for route in member.vips)
     return MemberValue(
         beat=beat,
-        standing=standing,
+        standing=armed_fences,
         routes=routes,
         host=host,
         incarnation=member.incarnation,
@@ -282,20 +294,20 @@ def published(member: MemberView, beat: int, standing: tuple[str, ...], host: st
         system_identifier=member.system_identifier,
         problem=member.problem,
         paused_epoch=member.paused_epoch,
-        signposts=member.signposts,
-        witnessed=member.witnessed,
-        shared=member.shared,
+        signposts=member.endpoints,
+        witnessed=member.sightings,
+        shared=member.shared_settings,
         promised_epoch=member.promised_epoch,
         leader_wrote_to=member.leader_wrote_to,
         highest_epoch=member.highest_epoch,
         highest_sequence=member.highest_sequence,
-        caution=member.caution,
-        refuses_writes=member.refuses_writes,
-        strangers=member.strangers,
-        streams_as=member.streams_as,
+        caution=member.warning,
+        refuses_writes=member.write_refusal,
+        strangers=member.unknown_replicas,
+        streams_as=member.replication_name,
         is_reloaded=member.is_reloaded,
         is_append_only=member.is_append_only,
-        replays_late=member.replays_late,
+        replays_late=member.is_delayed,
         pending_restore=member.pending_restore,
         archive_gap=member.archive_gap,
         last_error=member.last_error,
@@ -304,7 +316,7 @@ def published(member: MemberView, beat: int, standing: tuple[str, ...], host: st
         inventory=member.inventory,
         is_shutting_down=member.is_shutting_down,
         max_lag_bytes=member.max_lag_bytes,
-        recollection=member.recollection,
+        recollection=member.epoch_state,
         consent=member.consent,
         diverged=member.diverged,
         last_write_wall_s=member.last_write_wall_s,
@@ -318,8 +330,8 @@ def _vote_view(voter: str, index: int, value: VoteValue) -> VoteView:
     return VoteView(voter, index, value.epoch, value.down, value.evidence)
 
 
-def _consent_view(node: str, index: int, value: ConsentValue) -> FormationConsent:
-    return FormationConsent(
+def _confirmation_view(node: str, index: int, value: ConsentValue) -> BootstrapConfirmation:
+    return BootstrapConfirmation(
         node=node,
         index=index,
         incarnation=value.incarnation,
@@ -327,36 +339,38 @@ def _consent_view(node: str, index: int, value: ConsentValue) -> FormationConsen
         system_identifier=value.system_identifier,
         history=value.history,
         replication_id=value.replication_id,
-        took_writes=value.took_writes,
+        was_primary_before_bootstrap=value.took_writes,
     )
 
 
-def _read(folder: _Folder, place: str, last: Mapping[str, T], kind: type[V], view_of: Callable[[str, int, V], T]) -> dict[str, T]:
+def _parse_entries(
+    diff: _SnapshotDiff, key_kind: str, last: Mapping[str, T], value_type: type[V], view_of: Callable[[str, int, V], T]
+) -> dict[str, T]:
     """Return the view of each node's entry of one kind. Unchanged entries are copied from `last`."""
-    found: dict[str, T] = {}
-    for name, entry, is_known in folder.below(place):
-        if is_known and name in last:
-            found[name] = last[name]
-        elif (value := decode(kind, entry.value)) is not None:
-            found[name] = view_of(name, entry.index, value)
-    return found
+    views: dict[str, T] = {}
+    for name, entry, is_unchanged in diff.entries_of(key_kind):
+        if is_unchanged and name in last:
+            views[name] = last[name]
+        elif (value := decode(value_type, entry.value)) is not None:
+            views[name] = view_of(name, entry.index, value)
+    return views
 
 
-def _receipts(folder: _Folder) -> dict[str, ReceiptView]:
-    receipts = {name: (entry, decode(Receipt, entry.value)) for name, entry, _ in folder.below("receipts")}
+def _parse_receipts(diff: _SnapshotDiff) -> dict[str, ReceiptView]:
+    receipts = {name: (entry, decode(Receipt, entry.value)) for name, entry, _ in diff.entries_of("receipts")}
     return {name: ReceiptView(entry.index, value) for name, (entry, value) in receipts.items() if value is not None}
 
 
-def _intents(folder: _Folder, before: Sightings, arrived: Instant) -> Iterator[Intent]:
-    for identity, entry, _ in sorted(folder.below("intents"), key=itemgetter(0)):
-        intent = decode_intent(identity, entry.index, entry.value, before.intents.get(identity, arrived))
+def _parse_intents(diff: _SnapshotDiff, previous_times: ObservedTimes, received_at: Instant) -> Iterator[Intent]:
+    for identity, entry, _ in sorted(diff.entries_of("intents"), key=itemgetter(0)):
+        intent = decode_intent(identity, entry.index, entry.value, previous_times.intents.get(identity, received_at))
         if intent is not None:
             yield intent
 
 
-def _orders(folder: _Folder, before: tuple[OpenOrder, ...], arrived: Instant) -> Iterator[OpenOrder]:
-    seen = {each.order.identity: each.seen for each in before}
-    for _, entry, _ in sorted(folder.below("orders"), key=itemgetter(0)):
+def _parse_orders(diff: _SnapshotDiff, previous: tuple[OpenOrder, ...], received_at: Instant) -> Iterator[OpenOrder]:
+    first_seen = {open_order.order.identity: open_order.seen_at for open_order in previous}
+    for _, entry, _ in sorted(diff.entries_of("orders"), key=itemgetter(0)):
         order = decode(Order, entry.value)
         if order is not None and order.outcome is None:
-            yield OpenOrder(order, entry.index, seen.get(order.identity, arrived))
+            yield OpenOrder(order, entry.index, first_seen.get(order.identity, received_at))

@@ -14,12 +14,12 @@ from agent.coordination.values import decode, encode
 from agent.decision.transaction import Operation, Verb
 from agent.policies.remediation import Verdict
 
-FOLDER = "_remediation/"
+KEY_PREFIX = "_remediation/"
 """Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
-PAUSE_KEY = f"{FOLDER}pause"
-TURN_KEY = f"{FOLDER}turn"
+PAUSE_KEY = f"{KEY_PREFIX}pause"
+STEP_GUARD_KEY = f"{KEY_PREFIX}turn"
 """Written by each step and each pause. A step starts only if this key is unchanged since its conditions were evaluated."""
-MAX_SENTENCE = 300
+MAX_MESSAGE_LENGTH = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class StoredPause:
 
 
 @dataclass(frozen=True, slots=True)
-class StoredPast:
+class StoredPastRun:
     """An earlier run that executed a step. Each node counts its age from when it first saw it; `began_wall_s` is for display."""
 
     may_grow: ClassVar[bool] = True
@@ -60,49 +60,49 @@ class StoredRun:
     end: Verdict | None = None
     """The outcome, or None while the run is open."""
     sentence: str = ""
-    past: tuple[StoredPast, ...] = ()
+    past: tuple[StoredPastRun, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class KeptRun:
+class IndexedRun:
     """A run and the index of its key."""
 
     run: StoredRun
     index: int
 
 
-def runs_in(snapshot: Snapshot) -> dict[tuple[str, str], KeptRun]:
+def parse_runs(snapshot: Snapshot) -> dict[tuple[str, str], IndexedRun]:
     """Return the runs in the snapshot, keyed by remediation and node."""
-    found = {}
+    runs = {}
     for key, entry in snapshot.entries.items():
-        name, _, node = key.removeprefix(FOLDER).partition("/")
+        name, _, node = key.removeprefix(KEY_PREFIX).partition("/")
         run = decode(StoredRun, entry.value)
         if run is not None:
-            found[name, node] = KeptRun(run, entry.index)
-    return found
+            runs[name, node] = IndexedRun(run, entry.index)
+    return runs
 
 
-def pause_in(snapshot: Snapshot) -> StoredPause | None:
+def parse_pause(snapshot: Snapshot) -> StoredPause | None:
     """Return the pause of all remediations, or None if they are not paused."""
     entry = snapshot.entries.get(PAUSE_KEY)
     return None if entry is None else decode(StoredPause, entry.value)
 
 
-def writing(name: str, node: str, run: StoredRun, index: int) -> Operation:
+def write_operation(name: str, node: str, run: StoredRun, index: int) -> Operation:
     """Build the operation that writes the run if its key still has `index`. An index of 0 requires that the key does not exist."""
     return Operation(Verb.CAS, run_key(name, node), index=index, value=encode(run))
 
 
 def run_key(name: str, node: str) -> str:
     """Return the key of a remediation's run on one node."""
-    return f"{FOLDER}{name}/{node}"
+    return f"{KEY_PREFIX}{name}/{node}"
 
 
-def opened(kept: Mapping[tuple[str, str], KeptRun], called: tuple[str, str], fresh: StoredRun) -> tuple[StoredRun, int] | None:
+def run_to_open(runs: Mapping[tuple[str, str], IndexedRun], run_id: tuple[str, str], new_run: StoredRun) -> tuple[StoredRun, int] | None:
     """Return the new run to write and the index that its key must have, or None if a run is already open."""
-    before = kept.get(called)
-    if before is None:
-        return fresh, 0
-    if before.run.end is None:
+    previous = runs.get(run_id)
+    if previous is None:
+        return new_run, 0
+    if previous.run.end is None:
         return None
-    return StoredRun(fresh.identity, fresh.alert, fresh.arrived_wall_s, past=before.run.past), before.index
+    return StoredRun(new_run.identity, new_run.alert, new_run.arrived_wall_s, past=previous.run.past), previous.index

@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from typing import ClassVar
 
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
-from agent.coordination.job_marker import TRAFFIC_FOLDER, JobMarker, marker_key
+from agent.coordination.job_marker import TRAFFIC_PREFIX, JobMarker, marker_key
 from agent.coordination.values import decode, encode
 from agent.decision.transaction import Operation, Verb
 from agent.policies.canary import Counts
-from agent.policies.traffic import Shared, TrafficRecord, Weights
+from agent.policies.traffic import CoordinatorState, TrafficRecord, Weights
 
 TIMEOUT_S = 3.0
 
@@ -53,25 +53,29 @@ class ProxyReport:
 class SplitKeys:
     """All keys of one split at one moment. `index` is that of the record's key, or 0."""
 
-    shared: Shared
+    shared: CoordinatorState
     index: int
     reports: Mapping[str, ProxyReport]
 
 
-def keys_in(split: str, snapshot: Snapshot) -> SplitKeys:
+def parse_split_keys(split: str, snapshot: Snapshot) -> SplitKeys:
     entries = snapshot.entries
-    proxies = f"{TRAFFIC_FOLDER}{split}/proxies/"
-    decoded = ((key.removeprefix(proxies), decode(ProxyReport, entry.value)) for key, entry in entries.items() if key.startswith(proxies))
+    proxies_prefix = f"{TRAFFIC_PREFIX}{split}/proxies/"
+    decoded = (
+        (key.removeprefix(proxies_prefix), decode(ProxyReport, entry.value))
+        for key, entry in entries.items()
+        if key.startswith(proxies_prefix)
+    )
     reports = {node: report for node, report in decoded if report is not None}
-    wanted = entries.get(f"{TRAFFIC_FOLDER}{split}/wanted")
-    job = entries.get(marker_key(split, "rollout"))
-    marker = None if job is None else decode(JobMarker, job.value)
-    shared = Shared(
-        None if wanted is None else decode(TrafficRecord, wanted.value),
+    record_entry = entries.get(f"{TRAFFIC_PREFIX}{split}/wanted")
+    job_entry = entries.get(marker_key(split, "rollout"))
+    marker = None if job_entry is None else decode(JobMarker, job_entry.value)
+    shared = CoordinatorState(
+        None if record_entry is None else decode(TrafficRecord, record_entry.value),
         "" if marker is None else marker.identity,
         max((report.serial for report in reports.values()), default=0),
     )
-    return SplitKeys(shared, 0 if wanted is None else wanted.index, reports)
+    return SplitKeys(shared, 0 if record_entry is None else record_entry.index, reports)
 
 
 class SplitStore:
@@ -82,14 +86,14 @@ class SplitStore:
         self._split = split
 
     async def read(self) -> SplitKeys:
-        return keys_in(self._split, await self._coordinator.read(f"{TRAFFIC_FOLDER}{self._split}/", TIMEOUT_S))
+        return parse_split_keys(self._split, await self._coordinator.read(f"{TRAFFIC_PREFIX}{self._split}/", TIMEOUT_S))
 
     async def write(self, record: TrafficRecord, index: int) -> bool:
         """Write the record if its key still has `index`, and return whether it was written."""
-        operation = Operation(Verb.CAS, f"{TRAFFIC_FOLDER}{self._split}/wanted", index=index, value=encode(record))
+        operation = Operation(Verb.CAS, f"{TRAFFIC_PREFIX}{self._split}/wanted", index=index, value=encode(record))
         return isinstance(await self._coordinator.transact((operation,), TIMEOUT_S), Committed)
 
     async def report(self, node: str, report: ProxyReport) -> None:
         await self._coordinator.transact(
-            (Operation(Verb.SET, f"{TRAFFIC_FOLDER}{self._split}/proxies/{node}", value=encode(report)),), TIMEOUT_S
+            (Operation(Verb.SET, f"{TRAFFIC_PREFIX}{self._split}/proxies/{node}", value=encode(report)),), TIMEOUT_S
         )

@@ -14,7 +14,7 @@ MAX_VALUES_BYTES = 256 * 1024
 """The limit on the total size of the values in one transaction."""
 MAX_KEY_LENGTH = 512
 
-_NEEDS = {
+_REQUIRED_FIELDS = {
     Verb.CHECK_INDEX: ("index",),
     Verb.CHECK_NOT_EXISTS: (),
     Verb.CHECK_SESSION: ("session",),
@@ -24,24 +24,24 @@ _NEEDS = {
     Verb.SET: ("value",),
     Verb.DELETE_CAS: ("index",),
 }
-CHECKS = frozenset({Verb.CHECK_INDEX, Verb.CHECK_NOT_EXISTS, Verb.CHECK_SESSION})
+CHECK_VERBS = frozenset({Verb.CHECK_INDEX, Verb.CHECK_NOT_EXISTS, Verb.CHECK_SESSION})
 """Verbs that write nothing."""
-WRITE_VALUES = frozenset({Verb.CAS, Verb.LOCK, Verb.UNLOCK, Verb.SET})
+VALUE_WRITING_VERBS = frozenset({Verb.CAS, Verb.LOCK, Verb.UNLOCK, Verb.SET})
 
 
-def check_shape(transaction: Transaction) -> None:
+def validate_transaction(transaction: Transaction) -> None:
     """Raise `CoordinationRefused` if the transaction is malformed or exceeds the limits."""
     if not 0 < len(transaction) <= MAX_OPERATIONS:
         raise CoordinationRefused(f"a transaction must have 1 to {MAX_OPERATIONS} operations, not {len(transaction)}")
     for number, operation in enumerate(transaction):
-        where = f"operation {number} ({operation.verb})"
+        label = f"operation {number} ({operation.verb})"
         if not 0 < len(operation.key) <= MAX_KEY_LENGTH or not operation.key.isprintable():
-            raise CoordinationRefused(f"{where}: a key must have 1 to {MAX_KEY_LENGTH} printable characters")
-        for name in _NEEDS[operation.verb]:
+            raise CoordinationRefused(f"{label}: a key must have 1 to {MAX_KEY_LENGTH} printable characters")
+        for name in _REQUIRED_FIELDS[operation.verb]:
             if getattr(operation, name) is None:
-                raise CoordinationRefused(f"{where} is missing its {name}")
+                raise CoordinationRefused(f"{label} is missing its {name}")
         if operation.verb is Verb.UNLOCK and operation.value is None and not _is_locked_again(operation.key, transaction[number + 1 :]):
-            raise CoordinationRefused(f"{where} is missing its value, and no later operation locks the key again")
+            raise CoordinationRefused(f"{label} is missing its value, and no later operation locks the key again")
     size = sum(len(operation.value or b"") for operation in transaction)
     if size > MAX_VALUES_BYTES:
         raise CoordinationRefused(f"the transaction's values are larger than {size_text(MAX_VALUES_BYTES)}")
@@ -49,9 +49,9 @@ def check_shape(transaction: Transaction) -> None:
 
 def _is_locked_again(key: str, later: Transaction) -> bool:
     """Return whether a later operation always overwrites the key, so that the empty value that UNLOCK leaves is never visible."""
-    return any(each.key == key and each.verb in (Verb.LOCK, Verb.SET) for each in later)
+    return any(operation.key == key and operation.verb in (Verb.LOCK, Verb.SET) for operation in later)
 
 
-def writes(transaction: Transaction) -> bool:
+def has_writes(transaction: Transaction) -> bool:
     """Return whether the transaction writes anything. One that has only checks is a read."""
-    return any(operation.verb not in CHECKS for operation in transaction)
+    return any(operation.verb not in CHECK_VERBS for operation in transaction)

@@ -11,12 +11,12 @@ from functools import lru_cache
 from typing import ClassVar, TypeVar, cast
 
 from agent.decision.lease import LeaseRecord, Position, UnreadableRecord, decode_record, member_key
-from agent.decision.order import Divergence, Recollection
+from agent.decision.order import Divergence, NodeEpochState
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import Branch, EndpointView, Inventory, PrimarySighting, RebuildProgress, ServiceState, Storage
 from agent.toolkit.codec import CodecError, dumps, loads
 
-KEPT = 128
+DECODE_CACHE_SIZE = 128
 """The number of decoded values that are cached. All are frozen, so they can be shared."""
 
 T = TypeVar("T")
@@ -76,7 +76,7 @@ class MemberValue:
     inventory: Inventory | None = None
     is_shutting_down: bool = False
     max_lag_bytes: int | None = None
-    recollection: Recollection | None = None
+    recollection: NodeEpochState | None = None
     consent: str = ""
     diverged: Divergence | None = None
     last_write_wall_s: float | None = None
@@ -107,7 +107,7 @@ class ConsentValue:
     took_writes: bool = False
 
 
-def writing_heartbeat(group: str, node: str, value: MemberValue) -> Operation:
+def heartbeat_operation(group: str, node: str, value: MemberValue) -> Operation:
     """Build the operation that publishes a node's heartbeat."""
     return Operation(Verb.SET, member_key(group, node), value=encode(value))
 
@@ -119,11 +119,11 @@ def encode(value: object) -> bytes:
 
 def decode(kind: type[T], value: bytes) -> T | None:
     """Decode a stored value. Return None if it is not a valid value of this type."""
-    return cast("T | None", _decoded(cast("Hashable", kind), value))
+    return cast("T | None", _decode_cached(cast("Hashable", kind), value))
 
 
-@lru_cache(KEPT)
-def _decoded(kind: type[object], value: bytes) -> object | None:
+@lru_cache(DECODE_CACHE_SIZE)
+def _decode_cached(kind: type[object], value: bytes) -> object | None:
     """Decode with a cache. All keys under a prefix are read after each change, but usually only one value is new."""
     try:
         return loads(kind, value)
@@ -131,7 +131,7 @@ def _decoded(kind: type[object], value: bytes) -> object | None:
         return None
 
 
-@lru_cache(KEPT)
+@lru_cache(DECODE_CACHE_SIZE)
 def decode_lease(value: bytes) -> LeaseRecord | None:
     """Decode a lease record. Return None if this agent cannot read it."""
     try:

@@ -48,14 +48,14 @@ class Command:
 
 
 @dataclass(frozen=True, slots=True)
-class FormGroup(Command, resource=Resource.LEASE, stored_as="FormGroup"):
+class BootstrapGroup(Command, resource=Resource.LEASE, stored_as="FormGroup"):
     """Bootstrap: write the group's first lease, based on every member's confirmation."""
 
     record: LeaseRecord
-    words: tuple[CountedVote, ...]
+    confirmations: tuple[CountedVote, ...]
 
     @property
-    def is_first(self) -> bool:
+    def is_first_lease(self) -> bool:
         """Return whether this is a real bootstrap, as opposed to the leader recreating a deleted key.
 
         `confirmations` does not show this, because a single member that adopts its running primary has none.
@@ -68,7 +68,7 @@ class RenewLease(Command, resource=Resource.LEASE):
     """Renew this node's lease and write `record`. If this node's session has ended, `relock_entry` is the stored entry to lock again."""
 
     record: LeaseRecord
-    relock_over: Entry | None = None
+    relock_entry: Entry | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ class VacateLease(Command, resource=Resource.LEASE):
     """Release the lease, only after the service is proven not writable. `relock_entry` is as in RenewLease."""
 
     record: LeaseRecord
-    relock_over: Entry | None = None
+    relock_entry: Entry | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class TakeLease(Command, resource=Resource.LEASE):
     """Take the lease over from the record last seen, counting these votes. `order`: the forced failover that this closes, if any."""
 
     record: LeaseRecord
-    over: Entry
+    replaced_entry: Entry
     votes: tuple[CountedVote, ...]
     order: str = ""
 
@@ -94,20 +94,20 @@ class RecoverGroup(Command, resource=Resource.LEASE):
     """Replace the lease key as last seen, and close the recovery `order`. With `keeps_lease`, it continues this node's valid lease."""
 
     record: LeaseRecord
-    over: Entry | None
+    replaced_entry: Entry | None
     order: str
     keeps_lease: bool
 
 
 @dataclass(frozen=True, slots=True)
-class AskPromises(Command, resource=Resource.FAILSAFE, stored_as="AskPromises"):
+class RequestPromises(Command, resource=Resource.FAILSAFE, stored_as="AskPromises"):
     """Request a failsafe acknowledgement from every voter, to extend this node's lease while no renewal commits.
 
     `wrote_to` and `awaited_standbys` report the state of the primary to the voters; see `failsafe.PromiseRequest`.
     """
 
     wrote_to: Position | None = None
-    awaits: tuple[str, ...] = ()
+    awaited_standbys: tuple[str, ...] = ()
 
 
 # ------------------------------------------------------------------ votes and confirmations
@@ -118,11 +118,11 @@ class CastVote(Command, resource=Resource.VOTE):
     """Vote on the primary's health in this epoch. `expected_index` is the index of this node's vote as last read, or 0 if it has none."""
 
     down: bool
-    over_index: int
+    expected_index: int
     evidence: str
 
 
-class AgreeToForm(Command, resource=Resource.VOTE, stored_as="GiveWord"):
+class ConfirmBootstrap(Command, resource=Resource.VOTE, stored_as="GiveWord"):
     """Confirm for bootstrap that the local service is not writable, and will stay so without a lease."""
 
 
@@ -131,7 +131,7 @@ class WriteReceipt(Command, resource=Resource.RECEIPT):
     """Confirm that the local service is fenced, which ends these waits. `expected_index` is that of the last confirmation, or 0."""
 
     debts: tuple[Debt, ...]
-    over_index: int
+    expected_index: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +150,7 @@ class FenceService(Command, resource=Resource.SERVICE):
     """Make the service not writable at once: kill all its processes and verify that none is left."""
 
     cause: str
-    hands_over: bool = False
+    releases_lease: bool = False
     """Whether the leader then releases the lease for this cause, if another member is eligible, instead of restarting the service."""
     position: Position | None = None
     """The position of a standby that is fenced in order to release the lease. It is saved here because a killed Redis reports none."""
@@ -165,8 +165,8 @@ class StopService(Command, resource=Resource.SERVICE):
     """
 
     cause: str
-    hurry: bool = False
-    saves: bool = False
+    immediate: bool = False
+    saves_data: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,11 +242,11 @@ class DisconnectClients(Command, resource=Resource.SETTINGS):
 # ------------------------------------------------------------------ client routing and hooks
 
 
-class RaiseVips(Command, resource=Resource.ROUTES, stored_as="RaiseRoutes"):
+class AssignVips(Command, resource=Resource.ROUTES, stored_as="RaiseRoutes"):
     """Assign the VIPs to this node under the lease of this epoch, except any for which another host answers."""
 
 
-class DropVips(Command, resource=Resource.ROUTES, stored_as="DropRoutes"):
+class RemoveVips(Command, resource=Resource.ROUTES, stored_as="DropRoutes"):
     """Remove all VIPs from this node. It precedes other commands on its resource and is never stale, because removal is safe."""
 
 
@@ -254,11 +254,11 @@ class ProbeVips(Command, resource=Resource.ROUTES, stored_as="ProbeRoutes"):
     """Check whether another host answers for any VIP. Changes nothing."""
 
 
-class PointSignposts(Command, resource=Resource.SIGNPOSTS, stored_as="PointSignposts"):
+class PointEndpoints(Command, resource=Resource.SIGNPOSTS, stored_as="PointSignposts"):
     """Start pointing DNS records and proxies at this node, and keep them there. Does not wait for any provider."""
 
 
-class RestSignposts(Command, resource=Resource.SIGNPOSTS, stored_as="RestSignposts"):
+class StopPointingEndpoints(Command, resource=Resource.SIGNPOSTS, stored_as="RestSignposts"):
     """Stop maintaining DNS records and proxies and leave them unchanged; the next leader updates them."""
 
 
@@ -326,7 +326,7 @@ class FinishOrder(Command, resource=Resource.ORDER):
 
 
 @dataclass(frozen=True, slots=True)
-class Finished:
+class CommandResult:
     """The result of one command, for reporting."""
 
     command: Command

@@ -5,14 +5,14 @@ from __future__ import annotations
 import math
 
 from agent.decision import records, safeguards, sites
-from agent.decision.candidate import Kind
+from agent.decision.candidate import ObjectionKind
 from agent.decision.command import (
-    AgreeToForm,
+    BootstrapGroup,
     Command,
+    ConfirmBootstrap,
     FenceRemotely,
     FenceService,
     FollowLeader,
-    FormGroup,
     PromoteService,
     RejoinService,
     RenewLease,
@@ -28,195 +28,215 @@ from agent.decision.command import (
 )
 from agent.decision.context import BACKOFF_S, Context
 from agent.decision.divergence import keeps_failing_to_start
-from agent.decision.engine_contract import Rejoin
+from agent.decision.engine_contract import RejoinStep
 from agent.decision.group import FenceLayer
 from agent.decision.quorum import is_fresh
 from agent.decision.situation import Situation
-from agent.decision.succession import chosen, first_to_form, is_outdone, runs_already, unheard
+from agent.decision.succession import (
+    can_adopt_running_primary,
+    is_best_for_bootstrap,
+    is_ruled_out_for_bootstrap,
+    is_takeover_due,
+    unreachable_members,
+)
 from agent.decision.view import IntentKind, ServiceState
 from agent.toolkit.instant import has_passed, holder_elapsed_s, observer_elapsed_s
 
-ASK_AFTER_PERIODS = 1.5
+REQUEST_PROMISES_AFTER_PERIODS = 1.5
 """The number of renewal periods after the last committed renewal was sent at which the leader requests failsafe acknowledgements.
 
 The next renewal is then half a period late, and most of the ttl remains.
 """
 FAILSAFE_AFTER_PERIODS = 2.0
 """By how many renewal periods acknowledgements must extend the lease before the state is called failsafe. One round is not enough."""
-DEAF_S = 0.5
+NOT_STREAMING_GRACE_S = 0.5
 """How long a standby may receive nothing before it is pointed at the leader again.
 
 Usually the leader has just failed, and a member that is busy with that command could not take over.
 """
-POSITIONS_PERIODS = 1.5
+REPLICA_POSITION_WAIT_PERIODS = 1.5
 """The number of renewal periods for which a leader waits for the replicas' next heartbeats before it restarts a crashed Redis."""
-RECEIVER_PATIENCE_S = 2.0
+FOLLOW_RETRY_S = 2.0
 """How long after the last FollowLeader command it is repeated for a standby that still receives nothing."""
 
 
-def epoch(ctx: Context) -> int:
+def current_epoch(ctx: Context) -> int:
     """Return the epoch for a command: that of the lease this node holds, else that of the record, else the highest ever seen."""
-    if ctx.tenure is not None:
-        return ctx.tenure.epoch
+    if ctx.held_lease is not None:
+        return ctx.held_lease.epoch
     return ctx.view.highest_epoch if ctx.record is None else ctx.record.epoch
 
 
-def key_is_lost(ctx: Context) -> bool:
+def must_recreate_key(ctx: Context) -> bool:
     """Return whether this node must recreate the deleted lease key.
 
     Only the leader does so, and only while its lease is valid. Any other node would have to know that the leader is gone.
     """
-    gone = not ctx.view.lease.exists and not ctx.is_blind and not ctx.view.coordination.lags
-    return ctx.is_live and gone and ctx.may_try(FormGroup)
+    is_key_missing = not ctx.view.lease.exists and not ctx.is_coordinator_unreachable and not ctx.view.coordination.is_read_stale
+    return ctx.has_valid_lease and is_key_missing and ctx.may_try(BootstrapGroup)
 
 
-def may_form(ctx: Context) -> bool:
+def can_bootstrap(ctx: Context) -> bool:
     """Return whether this node may write the group's first lease now.
 
     All members must have confirmed that they are read-only, and this node must have the best data. Its own confirmation must still be true
     at this moment: its service is not writable, unless it is the running primary that the group adopts.
     """
-    ready = ctx.never_formed and ctx.view.coordination.session is not None and (not ctx.may_be_writable or runs_already(ctx))
-    ready = ready and not ctx.is_shutting_down and ctx.is_site_active
-    return ready and first_to_form(ctx) and ctx.may_try(FormGroup) and not safeguards.missing_before_promotion(ctx)
+    is_ready = (
+        ctx.needs_bootstrap and ctx.view.coordination.session is not None and (not ctx.may_be_writable or can_adopt_running_primary(ctx))
+    )
+    is_ready = is_ready and not ctx.is_shutting_down and ctx.is_site_active
+    return is_ready and is_best_for_bootstrap(ctx) and ctx.may_try(BootstrapGroup) and not safeguards.missing_fences_for_promotion(ctx)
 
 
 def must_relock(ctx: Context) -> bool:
     """Return whether the lease key is no longer locked by this node's session, although the record is still this node's."""
     entry = ctx.view.lease.entry
-    tenure = ctx.tenure
-    return entry is not None and tenure is not None and entry.index >= tenure.index and entry.session != ctx.view.coordination.session
+    held_lease = ctx.held_lease
+    return (
+        entry is not None and held_lease is not None and entry.index >= held_lease.index and entry.session != ctx.view.coordination.session
+    )
 
 
-def renewal_is_due(ctx: Context) -> bool:
+def is_renewal_due(ctx: Context) -> bool:
     """Return whether to send a renewal now, because the renewal period has elapsed or the record must change.
 
     A lease is never renewed after its deadline, because another node may already be taking it over.
     """
-    if ctx.tenure is None or ctx.is_late or ctx.view.coordination.session is None:
+    if ctx.held_lease is None or ctx.is_past_deadline or ctx.view.coordination.session is None:
         return False
-    sent = ctx.tenure.last_sent
-    if ctx.tenure.index == 0:
+    last_sent = ctx.held_lease.last_sent_at
+    if ctx.held_lease.index == 0:
         return False  # the lease is known only from disk, and must be read before it can be renewed
-    if cannot_be_ended(ctx) or must_let_lapse(ctx):
+    if is_service_unkillable(ctx) or must_let_lease_expire(ctx):
         return False
-    due = sent is None or holder_elapsed_s(sent, ctx.now) >= ctx.group.renew_s
-    if due and not _was_just_refused(ctx):
+    is_due = last_sent is None or holder_elapsed_s(last_sent, ctx.now) >= ctx.group.renew_s
+    if is_due and not _was_renewal_just_refused(ctx):
         return True
-    return not ctx.tenure.attempts and ctx.may_try(RenewLease) and records.wanted_record(ctx) != ctx.tenure.record
+    return not ctx.held_lease.attempts and ctx.may_try(RenewLease) and records.wanted_record(ctx) != ctx.held_lease.record
 
 
-def must_let_lapse(ctx: Context) -> bool:
+def must_let_lease_expire(ctx: Context) -> bool:
     """Return whether the leader must stop renewing because it is not yet promoted and its site may no longer be the active one.
 
     The group may soon be recovered in the other site, so a promotion that is still in progress has to be fenced when the lease ends.
     """
-    if ctx.is_site_active or paused(ctx):
+    if ctx.is_site_active or is_paused(ctx):
         return False
-    return not (ctx.state is ServiceState.PRIMARY or (ctx.state is ServiceState.UNKNOWN and safeguards.has_led(ctx)))
+    return not (ctx.state is ServiceState.PRIMARY or (ctx.state is ServiceState.UNKNOWN and safeguards.was_primary_in_epoch(ctx)))
 
 
-def awaits_site(ctx: Context) -> bool:
+def is_waiting_for_other_site(ctx: Context) -> bool:
     """Return whether there is no primary, and none may be promoted until the other site is reachable."""
-    if ctx.is_site_active or ctx.record is None or paused(ctx) or ctx.view.node not in ctx.group.voters:
+    if ctx.is_site_active or ctx.record is None or is_paused(ctx) or ctx.view.node not in ctx.group.voters:
         return False
-    return must_let_lapse(ctx) if ctx.is_holder_by_record else ctx.was_given_up or ctx.is_expired
+    return must_let_lease_expire(ctx) if ctx.is_holder_by_record else ctx.was_released or ctx.is_expired
 
 
-def renewal_is_late(ctx: Context) -> bool:
+def is_renewal_late(ctx: Context) -> bool:
     """Return whether no renewal is known to have committed for longer than a healthy coordinator ever takes."""
-    tenure = ctx.tenure
-    return tenure is not None and (tenure.dated is None or holder_elapsed_s(tenure.dated, ctx.now) >= ASK_AFTER_PERIODS * ctx.group.renew_s)
+    held_lease = ctx.held_lease
+    return held_lease is not None and (
+        held_lease.confirmed_sent_at is None
+        or holder_elapsed_s(held_lease.confirmed_sent_at, ctx.now) >= REQUEST_PROMISES_AFTER_PERIODS * ctx.group.renew_s
+    )
 
 
-def commits_nothing(ctx: Context) -> bool:
+def is_in_failsafe_mode(ctx: Context) -> bool:
     """Return whether the lease depends on failsafe acknowledgements, beyond what one late renewal explains.
 
     On a busy host every renewal may be half a period late, so the last round of acknowledgements is almost always newer than the last
     renewal. That alone is not failsafe mode, and a release would still commit. Failsafe mode begins when a second round has been sent with
     nothing committed since the first. It ends when a renewal extends the lease further than the acknowledgements do.
     """
-    tenure = ctx.tenure
-    if tenure is None or tenure.promised is None or not tenure.is_by_promises:
+    held_lease = ctx.held_lease
+    if held_lease is None or held_lease.extended_at is None or not held_lease.is_extended_by_promises:
         return False
-    late_s = math.inf if tenure.dated is None else holder_elapsed_s(tenure.dated, tenure.promised)
+    late_s = math.inf if held_lease.confirmed_sent_at is None else holder_elapsed_s(held_lease.confirmed_sent_at, held_lease.extended_at)
     return late_s >= FAILSAFE_AFTER_PERIODS * ctx.group.renew_s or ctx.memory.situation is Situation.FAILSAFE
 
 
-def must_ask(ctx: Context) -> bool:
+def must_request_promises(ctx: Context) -> bool:
     """Return whether to send a round of failsafe requests, because this node's lease is still valid but its renewals do not commit.
 
     No request is sent for a service that has been unusable for too long, because failsafe mode would keep a primary that serves no client.
     """
-    tenure = ctx.tenure
-    if tenure is None or not ctx.group.failsafe or not ctx.has_time or tenure.vacating or cannot_be_ended(ctx) or must_let_lapse(ctx):
+    held_lease = ctx.held_lease
+    if (
+        held_lease is None
+        or not ctx.group.failsafe
+        or not ctx.is_before_deadline
+        or held_lease.is_releasing
+        or is_service_unkillable(ctx)
+        or must_let_lease_expire(ctx)
+    ):
         return False
-    if ctx.is_suspended and ctx.is_disarmed:
+    if ctx.is_lease_suspended and ctx.is_watchdog_disarmed:
         return False  # in a pause, a deadline matters only while the watchdog is still armed
-    due = tenure.asked is None or holder_elapsed_s(tenure.asked, ctx.now) >= ctx.group.renew_s
-    return due and renewal_is_late(ctx) and not safeguards.cannot_lead(ctx)
+    is_due = held_lease.last_round_at is None or holder_elapsed_s(held_lease.last_round_at, ctx.now) >= ctx.group.renew_s
+    return is_due and is_renewal_late(ctx) and not safeguards.promotion_failure_cause(ctx)
 
 
-def _was_just_refused(ctx: Context) -> bool:
+def _was_renewal_just_refused(ctx: Context) -> bool:
     """Return whether the last renewal failed less than BACKOFF_S ago.
 
     A refused attempt is forgotten, which makes the next one due at once. It is delayed by this fixed time, never by the exponential
     back-off, which could outlast the lease.
     """
-    last = ctx.view.outcomes.get(RenewLease.stored_as)
-    return last is not None and not last.ok and observer_elapsed_s(last.ended, ctx.now) < BACKOFF_S
+    last_renewal = ctx.view.outcomes.get(RenewLease.stored_as)
+    return last_renewal is not None and not last_renewal.ok and observer_elapsed_s(last_renewal.ended_at, ctx.now) < BACKOFF_S
 
 
-def may_retake(ctx: Context) -> bool:
+def can_reacquire_lease(ctx: Context) -> bool:
     """Return whether this node may start a new epoch over its own record, for which it has no valid deadline.
 
     This needs no votes: the transaction checks the index of the lease key, so it fails if any other node has written the lease.
     """
-    if not ctx.is_holder_by_record or ctx.is_live or not ctx.is_member or not ctx.may_try(TakeLease):
+    if not ctx.is_holder_by_record or ctx.has_valid_lease or not ctx.is_member or not ctx.may_try(TakeLease):
         return False
-    crashed = ctx.tenure is not None and ctx.state is ServiceState.DOWN and not paused(ctx)
-    if crashed and not ctx.fenced_since_crash:
+    has_crashed = ctx.held_lease is not None and ctx.state is ServiceState.DOWN and not is_paused(ctx)
+    if has_crashed and not ctx.is_fenced_since_crash:
         # Fence first, because releasing the lease may then be better. In a pause nothing is fenced or released until a resume.
         return False
-    if not ctx.is_of_this_boot and not ctx.has_stood_still:
+    if not ctx.is_record_from_this_boot and not ctx.has_takeover_wait_elapsed:
         return False  # A clone or a copied file may give another host this name, and that host's service may still be running.
-    if not ctx.has_heard_the_others:
+    if not ctx.has_seen_other_voters:
         return False  # without votes, only the other voters can confirm that no later epoch exists
-    return not safeguards.forbids_takeover(ctx)
+    return not safeguards.takeover_blockers(ctx)
 
 
-def may_take(ctx: Context) -> bool:
+def can_take_lease(ctx: Context) -> bool:
     """Return whether this node may take the free lease now: no safeguard forbids it, and its turn among the candidates has come.
 
     A released lease is taken without votes, so the other voters must have been seen first. One of them may know of a later epoch.
     """
-    if not ctx.is_vacancy or (ctx.record is not None and ctx.record.is_vacant and not ctx.has_heard_the_others):
+    if not ctx.is_lease_free or (ctx.record is not None and ctx.record.is_cleanly_released and not ctx.has_seen_other_voters):
         return False
-    return ctx.may_try(TakeLease) and not safeguards.forbids_takeover(ctx) and chosen(ctx)
+    return ctx.may_try(TakeLease) and not safeguards.takeover_blockers(ctx) and is_takeover_due(ctx)
 
 
-def is_stray(ctx: Context) -> bool:
+def is_writable_without_lease(ctx: Context) -> bool:
     """Return whether the service is writable, or is being promoted, without a lease whose deadline is known.
 
     A deadline that a running watchdog still holds covers two cases: a restarted agent that has not read the record yet, and an agent that
     does not yet know that its first record was written. A leader whose lease is paused needs no deadline.
     """
-    writable = ctx.state is ServiceState.PRIMARY or ctx.in_flight(PromoteService)
-    if not writable or ctx.deadline is not None or ctx.is_live:
+    is_writable = ctx.state is ServiceState.PRIMARY or ctx.in_flight(PromoteService)
+    if not is_writable or ctx.deadline is not None or ctx.has_valid_lease:
         return False
     if ctx.record is not None and ctx.record.paused and ctx.is_holder_by_record and ctx.view.highest_epoch <= ctx.record.epoch:
         return False
-    if ctx.in_flight(FormGroup) and _is_covered(ctx):
+    if ctx.in_flight(BootstrapGroup) and _is_covered_by_watchdog(ctx):
         return False
-    return not is_covered_restart(ctx)
+    return not is_restart_covered_by_watchdog(ctx)
 
 
-def is_covered_restart(ctx: Context) -> bool:
+def is_restart_covered_by_watchdog(ctx: Context) -> bool:
     """Return whether a restarted agent has not read the record yet, and the watchdog still holds the previous agent's deadline or pause."""
-    return ctx.is_blind and ctx.tenure is None and _is_covered(ctx)
+    return ctx.is_coordinator_unreachable and ctx.held_lease is None and _is_covered_by_watchdog(ctx)
 
 
-def _is_covered(ctx: Context) -> bool:
+def _is_covered_by_watchdog(ctx: Context) -> bool:
     """Return whether a running watchdog holds an unexpired deadline, or a pause, of the highest epoch that this node has seen."""
     fences = ctx.view.fences
     is_armed = fences.armed_deadline is not None and not has_passed(fences.armed_deadline, ctx.now)
@@ -224,49 +244,49 @@ def _is_covered(ctx: Context) -> bool:
     return fences.watchdog_alive and (is_armed or fences.suspended) and not is_superseded
 
 
-def is_unformed_stray(ctx: Context) -> bool:
+def must_stop_for_bootstrap(ctx: Context) -> bool:
     """Return whether a primary that predates the group must be stopped so that the group can be bootstrapped.
 
     It is not stopped before every member's agent is reachable, so an operator who installs the agents one by one keeps the primary until
     the last. Nor is it stopped while the group can be bootstrapped with it as the running primary.
     """
-    is_stray_before_bootstrap = ctx.recovery is None and is_stray(ctx) and ctx.never_formed
-    if not is_stray_before_bootstrap or unheard(ctx):
+    is_stray_before_bootstrap = ctx.recovery is None and is_writable_without_lease(ctx) and ctx.needs_bootstrap
+    if not is_stray_before_bootstrap or unreachable_members(ctx):
         return False
-    if runs_already(ctx) and not is_outdone(ctx):
+    if can_adopt_running_primary(ctx) and not is_ruled_out_for_bootstrap(ctx):
         return False
     return not ctx.is_busy(StopService.resource) and ctx.may_try(StopService)
 
 
-def is_formed_stray(ctx: Context) -> bool:
+def must_fence_stray_primary(ctx: Context) -> bool:
     """Return whether the service is writable without a lease in a group that has, or may have, one. It could be a second primary."""
-    return is_stray(ctx) and not _may_have_run_before(ctx)
+    return is_writable_without_lease(ctx) and not _may_predate_group(ctx)
 
 
-def _may_have_run_before(ctx: Context) -> bool:
+def _may_predate_group(ctx: Context) -> bool:
     """Return whether the service may have been running since before the group existed, so that it must not be fenced.
 
     A node that has never known a lease leaves such a service running until it can read the coordinator. That applies if this agent has read
     that there was no lease, if the service is not sealed (every primary of a group is), or if killing it would lose unsaved data.
     """
-    is_older = ctx.view.coordination.answered is not None or not ctx.view.service.sealed
-    return ctx.knows_of_no_lease and (is_older or not ctx.engine.survives_a_crash)
+    looks_older_than_group = ctx.view.coordination.last_read_at is not None or not ctx.view.service.sealed
+    return ctx.knows_of_no_lease and (looks_older_than_group or not ctx.engine.survives_a_crash)
 
 
-def is_crashed(ctx: Context) -> bool:
+def must_fence_remaining_processes(ctx: Context) -> bool:
     """Return whether the service's main process has exited while others remain, which could still commit.
 
     A start and a rejoin pass through this state and are left alone. So is the leader's service in a pause, which an operator may be
     restarting.
     """
-    starting = ctx.in_flight(StartService) or ctx.in_flight(RejoinService)
-    crashed = ctx.state is ServiceState.CRASHED and not starting and not (paused(ctx) and ctx.is_holder_by_record)
-    return crashed and _may_fence_again(ctx)
+    is_starting = ctx.in_flight(StartService) or ctx.in_flight(RejoinService)
+    has_crashed = ctx.state is ServiceState.CRASHED and not is_starting and not (is_paused(ctx) and ctx.is_holder_by_record)
+    return has_crashed and _may_fence_again(ctx)
 
 
-def must_prove_down(ctx: Context) -> bool:
+def must_fence_after_crash(ctx: Context) -> bool:
     """Return whether the leader's service is down and not yet fenced. Only a fence proves that none of its processes can commit."""
-    return ctx.tenure is not None and ctx.state is ServiceState.DOWN and not ctx.fenced_since_crash and not paused(ctx)
+    return ctx.held_lease is not None and ctx.state is ServiceState.DOWN and not ctx.is_fenced_since_crash and not is_paused(ctx)
 
 
 def hung_limit_s(ctx: Context) -> float:
@@ -277,34 +297,34 @@ def hung_limit_s(ctx: Context) -> float:
     """
     ttl_s = ctx.group.terms.ttl_s
     patience_s = ctx.group.patience_s
-    if ctx.tenure is None:
+    if ctx.held_lease is None:
         return patience_s
     return max(ttl_s, patience_s) if ctx.view.service.is_busy else ttl_s
 
 
-def is_hung(ctx: Context) -> bool:
+def must_fence_hung_service(ctx: Context) -> bool:
     """Return whether the service has been unresponsive for too long. It is not fenced in a pause, or while that could lose data."""
     since = ctx.view.service.since
-    hung = ctx.state is ServiceState.HUNG and since is not None and observer_elapsed_s(since, ctx.now) >= hung_limit_s(ctx)
-    return hung and not paused(ctx) and not _may_be_saving_the_only_copy(ctx) and _may_fence_again(ctx)
+    is_overdue = ctx.state is ServiceState.HUNG and since is not None and observer_elapsed_s(since, ctx.now) >= hung_limit_s(ctx)
+    return is_overdue and not is_paused(ctx) and not _may_be_saving_the_only_copy(ctx) and _may_fence_again(ctx)
 
 
 def _may_fence_again(ctx: Context) -> bool:
     """Return whether a fence may be attempted now. The back-off after a failure applies only while this node's lease is valid."""
-    return not ctx.is_live or ctx.may_try(FenceService)
+    return not ctx.has_valid_lease or ctx.may_try(FenceService)
 
 
-def cannot_be_ended(ctx: Context) -> bool:
+def is_service_unkillable(ctx: Context) -> bool:
     """Return whether the service is hung or crashed and fencing has kept failing for ttl + patience, as when its storage hangs.
 
     The leader then stops renewing, because no other member can lead while it holds the lease. The other fencing layers keep clients away
     from the remaining processes.
     """
-    last = ctx.view.outcomes.get(FenceService.stored_as)
+    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
     since = ctx.view.service.since
-    if ctx.state not in (ServiceState.HUNG, ServiceState.CRASHED) or last is None or last.ok or since is None or paused(ctx):
+    if ctx.state not in (ServiceState.HUNG, ServiceState.CRASHED) or last_fence is None or last_fence.ok or since is None or is_paused(ctx):
         return False
-    return observer_elapsed_s(since, last.ended) >= ctx.group.terms.ttl_s + ctx.group.patience_s
+    return observer_elapsed_s(since, last_fence.ended_at) >= ctx.group.terms.ttl_s + ctx.group.patience_s
 
 
 def _may_be_saving_the_only_copy(ctx: Context) -> bool:
@@ -317,75 +337,87 @@ def _may_be_saving_the_only_copy(ctx: Context) -> bool:
         return False
     if ctx.in_flight(StopService):
         return True
-    if ctx.tenure is not None:
-        return ctx.record is None or not ctx.prospects.order
-    leads = ctx.is_led_by_other and ctx.leader is not None and ctx.leader.state is ServiceState.PRIMARY
-    return not leads or not is_fresh(ctx.leader, ctx.group.renew_s, ctx.now)
+    if ctx.held_lease is not None:
+        return ctx.record is None or not ctx.forecast_ranking.order
+    has_other_primary = ctx.is_led_by_other and ctx.leader is not None and ctx.leader.state is ServiceState.PRIMARY
+    return not has_other_primary or not is_fresh(ctx.leader, ctx.group.renew_s, ctx.now)
 
 
-def lets_another_try(ctx: Context) -> bool:
+def must_fence_failed_promotion(ctx: Context) -> bool:
     """Return whether the leader cannot make its service the primary and another member is eligible.
 
     The service is fenced so that the lease can be released. Otherwise this leader would block the group.
     """
-    if not ctx.is_live or ctx.record is None or paused(ctx):
+    if not ctx.has_valid_lease or ctx.record is None or is_paused(ctx):
         return False
     if ctx.state is ServiceState.STANDBY:
-        fails = bool(safeguards.cannot_lead(ctx) or ctx.view.service.unwell)
+        has_failed = bool(safeguards.promotion_failure_cause(ctx) or ctx.view.service.unhealthy_reason)
     else:
-        fails = _is_not_seen_to_lead(ctx) and safeguards.took_no_writes_for_too_long(ctx)
-    return fails and bool(ctx.prospects.order)
+        has_failed = _is_promotion_unconfirmed(ctx) and safeguards.has_exceeded_restart_timeout(ctx)
+    return has_failed and bool(ctx.forecast_ranking.order)
 
 
-def _is_not_seen_to_lead(ctx: Context) -> bool:
+def _is_promotion_unconfirmed(ctx: Context) -> bool:
     """Return whether the service is still starting, or cannot be queried and has not accepted writes in this epoch."""
-    return ctx.state is ServiceState.STARTING or (ctx.state is ServiceState.UNKNOWN and not safeguards.has_led(ctx))
+    return ctx.state is ServiceState.STARTING or (ctx.state is ServiceState.UNKNOWN and not safeguards.was_primary_in_epoch(ctx))
 
 
-def is_unfenced(ctx: Context) -> bool:
+def is_primary_without_fencing(ctx: Context) -> bool:
     """Return whether this node is the primary while a required fencing layer is missing, so that its deadline may not be enforced."""
-    leads = ctx.tenure is not None and ctx.state is ServiceState.PRIMARY and not paused(ctx)
-    return leads and bool(safeguards.missing_before_promotion(ctx))
+    is_primary = ctx.held_lease is not None and ctx.state is ServiceState.PRIMARY and not is_paused(ctx)
+    return is_primary and bool(safeguards.missing_fences_for_promotion(ctx))
 
 
-def steps_down(ctx: Context) -> bool:
-    return is_unfenced(ctx) and ctx.may_try(StopService)
+def must_step_down_without_fencing(ctx: Context) -> bool:
+    return is_primary_without_fencing(ctx) and ctx.may_try(StopService)
 
 
-def paused(ctx: Context) -> bool:
+def is_paused(ctx: Context) -> bool:
     return ctx.record is not None and ctx.record.paused
 
 
-def switches_over(ctx: Context) -> bool:
+def must_switch_over(ctx: Context) -> bool:
     """Return whether to stop the primary for a switchover.
 
     It is stopped only if the lease can be released afterwards: this node's session holds the lock, renewals commit, and the coordinator has
     not gone back in time. Otherwise the group would be left without a primary.
     """
-    leads = ctx.is_live and ctx.state is ServiceState.PRIMARY and not ctx.view.coordination.went_back
-    wanted = leads and safeguards.switchover_target(ctx) is not None
-    return wanted and not must_relock(ctx) and not commits_nothing(ctx) and ctx.may_try(StopService)
+    is_primary = ctx.has_valid_lease and ctx.state is ServiceState.PRIMARY and not ctx.view.coordination.went_back
+    has_target = is_primary and safeguards.switchover_target(ctx) is not None
+    return has_target and not must_relock(ctx) and not is_in_failsafe_mode(ctx) and ctx.may_try(StopService)
 
 
-def steps_aside(ctx: Context) -> bool:
+def must_step_down_for_better_member(ctx: Context) -> bool:
     """Return whether to stop the primary because it is unhealthy or a member with a higher priority is eligible.
 
     As in a switchover, it is stopped only if the lease can be released afterwards.
     """
-    leads = ctx.is_live and ctx.state is ServiceState.PRIMARY and not paused(ctx) and not must_relock(ctx) and not commits_nothing(ctx)
-    return leads and not ctx.view.coordination.went_back and bool(safeguards.defers(ctx)) and ctx.may_try(StopService)
+    can_release = (
+        ctx.has_valid_lease
+        and ctx.state is ServiceState.PRIMARY
+        and not is_paused(ctx)
+        and not must_relock(ctx)
+        and not is_in_failsafe_mode(ctx)
+    )
+    return can_release and not ctx.view.coordination.went_back and bool(safeguards.step_down_cause(ctx)) and ctx.may_try(StopService)
 
 
-def restarts_in_place(ctx: Context) -> bool:
+def must_restart_in_place(ctx: Context) -> bool:
     """Return whether the leader restarts its fenced service under the same lease, because no failover is wanted or possible.
 
     It never does while a release may still commit, because the next leader would promote without waiting.
     """
-    down = ctx.is_live and ctx.state is ServiceState.DOWN and ctx.fenced_since_crash and not paused(ctx)
-    return down and not safeguards.gives_up(ctx) and not awaits_positions(ctx) and not vacate_may_commit(ctx) and ctx.may_try(StartService)
+    is_fenced = ctx.has_valid_lease and ctx.state is ServiceState.DOWN and ctx.is_fenced_since_crash and not is_paused(ctx)
+    return (
+        is_fenced
+        and not safeguards.release_cause(ctx)
+        and not is_waiting_for_replica_positions(ctx)
+        and not may_release_commit(ctx)
+        and ctx.may_try(StartService)
+    )
 
 
-def awaits_positions(ctx: Context) -> bool:
+def is_waiting_for_replica_positions(ctx: Context) -> bool:
     """Return whether to delay restarting a crashed Redis until the replicas' next heartbeats arrive.
 
     A heartbeat from before the crash can make a replica seem to exceed max_lag. Its next one may allow a failover, which spares clients the
@@ -394,60 +426,60 @@ def awaits_positions(ctx: Context) -> bool:
     since = ctx.view.service.since
     if ctx.engine.survives_a_crash or ctx.record is None or since is None or not safeguards.fails_over_on_crash(ctx):
         return False
-    lagging = (name for name, objection in ctx.prospects.objections.items() if objection.kind is Kind.LAG)
-    is_early = observer_elapsed_s(since, ctx.now) < POSITIONS_PERIODS * ctx.group.renew_s
+    lagging = (name for name, objection in ctx.forecast_ranking.objections.items() if objection.kind is ObjectionKind.LAG)
+    is_early = observer_elapsed_s(since, ctx.now) < REPLICA_POSITION_WAIT_PERIODS * ctx.group.renew_s
     return is_early and any(ctx.view.members[name].receiving for name in lagging)
 
 
-def steps_down_at_a_call(ctx: Context) -> bool:
+def must_step_down_when_voted_out(ctx: Context) -> bool:
     """Return whether to stop the primary because a quorum has voted it down.
 
     It is stopped only if the lease can be released afterwards. A service that cannot be queried is stopped too, since a quorum cannot use
     it.
     """
-    usable = ctx.state in (ServiceState.PRIMARY, ServiceState.UNKNOWN)
-    leads = usable and safeguards.yields(ctx) and not must_relock(ctx) and not commits_nothing(ctx)
-    return leads and ctx.may_try(StopService)
+    may_be_primary = ctx.state in (ServiceState.PRIMARY, ServiceState.UNKNOWN)
+    can_step_down = may_be_primary and safeguards.must_yield_to_votes(ctx) and not must_relock(ctx) and not is_in_failsafe_mode(ctx)
+    return can_step_down and ctx.may_try(StopService)
 
 
-def is_force_held(ctx: Context) -> bool:
+def is_forced_takeover_suspended(ctx: Context) -> bool:
     """Return whether a quorum has voted out a leader that still renews, and only the cooldown prevents a forced takeover."""
-    return ctx.is_called and ctx.hold is not None and ctx.lease_silence_s < ctx.group.terms.ttl_s / 2
+    return ctx.is_voted_out and ctx.active_cooldown is not None and ctx.lease_unchanged_s < ctx.group.terms.ttl_s / 2
 
 
 # ------------------------------------------------------------------ after a forced takeover
 
 
-def must_prove_over(ctx: Context) -> bool:
+def must_fence_after_forced_takeover(ctx: Context) -> bool:
     """Return whether this node lost the lease in a forced takeover and has not fenced its service since.
 
     The service is fenced in any state, even as a standby, because a promotion requested earlier may still be in progress.
     """
-    since = ctx.memory.owed_since
-    last = ctx.view.outcomes.get(FenceService.stored_as)
-    fenced = since is not None and last is not None and last.ok and observer_elapsed_s(since, last.ended) >= 0
-    return bool(ctx.own_receipt_due) and not fenced and (ctx.may_be_writable or ctx.may_try(FenceService))
+    since = ctx.memory.confirmation_due_since
+    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
+    is_fenced = since is not None and last_fence is not None and last_fence.ok and observer_elapsed_s(since, last_fence.ended_at) >= 0
+    return bool(ctx.debts_to_confirm) and not is_fenced and (ctx.may_be_writable or ctx.may_try(FenceService))
 
 
 def may_write_receipt(ctx: Context) -> bool:
     """Return whether this node may confirm that it is fenced. The confirmation lets the new leader promote without waiting."""
-    return bool(ctx.own_receipt_due) and ctx.is_proven_over and not ctx.view.coordination.lags and ctx.may_try(WriteReceipt)
+    return bool(ctx.debts_to_confirm) and ctx.is_proven_fenced and not ctx.view.coordination.is_read_stale and ctx.may_try(WriteReceipt)
 
 
-def is_not_allowed_yet(ctx: Context) -> bool:
+def is_writable_before_predecessor_fenced(ctx: Context) -> bool:
     """Return whether the service accepts writes although this node's record still has a pending fencing wait.
 
     Promotion is allowed only after the record shows that all waits have ended, so this service was never allowed to be writable.
     """
-    tenure = ctx.tenure
-    return tenure is not None and bool(tenure.record.debts) and ctx.state is ServiceState.PRIMARY
+    held_lease = ctx.held_lease
+    return held_lease is not None and bool(held_lease.record.debts) and ctx.state is ServiceState.PRIMARY
 
 
 # ------------------------------------------------------------------ the veto
 
-REMOTE_AFTER_PERIODS = 1.0
+REMOTE_FENCE_AFTER_PERIODS = 1.0
 """For how many renewal periods a veto must last before the old primary is fenced remotely. The next probe may lift the veto."""
-REMOTE_AGAIN_S = 10.0
+REMOTE_FENCE_RETRY_S = 10.0
 """How long after a successful remote fence it is repeated if the veto remains."""
 
 
@@ -458,42 +490,48 @@ def must_fence_remotely(ctx: Context) -> bool:
     failsafe acknowledgement. Otherwise its lease could still be valid.
     """
     since = ctx.memory.vetoed_since
-    if not ctx.group.remote_fence or not ctx.is_vetoed or since is None or paused(ctx) or ctx.is_promised_to_holder:
+    if not ctx.group.remote_fence or not ctx.is_vetoed or since is None or is_paused(ctx) or ctx.is_promised_to_holder:
         return False
-    is_next = ctx.tenure is not None or ctx.prospects.order[:1] == (ctx.view.node,)
-    waited = observer_elapsed_s(since, ctx.now) >= REMOTE_AFTER_PERIODS * ctx.group.renew_s
-    last = ctx.view.outcomes.get(FenceRemotely.stored_as)
-    rested = last is None or not last.ok or observer_elapsed_s(last.ended, ctx.now) >= REMOTE_AGAIN_S
-    return is_next and waited and rested and ctx.may_try(FenceRemotely)
+    is_next = ctx.held_lease is not None or ctx.forecast_ranking.order[:1] == (ctx.view.node,)
+    has_waited = observer_elapsed_s(since, ctx.now) >= REMOTE_FENCE_AFTER_PERIODS * ctx.group.renew_s
+    last_fence = ctx.view.outcomes.get(FenceRemotely.stored_as)
+    is_retry_due = last_fence is None or not last_fence.ok or observer_elapsed_s(last_fence.ended_at, ctx.now) >= REMOTE_FENCE_RETRY_S
+    return is_next and has_waited and is_retry_due and ctx.may_try(FenceRemotely)
 
 
-def vacate_may_commit(ctx: Context) -> bool:
-    return ctx.tenure is not None and ctx.tenure.vacating
+def may_release_commit(ctx: Context) -> bool:
+    return ctx.held_lease is not None and ctx.held_lease.is_releasing
 
 
 def may_promote(ctx: Context) -> bool:
     """Return whether the leader may promote its standby now. `safeguards.promotion_blockers` lists the safety conditions."""
-    stands_by = ctx.tenure is not None and ctx.state is ServiceState.STANDBY  # the safeguards check this too; it is a cheap early exit
-    return stands_by and ctx.may_try(PromoteService) and not safeguards.forbids_promotion(ctx) and not safeguards.wants_pause(ctx)
+    is_leader_on_standby = (
+        ctx.held_lease is not None and ctx.state is ServiceState.STANDBY
+    )  # the safeguards check this too; it is a cheap early exit
+    return (
+        is_leader_on_standby and ctx.may_try(PromoteService) and not safeguards.promotion_blockers(ctx) and not safeguards.should_pause(ctx)
+    )
 
 
-def lacks_seal(ctx: Context) -> bool:
+def must_seal(ctx: Context) -> bool:
     """Return whether the leader must seal its service, so that it starts read-only whatever restarts it.
 
     Before a pause ends, this also applies to a service that the operator has stopped.
     """
-    unsealed = ctx.must_stand(FenceLayer.SEAL) and ctx.is_live and not ctx.view.service.sealed and ctx.may_try(SealService)
-    return unsealed and not is_its_operators(ctx) and (ctx.state is ServiceState.PRIMARY or ctx.is_suspended)
+    is_unsealed = (
+        ctx.is_fence_required(FenceLayer.SEAL) and ctx.has_valid_lease and not ctx.view.service.sealed and ctx.may_try(SealService)
+    )
+    return is_unsealed and not is_under_operator_control(ctx) and (ctx.state is ServiceState.PRIMARY or ctx.is_lease_suspended)
 
 
-def is_its_operators(ctx: Context) -> bool:
+def is_under_operator_control(ctx: Context) -> bool:
     """Return whether this leader's pause is in force and no resume is about to end it.
 
     A service that the operator restarts should then come back as the primary, provided that its engine loses no data in a restart.
     """
-    wish = ctx.pause_intent
-    resumes = wish is not None and wish.kind is IntentKind.RESUME and not safeguards.resume_refusal(ctx)
-    return ctx.is_suspended and paused(ctx) and not resumes and ctx.engine.has_data and ctx.engine.survives_a_crash
+    request = ctx.pause_intent
+    is_resuming = request is not None and request.kind is IntentKind.RESUME and not safeguards.resume_refusal(ctx)
+    return ctx.is_lease_suspended and is_paused(ctx) and not is_resuming and ctx.engine.has_data and ctx.engine.survives_a_crash
 
 
 def may_unseal(ctx: Context) -> bool:
@@ -501,8 +539,8 @@ def may_unseal(ctx: Context) -> bool:
 
     The watchdog must be disarmed first, because it would kill a primary that the operator starts.
     """
-    leads = is_its_operators(ctx) and ctx.state is ServiceState.PRIMARY and ctx.view.service.sealed
-    return leads and ctx.is_disarmed and ctx.may_try(UnsealService)
+    is_sealed_primary = is_under_operator_control(ctx) and ctx.state is ServiceState.PRIMARY and ctx.view.service.sealed
+    return is_sealed_primary and ctx.is_watchdog_disarmed and ctx.may_try(UnsealService)
 
 
 def must_stop_receiving(ctx: Context) -> bool:
@@ -512,11 +550,13 @@ def must_stop_receiving(ctx: Context) -> bool:
     """
     if ctx.state is not ServiceState.STANDBY or not ctx.may_try(StopReceiving):
         return False
-    if ctx.tenure is not None:
+    if ctx.held_lease is not None:
         service = ctx.view.service
-        may_be_replaying = ctx.engine.survives_a_crash and ctx.loss is not None and service.stopped_for_epoch is None and not paused(ctx)
+        may_be_replaying = (
+            ctx.engine.survives_a_crash and ctx.data_loss is not None and service.stopped_for_epoch is None and not is_paused(ctx)
+        )
         return service.upstream is not None or service.receiving or may_be_replaying
-    return ctx.engine.has_data and ctx.is_vacancy and ctx.record is not None and ctx.view.service.stopped_for_epoch != ctx.record.epoch
+    return ctx.engine.has_data and ctx.is_lease_free and ctx.record is not None and ctx.view.service.stopped_for_epoch != ctx.record.epoch
 
 
 def may_be_overwritten(ctx: Context) -> bool:
@@ -526,22 +566,22 @@ def may_be_overwritten(ctx: Context) -> bool:
     """
     if ctx.view.standby_site is None or ctx.record is None or not ctx.engine.has_data or ctx.engine.survives_a_crash:
         return False
-    is_cut_off = ctx.state is ServiceState.STANDBY and ctx.tenure is None and not ctx.view.service.receiving
-    return is_cut_off and not (ctx.is_site_active and sites.is_recent(ctx.view, ctx.view.coordination.answered, ctx.now))
+    is_disconnected = ctx.state is ServiceState.STANDBY and ctx.held_lease is None and not ctx.view.service.receiving
+    return is_disconnected and not (ctx.is_site_active and sites.is_recent(ctx.view, ctx.view.coordination.last_read_at, ctx.now))
 
 
-def must_start_anew(ctx: Context) -> bool:
+def must_restart(ctx: Context) -> bool:
     """Return whether a standby that needs a restart must be stopped. Before bootstrap and in a pause, that is left to the operator."""
     is_standby = ctx.state in (ServiceState.STANDBY, ServiceState.STARTING)
-    wants = is_standby and bool(ctx.view.service.must_restart) and ctx.may_try(StopService)
-    return wants and ctx.record is not None and not paused(ctx) and not ctx.view.coordination.went_back
+    needs_restart = is_standby and bool(ctx.view.service.restart_reason) and ctx.may_try(StopService)
+    return needs_restart and ctx.record is not None and not is_paused(ctx) and not ctx.view.coordination.went_back
 
 
 def may_start(ctx: Context) -> bool:
     """Return whether a member that does not hold the lease may start its stopped service read-only."""
-    down = ctx.is_member and ctx.state is ServiceState.DOWN and ctx.view.service.initialised and ctx.tenure is None
-    free = not paused(ctx) and not ctx.view.coordination.went_back and not ctx.own_receipt_due
-    return down and free and ctx.may_try(StartService)
+    is_down = ctx.is_member and ctx.state is ServiceState.DOWN and ctx.view.service.initialised and ctx.held_lease is None
+    is_allowed = not is_paused(ctx) and not ctx.view.coordination.went_back and not ctx.debts_to_confirm
+    return is_down and is_allowed and ctx.may_try(StartService)
 
 
 def must_follow(ctx: Context) -> bool:
@@ -550,13 +590,13 @@ def must_follow(ctx: Context) -> bool:
         not ctx.engine.has_data
         or not _has_a_leader(ctx)
         or ctx.state is not ServiceState.STANDBY
-        or ctx.rejoin is not Rejoin.FOLLOW
+        or ctx.rejoin_step is not RejoinStep.FOLLOW
         or not ctx.may_try(FollowLeader)
     ):
         return False
     assert ctx.record is not None
     has_not_joined = bool(ctx.record.overrides) and 0 < ctx.view.joined_epoch < ctx.record.overrides[-1].epoch
-    return ctx.view.service.upstream != ctx.record.holder or receives_nothing(ctx) or has_not_joined
+    return ctx.view.service.upstream != ctx.record.holder or is_replication_stalled(ctx) or has_not_joined
 
 
 def is_service_busy(ctx: Context) -> bool:
@@ -564,55 +604,73 @@ def is_service_busy(ctx: Context) -> bool:
 
     A command to follow a former leader does not count, because it may block for a long time.
     """
-    return any(flight.command.resource is Resource.SERVICE and not _is_in_vain(ctx, flight.command) for flight in ctx.view.in_flight)
+    return any(
+        flight.command.resource is Resource.SERVICE and not _is_obsolete_follow(ctx, flight.command) for flight in ctx.view.in_flight
+    )
 
 
-def _is_in_vain(ctx: Context, command: Command) -> bool:
-    return isinstance(command, FollowLeader) and (ctx.record is None or ctx.record.holder != command.leader or ctx.is_vacancy)
+def _is_obsolete_follow(ctx: Context, command: Command) -> bool:
+    return isinstance(command, FollowLeader) and (ctx.record is None or ctx.record.holder != command.leader or ctx.is_lease_free)
 
 
 def _has_a_leader(ctx: Context) -> bool:
     """Return whether another member holds the lease, according to a record that can be trusted."""
-    return ctx.is_led_by_other and ctx.is_member and not ctx.is_vacancy and not ctx.view.coordination.went_back
+    return ctx.is_led_by_other and ctx.is_member and not ctx.is_lease_free and not ctx.view.coordination.went_back
 
 
-def receives_nothing(ctx: Context) -> bool:
+def is_replication_stalled(ctx: Context) -> bool:
     """Return whether the standby has received nothing for a while, although the leader is running as the primary."""
-    last = ctx.view.outcomes.get("FollowLeader")
-    waited = last is None or observer_elapsed_s(last.ended, ctx.now) >= RECEIVER_PATIENCE_S
-    leads = ctx.leader is not None and ctx.leader.state is ServiceState.PRIMARY
-    deaf = ctx.memory.deaf_since
-    is_deaf = not ctx.view.service.receiving and deaf is not None and observer_elapsed_s(deaf, ctx.now) >= DEAF_S
-    return is_deaf and waited and leads
+    last_follow = ctx.view.outcomes.get("FollowLeader")
+    has_waited = last_follow is None or observer_elapsed_s(last_follow.ended_at, ctx.now) >= FOLLOW_RETRY_S
+    is_leader_primary = ctx.leader is not None and ctx.leader.state is ServiceState.PRIMARY
+    not_streaming_since = ctx.memory.not_streaming_since
+    is_not_streaming = (
+        not ctx.view.service.receiving
+        and not_streaming_since is not None
+        and observer_elapsed_s(not_streaming_since, ctx.now) >= NOT_STREAMING_GRACE_S
+    )
+    return is_not_streaming and has_waited and is_leader_primary
 
 
 def must_rejoin(ctx: Context) -> bool:
     """Return whether the local data must be rewound or copied before it can follow the leader. This never happens in a pause."""
     cannot_start = ctx.state is ServiceState.DOWN and (not ctx.view.service.initialised or keeps_failing_to_start(ctx.view))
-    ready = ctx.state is ServiceState.STANDBY or cannot_start
-    differs = _has_a_leader(ctx) and ready and ctx.rejoin in (Rejoin.REWIND, Rejoin.COPY)
-    return differs and not paused(ctx) and ctx.may_try(RejoinService)
+    is_ready = ctx.state is ServiceState.STANDBY or cannot_start
+    needs_rejoin = _has_a_leader(ctx) and is_ready and ctx.rejoin_step in (RejoinStep.REWIND, RejoinStep.COPY)
+    return needs_rejoin and not is_paused(ctx) and ctx.may_try(RejoinService)
 
 
-def sync_names_differ(ctx: Context) -> bool:
+def must_set_sync_names(ctx: Context) -> bool:
     """Return whether the primary's synchronous standbys must be reconfigured."""
-    led = ctx.is_live and ctx.record is not None and ctx.state is ServiceState.PRIMARY
+    is_primary = ctx.has_valid_lease and ctx.record is not None and ctx.state is ServiceState.PRIMARY
     # A promotion sets the names itself, and they are known to be in effect only when it has finished.
-    settled = led and not ctx.is_busy(Resource.SERVICE)
-    return settled and records.wanted_names(ctx) is not None and ctx.may_try(SetSyncNames)
+    is_idle_primary = is_primary and not ctx.is_busy(Resource.SERVICE)
+    return is_idle_primary and records.wanted_sync_names(ctx) is not None and ctx.may_try(SetSyncNames)
 
 
-def may_give_word(ctx: Context) -> bool:
+def must_confirm_bootstrap(ctx: Context) -> bool:
     """Return whether this member must write its bootstrap confirmation, because it has none or the stored one is out of date."""
     service = ctx.view.service
     is_read_only = ctx.state is ServiceState.STANDBY or (ctx.state is ServiceState.DOWN and not service.initialised)
-    ready = ctx.never_formed and not ctx.view.coordination.went_back and ctx.is_member and is_read_only
-    word = ctx.view.words.get(ctx.view.node)
+    is_ready = ctx.needs_bootstrap and not ctx.view.coordination.went_back and ctx.is_member and is_read_only
+    confirmation = ctx.view.confirmations.get(ctx.view.node)
     position = service.position
-    if word is not None and service.receiving and word.position is not None and position is not None and word.position <= position:
+    if (
+        confirmation is not None
+        and service.receiving
+        and confirmation.position is not None
+        and position is not None
+        and confirmation.position <= position
+    ):
         # A streaming standby only advances. If its confirmation kept changing, its upstream could never bootstrap the group.
-        position = word.position
-    now_true = (ctx.view.incarnation, position, service.system_identifier, service.replication_id, service.took_writes)
-    said = word and (word.incarnation, word.position, word.system_identifier, word.replication_id, word.took_writes)
-    stale = said != now_true
-    return ready and stale and ctx.may_try(AgreeToForm)
+        position = confirmation.position
+    current = (ctx.view.incarnation, position, service.system_identifier, service.replication_id, service.was_primary_before_bootstrap)
+    confirmed = confirmation and (
+        confirmation.incarnation,
+        confirmation.position,
+        confirmation.system_identifier,
+        confirmation.replication_id,
+        confirmation.was_primary_before_bootstrap,
+    )
+    is_stale = confirmed != current
+    return is_ready and is_stale and ctx.may_try(ConfirmBootstrap)

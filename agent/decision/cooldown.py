@@ -15,60 +15,62 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 WINDOW_S = 3600.0
 """The window in which forced takeovers are counted. It is also the longest cooldown that ends by itself."""
 
-Forced = tuple[tuple[int, Instant], ...]
+ForcedEpochs = tuple[tuple[int, Instant], ...]
 """The epochs that were ended by force, each with the time at which this node first saw it in the record."""
 
 
 @dataclass(frozen=True, slots=True)
-class Hold:
+class Cooldown:
     """A suspension of forced takeovers. It lasts until `until` or, if that is None, until an operator resumes the group."""
 
     until: Instant | None
     sentence: str
 
 
-def lately(forced: Forced, now: Instant) -> Forced:
+def within_window(forced: ForcedEpochs, now: Instant) -> ForcedEpochs:
     """Return the forced takeovers of the last hour."""
-    return tuple(each for each in forced if observer_elapsed_s(each[1], now) < WINDOW_S)
+    return tuple(entry for entry in forced if observer_elapsed_s(entry[1], now) < WINDOW_S)
 
 
-def is_exhausted(group: GroupSpec, forced: Forced) -> bool:
+def is_limit_reached(group: GroupSpec, forced: ForcedEpochs) -> bool:
     """Return whether the limit of forced takeovers was reached within any one hour, however long ago. An operator must then intervene."""
     limit = group.forced_takeovers
-    seen = sorted((moment for _, moment in forced), key=lambda moment: moment.boot_ns)
-    return any(observer_elapsed_s(seen[i], seen[i + limit - 1]) < WINDOW_S for i in range(len(seen) - limit + 1))
+    times = sorted((moment for _, moment in forced), key=lambda moment: moment.boot_ns)
+    return any(observer_elapsed_s(times[i], times[i + limit - 1]) < WINDOW_S for i in range(len(times) - limit + 1))
 
 
-def hold_ends(group: GroupSpec, forced: Forced, now: Instant) -> Instant | None:
+def cooldown_end(group: GroupSpec, forced: ForcedEpochs, now: Instant) -> Instant | None:
     """Return when the cooldown after the last forced takeover ends, or None if there was none in the last hour.
 
     The cooldown doubles with each further forced takeover in that hour.
     """
-    recent = lately(forced, now)
+    recent = within_window(forced, now)
     if not recent:
         return None
     newest = max((moment for _, moment in recent), key=lambda moment: moment.boot_ns)
     return newest.after(min(WINDOW_S, group.cooldown_s * 2 ** (len(recent) - 1)))
 
 
-def hold(group: GroupSpec, forced: Forced, now: Instant) -> Hold | None:
+def active_cooldown(group: GroupSpec, forced: ForcedEpochs, now: Instant) -> Cooldown | None:
     """Return the cooldown that forbids a forced takeover now, or None.
 
     Without it, two unusable members would pass the lease back and forth.
     """
     if not forced:
         return None
-    if is_exhausted(group, forced):
-        return Hold(None, f"{group.forced_takeovers} forced takeovers within an hour. Investigate, then run `quorate resume {group.name}`")
-    until = hold_ends(group, forced, now)
+    if is_limit_reached(group, forced):
+        return Cooldown(
+            None, f"{group.forced_takeovers} forced takeovers within an hour. Investigate, then run `quorate resume {group.name}`"
+        )
+    until = cooldown_end(group, forced, now)
     if until is None or observer_elapsed_s(until, now) >= 0:
         return None
-    return Hold(until, "the cooldown after the last forced takeover has not ended")
+    return Cooldown(until, "the cooldown after the last forced takeover has not ended")
 
 
-def remembered(group: GroupSpec, epochs: tuple[int, ...], forced: Forced, now: Instant) -> tuple[int, ...]:
+def epochs_to_keep(group: GroupSpec, epochs: tuple[int, ...], forced: ForcedEpochs, now: Instant) -> tuple[int, ...]:
     """Return the forced epochs that the record must keep: all of them once the limit is reached, otherwise those of the last hour."""
-    if not epochs or is_exhausted(group, forced):
+    if not epochs or is_limit_reached(group, forced):
         return epochs
-    old = {epoch for epoch, _ in forced} - {epoch for epoch, _ in lately(forced, now)}
+    old = {epoch for epoch, _ in forced} - {epoch for epoch, _ in within_window(forced, now)}
     return tuple(epoch for epoch in epochs if epoch not in old)

@@ -13,9 +13,9 @@ from agent.decision import explain, rules, safeguards, sites, stale_clients, tim
 from agent.decision.command import Command, Resource
 from agent.decision.context import Context
 from agent.decision.diagnosis import diagnose
-from agent.decision.durability import UNANSWERED, SyncWait, missing_since
+from agent.decision.durability import UNRESPONSIVE_STATES, SyncWait, unresponsive_since
 from agent.decision.engine_contract import Engine
-from agent.decision.explain import Outlook
+from agent.decision.explain import FailoverForecast
 from agent.decision.memory import Memory
 from agent.decision.once import once
 from agent.decision.rules import Rule
@@ -23,7 +23,7 @@ from agent.decision.situation import Situation
 from agent.decision.view import ServiceState, View
 from agent.toolkit.instant import Instant
 
-_ROWS = {resource: tuple(rule for rule in rules.TABLE if rule.concern is resource) for resource in Resource}
+_RULES_BY_RESOURCE = {resource: tuple(rule for rule in rules.TABLE if rule.resource is resource) for resource in Resource}
 
 
 @dataclass(frozen=True)
@@ -37,14 +37,14 @@ class Decision:
     situation: Situation
     rules: tuple[Rule, ...]
     commands: tuple[Command, ...]
-    wake_up: Instant
+    wake_at: Instant
     sync_wait: SyncWait | None
     context: Context = field(repr=False, compare=False)
 
     @once
-    def outlook(self) -> Outlook:
+    def forecast(self) -> FailoverForecast:
         """Return what a failover would do now. It is computed on demand, because most decisions are never reported."""
-        return explain.outlook(self.context)
+        return explain.failover_forecast(self.context)
 
     @property
     def reason(self) -> str:
@@ -64,64 +64,66 @@ class Decision:
 
 def decide(memory: Memory, view: View, engine: Engine, now: Instant) -> Decision:
     """Make one decision with the rules of this engine. Every possible view gets a decision."""
-    ctx = Context(sites.for_decision(view, now), memory, engine, now)
-    ctx = ctx.with_memory(_remember(ctx))
+    ctx = Context(sites.view_for_decision(view, now), memory, engine, now)
+    ctx = ctx.with_memory(_updated_memory(ctx))
     situation = diagnose(ctx)
     if situation is not ctx.memory.situation or ctx.memory.situation_since is None:
         ctx = ctx.with_memory(replace(ctx.memory, situation=situation, situation_since=now))
-    first_matches = [_first(ctx, rows) for rows in _ROWS.values()]
-    held = tuple([row for row in first_matches if row is not None])
-    commands = tuple([command for row in held for command in row.commands(ctx)])
-    return Decision(ctx.memory, situation, held, commands, timers.wake_up(ctx), ctx.sync_wait, ctx)
+    first_matches = [_first_match(ctx, resource_rules) for resource_rules in _RULES_BY_RESOURCE.values()]
+    matching_rules = tuple([rule for rule in first_matches if rule is not None])
+    commands = tuple([command for rule in matching_rules for command in rule.commands(ctx)])
+    return Decision(ctx.memory, situation, matching_rules, commands, timers.next_decision_at(ctx), ctx.sync_wait, ctx)
 
 
-def _first(ctx: Context, rows: tuple[Rule, ...]) -> Rule | None:
-    for row in rows:
-        if row.holds(ctx):
-            return row
+def _first_match(ctx: Context, resource_rules: tuple[Rule, ...]) -> Rule | None:
+    for rule in resource_rules:
+        if rule.matches(ctx):
+            return rule
     return None
 
 
-def _remember(ctx: Context) -> Memory:
+def _updated_memory(ctx: Context) -> Memory:
     """Return the memory with its timers updated, or the same object if nothing has changed, which is the usual case.
 
     Each timer starts with the decision in which its condition is first seen, and is cleared when the condition ends.
     """
-    tenure = ctx.tenure
+    held_lease = ctx.held_lease
     memory = ctx.memory
-    writable = ctx.state is ServiceState.PRIMARY
+    is_writable = ctx.state is ServiceState.PRIMARY
 
-    def since(holds: bool, before: Instant | None) -> Instant | None:
-        return None if not holds else before or ctx.now
+    def since(is_true: bool, previous: Instant | None) -> Instant | None:
+        return None if not is_true else previous or ctx.now
 
-    remembered = Memory(
+    updated = Memory(
         situation=memory.situation,
         situation_since=memory.situation_since,
-        sync_missing_since=_missing_since(ctx),
-        unwritable_since=since(tenure is not None and not writable and not safeguards.may_not_start(ctx), memory.unwritable_since),
-        called_since=since(ctx.is_called, memory.called_since),
-        debts_seen=ctx.now if ctx.record is not None and ctx.record.debts else memory.debts_seen,
-        owed_since=since(bool(ctx.own_receipt_due), memory.owed_since),
+        sync_missing_since=_sync_missing_since(ctx),
+        unwritable_since=since(
+            held_lease is not None and not is_writable and not safeguards.is_restart_timeout_suspended(ctx), memory.unwritable_since
+        ),
+        voted_out_since=since(ctx.is_voted_out, memory.voted_out_since),
+        debts_seen_at=ctx.now if ctx.record is not None and ctx.record.debts else memory.debts_seen_at,
+        confirmation_due_since=since(bool(ctx.debts_to_confirm), memory.confirmation_due_since),
         vetoed_since=since(ctx.is_vetoed, memory.vetoed_since),
-        vacancy_since=since(ctx.is_vacancy, memory.vacancy_since),
-        deaf_since=since(_is_deaf(ctx), memory.deaf_since),
+        lease_free_since=since(ctx.is_lease_free, memory.lease_free_since),
+        not_streaming_since=since(_is_not_streaming(ctx), memory.not_streaming_since),
         outranked_since=since(ctx.is_outranked, memory.outranked_since),
         rerouted_since=since(stale_clients.is_rerouted(ctx), memory.rerouted_since),
-        led_epoch=tenure.epoch if tenure is not None and writable else memory.led_epoch,
+        last_primary_epoch=held_lease.epoch if held_lease is not None and is_writable else memory.last_primary_epoch,
     )
-    return memory if remembered == memory else remembered
+    return memory if updated == memory else updated
 
 
-def _is_deaf(ctx: Context) -> bool:
+def _is_not_streaming(ctx: Context) -> bool:
     service = ctx.view.service
     return service.state is ServiceState.STANDBY and service.upstream is not None and not service.receiving
 
 
-def _missing_since(ctx: Context) -> Instant | None:
+def _sync_missing_since(ctx: Context) -> Instant | None:
     """Return since when a synchronous standby has been unresponsive. The previous value is kept while the primary cannot be queried."""
-    before = ctx.memory.sync_missing_since
-    if ctx.tenure is None:
+    previous = ctx.memory.sync_missing_since
+    if ctx.held_lease is None:
         return None
-    if ctx.state in UNANSWERED:
-        return before
-    return missing_since(ctx.tenure.record, ctx.view.service, before, ctx.now) if ctx.state is ServiceState.PRIMARY else None
+    if ctx.state in UNRESPONSIVE_STATES:
+        return previous
+    return unresponsive_since(ctx.held_lease.record, ctx.view.service, previous, ctx.now) if ctx.state is ServiceState.PRIMARY else None

@@ -13,26 +13,26 @@ from agent.decision.order import Divergence
 from agent.decision.view import Branch, MemberView, ServiceState, ServiceView, View
 from agent.toolkit.words import format_lsn, size_text
 
-FAILED_STARTS = 2
+MAX_FAILED_STARTS = 2
 """After this many failed starts, a member is rejoined without being started, or is held."""
-EMPTY = Position(0, 0)
+EMPTY_POSITION = Position(0, 0)
 
 
-def fork_of(member: MemberView, base: MemberView) -> Position:
+def fork_point(member: MemberView, base: MemberView) -> Position:
     """Return the last position of `member` that is also in the history of `base`, or EMPTY_POSITION if they share none."""
     if None not in (member.system_identifier, base.system_identifier) and member.system_identifier != base.system_identifier:
-        return EMPTY
-    own = _timelines(member)
-    other = _timelines(base)
+        return EMPTY_POSITION
+    member_timelines = _timelines(member)
+    base_timelines = _timelines(base)
 
     def is_shared(timeline: int) -> bool:
-        begin = own[timeline][0]
-        base_begin = other[timeline][0]
+        begin = member_timelines[timeline][0]
+        base_begin = base_timelines[timeline][0]
         return begin is None or base_begin is None or begin == base_begin
 
-    shared = (timeline for timeline in own.keys() & other.keys() if timeline and is_shared(timeline))
+    shared = (timeline for timeline in member_timelines.keys() & base_timelines.keys() if timeline and is_shared(timeline))
     timeline = max(shared, default=0)
-    return Position(timeline, min(own[timeline][1], other[timeline][1])) if timeline else EMPTY
+    return Position(timeline, min(member_timelines[timeline][1], base_timelines[timeline][1])) if timeline else EMPTY_POSITION
 
 
 def _timelines(member: MemberView) -> dict[int, tuple[Branch | None, int]]:
@@ -45,23 +45,23 @@ def _timelines(member: MemberView) -> dict[int, tuple[Branch | None, int]]:
 
 def extra_bytes(member: MemberView, base: MemberView) -> int:
     """Return how many bytes `member` has that `base` lacks."""
-    return 0 if member.position is None else max(0, member.position.lsn - fork_of(member, base).lsn)
+    return 0 if member.position is None else max(0, member.position.lsn - fork_point(member, base).lsn)
 
 
-def is_on_the_timeline_of(member: MemberView, base: MemberView) -> bool:
+def is_on_same_timeline(member: MemberView, base: MemberView) -> bool:
     if member.position is None or base.position is None:
         return False
-    return 0 < fork_of(member, base).timeline == member.position.timeline == base.position.timeline
+    return 0 < fork_point(member, base).timeline == member.position.timeline == base.position.timeline
 
 
-def pending(view: View, record: LeaseRecord) -> tuple[Override, ...]:
+def pending_overrides(view: View, record: LeaseRecord) -> tuple[Override, ...]:
     """Return the overrides since which the local data has neither followed nor led, newest first."""
-    found: list[Override] = []
+    overrides: list[Override] = []
     for override in reversed(record.overrides):
         if _has_passed(view, override):
             break
-        found.append(override)
-    return tuple(found)
+        overrides.append(override)
+    return tuple(overrides)
 
 
 def _has_passed(view: View, override: Override) -> bool:
@@ -74,14 +74,14 @@ def _has_passed(view: View, override: Override) -> bool:
     return override.node == view.node or (not is_older and not 0 < view.joined_epoch < override.epoch)
 
 
-def held(view: View, record: LeaseRecord) -> Divergence | None:
+def reason_to_hold(view: View, record: LeaseRecord) -> Divergence | None:
     """Return why the local service must not follow the leader, be rewound or be elected, or None if it may.
 
     A rewind would destroy the only copy of writes that clients saw acknowledged.
     """
     service = view.service
-    overrides = pending(view, record)
-    if not (overrides or view.group.holds_diverged) or not service.initialised or service.position == EMPTY:
+    overrides = pending_overrides(view, record)
+    if not (overrides or view.group.holds_diverged) or not service.initialised or service.position == EMPTY_POSITION:
         return None
     leader = view.members.get(record.holder) if record.state is LeaseState.HELD and record.holder != view.node else None
     if leader is not None and leader.state is not ServiceState.PRIMARY:
@@ -96,42 +96,46 @@ def held(view: View, record: LeaseRecord) -> Divergence | None:
         return None
     if service.state is ServiceState.DOWN and overrides and keeps_failing_to_start(view):
         return Divergence("it does not start, so its data cannot be compared with the leader's")
-    start = view.outcomes.get(StartService.stored_as)
-    if service.state is ServiceState.STARTING and overrides and start is not None and not start.ok:
+    last_start = view.outcomes.get(StartService.stored_as)
+    if service.state is ServiceState.STARTING and overrides and last_start is not None and not last_start.ok:
         return Divergence("it does not finish recovery alone, so its data cannot be compared with the leader's", may_rewind=False)
-    return _compared(view, leader)
+    return _compare_with_leader(view, leader)
 
 
-def _compared(view: View, leader: MemberView) -> Divergence | None:
-    own = view.members[view.node]
-    if own.position is None or leader.position is None or is_on_the_timeline_of(own, leader):
+def _compare_with_leader(view: View, leader: MemberView) -> Divergence | None:
+    local_member = view.members[view.node]
+    if local_member.position is None or leader.position is None or is_on_same_timeline(local_member, leader):
         return None
-    fork = fork_of(own, leader)
-    extra = extra_bytes(own, leader)
-    if fork == EMPTY:
+    fork = fork_point(local_member, leader)
+    unshared_bytes = extra_bytes(local_member, leader)
+    if fork == EMPTY_POSITION:
         return Divergence(f"its data shares no known history with that of {leader.name}", may_rewind=False)
-    if extra:
-        where = f"LSN {format_lsn(fork.lsn)} on timeline {fork.timeline}" if own.system_identifier else f"replication offset {fork.lsn}"
-        return Divergence(f"it has {size_text(extra)} of writes after {where} that {leader.name} lacks", fork, extra)
-    if own.is_reloaded and not view.service.is_position_final and was_primary(view.service):
+    if unshared_bytes:
+        fork_text = (
+            f"LSN {format_lsn(fork.lsn)} on timeline {fork.timeline}"
+            if local_member.system_identifier
+            else f"replication offset {fork.lsn}"
+        )
+        return Divergence(f"it has {size_text(unshared_bytes)} of writes after {fork_text} that {leader.name} lacks", fork, unshared_bytes)
+    if local_member.is_reloaded and not view.service.is_position_final and was_primary(view.service):
         return Divergence(f"it was the primary, and may have writes that {leader.name} lacks", fork)  # its position is a lower bound
     return None
 
 
 def may_have_extra_writes(view: View, leader: MemberView) -> bool:
     """Return whether the local data may have writes that the leader lacks. It is False only if the leader is known to have them all."""
-    own = view.members[view.node]
-    if own.position is None:
+    local_member = view.members[view.node]
+    if local_member.position is None:
         return True
-    if is_on_the_timeline_of(own, leader):
+    if is_on_same_timeline(local_member, leader):
         return False
-    is_lower_bound = own.is_reloaded and not view.service.is_position_final
-    return is_lower_bound or extra_bytes(own, leader) > 0
+    is_lower_bound = local_member.is_reloaded and not view.service.is_position_final
+    return is_lower_bound or extra_bytes(local_member, leader) > 0
 
 
 def was_primary(service: ServiceView) -> bool:
     """Return whether the local data is on a timeline that began with this node's own promotion."""
-    return service.position is not None and any(timeline == service.position.timeline for _, timeline in service.own_timelines)
+    return service.position is not None and any(timeline == service.position.timeline for _, timeline in service.promoted_timelines)
 
 
 def keeps_failing_to_start(view: View) -> bool:
@@ -139,5 +143,5 @@ def keeps_failing_to_start(view: View) -> bool:
 
     Data with a different history may not start at all, for example if its source failed during a rewind.
     """
-    last = view.outcomes.get(StartService.stored_as)
-    return last is not None and not last.ok and last.failures >= FAILED_STARTS
+    last_start = view.outcomes.get(StartService.stored_as)
+    return last_start is not None and not last_start.ok and last_start.failures >= MAX_FAILED_STARTS

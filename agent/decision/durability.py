@@ -53,15 +53,15 @@ class SyncPlan:
     """
 
     record_set: tuple[str, ...] | None = None
-    record_changes: bool = False
+    changes_record: bool = False
     names: tuple[str, ...] | None = None
 
 
-NOTED_S = 1.0
+REPORT_WAIT_AFTER_S = 1.0
 """A shorter wait for a standby is not reported, because it may be an ordinary commit on a busy machine."""
-SETTLED_S = 30.0
+STABLE_STREAMING_S = 30.0
 """How long a standby in the preferred site must have streamed before it replaces a synchronous standby elsewhere."""
-UNANSWERED = (ServiceState.HUNG, ServiceState.UNKNOWN)
+UNRESPONSIVE_STATES = (ServiceState.HUNG, ServiceState.UNKNOWN)
 NO_STANDBY = "no standby"
 """A name that no node can have. Commits that wait for it wait until it is replaced by a standby's name."""
 
@@ -86,73 +86,79 @@ class SyncWait:
     def sentence(self) -> str:
         """Return a message for operators. It does not change while the wait lasts."""
         if self.is_indefinite:
-            silent = f"no response from synchronous standby {', '.join(self.standbys)}" if self.standbys else "no synchronous standby"
+            problem = f"no response from synchronous standby {', '.join(self.standbys)}" if self.standbys else "no synchronous standby"
             awaited = " or ".join(self.awaited) or "a standby without nosync or a replay delay"
-            return f"{silent} (commits wait for {awaited}, because sync_timeout is never)"
-        patience_s = holder_elapsed_s(self.since, self.until)
-        return f"no response from synchronous standby {', '.join(self.standbys)} (commits wait up to {patience_s:g} s)"
+            return f"{problem} (commits wait for {awaited}, because sync_timeout is never)"
+        timeout_s = holder_elapsed_s(self.since, self.until)
+        return f"no response from synchronous standby {', '.join(self.standbys)} (commits wait up to {timeout_s:g} s)"
 
 
-def without_delayed(group: GroupSpec, members: Mapping[str, MemberView], starting: Collection[str] = ()) -> GroupSpec:
+def with_delayed_as_nosync(group: GroupSpec, members: Mapping[str, MemberView], starting: Collection[str] = ()) -> GroupSpec:
     """Return the group with `nosync` set on its delayed standbys, and on those in `starting`, which have not reported their delay yet."""
-    barred = {name: replace(each, nosync=True) for name, each in group.members.items() if name in starting or _is_delayed(members, name)}
-    return replace(group, members={**group.members, **barred}) if barred else group
+    excluded = {
+        name: replace(candidacy, nosync=True) for name, candidacy in group.members.items() if name in starting or _is_delayed(members, name)
+    }
+    return replace(group, members={**group.members, **excluded}) if excluded else group
 
 
 def _is_delayed(members: Mapping[str, MemberView], name: str) -> bool:
-    return name in members and members[name].replays_late
+    return name in members and members[name].is_delayed
 
 
-def names_when_alone(group: GroupSpec) -> tuple[str, ...]:
+def names_without_standby(group: GroupSpec) -> tuple[str, ...]:
     """Return the names that commits wait for while no standby can be synchronous."""
     return (NO_STANDBY,) if group.is_strict else ()
 
 
-def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None) -> SyncPlan:
+def plan(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_since: Instant | None) -> SyncPlan:
     """Return the next single step towards the wanted sync set, for a leader whose service accepts writes."""
     if group.durability is not Durability.SYNC:
         return _plan_async(record, service)
     if record.sync_set is None:
-        return SyncPlan(record_set=(), record_changes=True)  # only the leader is eligible until a standby is in
+        return SyncPlan(record_set=(), changes_record=True)  # only the leader is eligible until a standby is in
     if record.sync_set:
-        return _plan_kept(group, record.holder, record.sync_set, service, missing)
-    return _plan_grow(group, record.holder, service, missing)
+        return _plan_with_standby(group, record.holder, record.sync_set, service, missing_since)
+    return _plan_grow(group, record.holder, service, missing_since)
 
 
 def plan_without(
-    leaving: Collection[str], group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None
+    leaving: Collection[str], group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_since: Instant | None
 ) -> SyncPlan:
     """Return the next step as `plan` does, treating the standbys in `leaving` as timed out because their hosts are shutting down."""
     if not leaving:
-        return plan(group, record, service, missing)
-    if service.seen is not None and any(name in leaving for name in _needed(record, service)):
-        missing = service.seen.after(-2 * group.sync_timeout_s)
-    return plan(group, record, replace(service, replicas=tuple(r for r in service.replicas if r.name not in leaving)), missing)
+        return plan(group, record, service, missing_since)
+    if service.polled_at is not None and any(name in leaving for name in _required_standbys(record, service)):
+        missing_since = service.polled_at.after(-2 * group.sync_timeout_s)
+    return plan(group, record, replace(service, replicas=tuple(r for r in service.replicas if r.name not in leaving)), missing_since)
 
 
 def _plan_async(record: LeaseRecord, service: ServiceView) -> SyncPlan:
     if record.sync_set is not None:
-        return SyncPlan(record_set=None, record_changes=True)
+        return SyncPlan(record_set=None, changes_record=True)
     return SyncPlan(names=() if service.sync_names else None)
 
 
-def _plan_kept(group: GroupSpec, holder: str, wanted: tuple[str, ...], service: ServiceView, missing: Instant | None) -> SyncPlan:
+def _plan_with_standby(
+    group: GroupSpec, holder: str, sync_set: tuple[str, ...], service: ServiceView, missing_since: Instant | None
+) -> SyncPlan:
     """Plan for a sync set that has a standby.
 
     The set shrinks, in the record first, if that standby has timed out or has `nosync`, or if another standby is more suitable.
     """
-    if _gives_up(group, holder, service, missing) or _has_nosync(group, wanted):
-        return SyncPlan(record_set=(), record_changes=True)
-    may_lead = any(name in group.members and group.members[name].may_lead for name in wanted)
+    if _should_drop_standby(group, holder, service, missing_since) or _has_nosync(group, sync_set):
+        return SyncPlan(record_set=(), changes_record=True)
+    has_candidate = any(name in group.members and group.members[name].may_lead for name in sync_set)
     best = best_replica(group, holder, service)
-    is_misplaced = not any(is_preferred(group, holder, name) for name in wanted)
-    if best is not None and (not may_lead or (is_misplaced and _is_settled(group, holder, best, service))):
-        return SyncPlan(record_set=(), record_changes=True)
-    return SyncPlan(names=wanted if service.sync_names != wanted else None)
+    is_outside_preferred_site = not any(is_preferred(group, holder, name) for name in sync_set)
+    if best is not None and (
+        not has_candidate or (is_outside_preferred_site and _is_stable_in_preferred_site(group, holder, best, service))
+    ):
+        return SyncPlan(record_set=(), changes_record=True)
+    return SyncPlan(names=sync_set if service.sync_names != sync_set else None)
 
 
-def _gives_up(group: GroupSpec, holder: str, service: ServiceView, missing: Instant | None) -> bool:
-    is_overdue = silence_s(missing, service) >= group.sync_timeout_s
+def _should_drop_standby(group: GroupSpec, holder: str, service: ServiceView, missing_since: Instant | None) -> bool:
+    is_overdue = elapsed_at_last_poll_s(missing_since, service) >= group.sync_timeout_s
     return is_overdue and (not group.is_strict or best_replica(group, holder, service) is not None)
 
 
@@ -160,26 +166,26 @@ def _has_nosync(group: GroupSpec, names: tuple[str, ...]) -> bool:
     return any(name in group.members and group.members[name].nosync for name in names)
 
 
-def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing: Instant | None) -> SyncPlan:
+def _plan_grow(group: GroupSpec, holder: str, service: ServiceView, missing_since: Instant | None) -> SyncPlan:
     """Plan for an empty sync set: make the service wait for the best streaming standby, and record it once it has every write."""
     best = best_replica(group, holder, service)
     if best is None:
-        return _plan_alone(group, service, missing)
+        return _plan_without_standby(group, service, missing_since)
     if service.sync_names != (best.name,) or service.sync_effective_lsn is None:
         return SyncPlan(names=(best.name,))
     if best.is_sync and service.sync_effective_lsn is not None and best.flushed_lsn >= service.sync_effective_lsn:
-        return SyncPlan(record_set=(best.name,), record_changes=True)
+        return SyncPlan(record_set=(best.name,), changes_record=True)
     return SyncPlan()
 
 
-def _plan_alone(group: GroupSpec, service: ServiceView, missing: Instant | None) -> SyncPlan:
+def _plan_without_standby(group: GroupSpec, service: ServiceView, missing_since: Instant | None) -> SyncPlan:
     """Plan for a primary with no streaming standby. A new leader gives its configured standby sync_timeout to connect."""
     names = service.sync_names
-    alone = names_when_alone(group)
+    fallback_names = names_without_standby(group)
     is_expected = bool(names) and NO_STANDBY not in names and not _has_nosync(group, names)
-    if names == alone or (is_expected and silence_s(missing, service) < group.sync_timeout_s):
+    if names == fallback_names or (is_expected and elapsed_at_last_poll_s(missing_since, service) < group.sync_timeout_s):
         return SyncPlan()
-    return SyncPlan(names=alone)
+    return SyncPlan(names=fallback_names)
 
 
 def best_replica(group: GroupSpec, holder: str, service: ServiceView) -> Replica | None:
@@ -188,10 +194,17 @@ def best_replica(group: GroupSpec, holder: str, service: ServiceView) -> Replica
     The current synchronous standby is replaced only by one that has been streaming steadily in the preferred site.
     """
 
-    def rank(r: Replica) -> tuple[object, ...]:
-        is_settled = _is_settled(group, holder, r, service)
-        is_new = r.name not in service.sync_names
-        return not is_settled, is_new, not is_preferred(group, holder, r.name), -group.members[r.name].priority, -r.flushed_lsn, r.name
+    def rank(replica: Replica) -> tuple[object, ...]:
+        is_stable = _is_stable_in_preferred_site(group, holder, replica, service)
+        is_new = replica.name not in service.sync_names
+        return (
+            not is_stable,
+            is_new,
+            not is_preferred(group, holder, replica.name),
+            -group.members[replica.name].priority,
+            -replica.flushed_lsn,
+            replica.name,
+        )
 
     return min(_live_candidates(group, holder, service), key=rank, default=None)
 
@@ -200,64 +213,75 @@ def is_preferred(group: GroupSpec, holder: str, name: str) -> bool:
     """Return whether this member is in the site that `sync_standby` prefers."""
     if group.sites is None or group.active_site is not None:
         return False
-    return group.are_apart(holder, name) is (group.sites.sync_standby is SyncStandby.OTHER_SITE)
+    return group.are_in_different_sites(holder, name) is (group.sites.sync_standby is SyncStandby.OTHER_SITE)
 
 
-def _is_settled(group: GroupSpec, holder: str, replica: Replica, service: ServiceView) -> bool:
-    return is_preferred(group, holder, replica.name) and silence_s(replica.streams_since, service) >= SETTLED_S
+def _is_stable_in_preferred_site(group: GroupSpec, holder: str, replica: Replica, service: ServiceView) -> bool:
+    return is_preferred(group, holder, replica.name) and elapsed_at_last_poll_s(replica.streaming_since, service) >= STABLE_STREAMING_S
 
 
 def _live_candidates(group: GroupSpec, holder: str, service: ServiceView) -> list[Replica]:
-    dead = {r.name for r in service.replicas if r.streaming and (r.heard is None or silence_s(r.heard, service) >= group.sync_timeout_s)}
-    live = [r for r in service.replicas if r.streaming and r.name in group.members and r.name not in {holder, *dead}]
-    return [r for r in live if group.members[r.name].may_be_synchronous]
+    unresponsive = {
+        r.name
+        for r in service.replicas
+        if r.streaming and (r.last_alive_at is None or elapsed_at_last_poll_s(r.last_alive_at, service) >= group.sync_timeout_s)
+    }
+    responsive = [r for r in service.replicas if r.streaming and r.name in group.members and r.name not in {holder, *unresponsive}]
+    return [r for r in responsive if group.members[r.name].may_be_synchronous]
 
 
 # ------------------------------------------------------------------ signs of life
 
 
-def with_signs_of_life(before: ServiceView, seen: ServiceView, now: Instant) -> ServiceView:
+def with_signs_of_life(previous: ServiceView, current: ServiceView, now: Instant) -> ServiceView:
     """Return the state polled at `now`, with each standby's last sign of life derived by comparison with the `previous` poll.
 
     A poll that got no response shows nothing about the standbys. They are carried over, so that the next poll can be compared with them.
     """
-    if seen.state in UNANSWERED:
-        return replace(seen, replicas=before.replicas)
-    knew = before.state is ServiceState.PRIMARY or bool(before.replicas)
-    return replace(seen, replicas=tuple(_judged(r, before, seen, now, knew=knew) for r in seen.replicas))
+    if current.state in UNRESPONSIVE_STATES:
+        return replace(current, replicas=previous.replicas)
+    had_replica_info = previous.state is ServiceState.PRIMARY or bool(previous.replicas)
+    return replace(
+        current,
+        replicas=tuple(_with_last_sign_of_life(r, previous, current, now, had_replica_info=had_replica_info) for r in current.replicas),
+    )
 
 
-def _judged(replica: Replica, before: ServiceView, seen: ServiceView, now: Instant, *, knew: bool) -> Replica:
+def _with_last_sign_of_life(
+    replica: Replica, previous: ServiceView, current: ServiceView, now: Instant, *, had_replica_info: bool
+) -> Replica:
     """Return the replica with the time of its last sign of life.
 
     It counts as unresponsive only if a reply was already due at the previous poll and none has arrived since. WAL that was not outstanding
     then may have been written just before this poll, however long ago the previous one was. A new connection is a sign of life.
     """
-    owes = seen.position is not None and replica.flushed_lsn < seen.position.lsn
-    known = next((r for r in before.replicas if (r.name, r.sender) == (replica.name, replica.sender)), None)
-    streams_since = None if not replica.streaming else (known and known.streams_since) or now
-    replica = replace(replica, streams_since=streams_since)
-    if known is None:
-        return replace(replica, owes=owes, heard=now if knew or not owes else None)
-    answered = (known.reply, known.flushed_lsn) != (replica.reply, replica.flushed_lsn)
-    is_unresponsive = owes and known.owes and not answered
-    return replace(replica, owes=owes, heard=known.heard if is_unresponsive else now)
+    has_unflushed_wal = current.position is not None and replica.flushed_lsn < current.position.lsn
+    previous_replica = next((r for r in previous.replicas if (r.name, r.sender_pid) == (replica.name, replica.sender_pid)), None)
+    streams_since = None if not replica.streaming else (previous_replica and previous_replica.streaming_since) or now
+    replica = replace(replica, streaming_since=streams_since)
+    if previous_replica is None:
+        return replace(
+            replica, has_unflushed_wal=has_unflushed_wal, last_alive_at=now if had_replica_info or not has_unflushed_wal else None
+        )
+    has_replied = (previous_replica.reply_stamp, previous_replica.flushed_lsn) != (replica.reply_stamp, replica.flushed_lsn)
+    is_unresponsive = has_unflushed_wal and previous_replica.has_unflushed_wal and not has_replied
+    return replace(replica, has_unflushed_wal=has_unflushed_wal, last_alive_at=previous_replica.last_alive_at if is_unresponsive else now)
 
 
-def missing_since(record: LeaseRecord, service: ServiceView, before: Instant | None, now: Instant) -> Instant | None:
+def unresponsive_since(record: LeaseRecord, service: ServiceView, previous: Instant | None, now: Instant) -> Instant | None:
     """Return since when a standby that commits wait for, or that is in the recorded sync set, has been unresponsive, or None.
 
     `previous` is the last result of this function.
     """
-    silent = [_silent_since(name, service, before or now) for name in _needed(record, service)]
-    return min((moment for moment in silent if moment is not None), key=lambda moment: moment.boot_ns, default=None)
+    times = [_standby_unresponsive_since(name, service, previous or now) for name in _required_standbys(record, service)]
+    return min((moment for moment in times if moment is not None), key=lambda moment: moment.boot_ns, default=None)
 
 
-def _needed(record: LeaseRecord, service: ServiceView) -> tuple[str, ...]:
+def _required_standbys(record: LeaseRecord, service: ServiceView) -> tuple[str, ...]:
     return tuple(sorted({*(record.sync_set or ()), *service.sync_names}))
 
 
-def _silent_since(name: str, service: ServiceView, unknown: Instant) -> Instant | None:
+def _standby_unresponsive_since(name: str, service: ServiceView, fallback: Instant) -> Instant | None:
     """Return since when this standby has been unresponsive, or None if the last poll found a sign of life.
 
     If it has several connections, the worst counts, because Postgres may be waiting for that one. `fallback` is used if the time is
@@ -265,33 +289,39 @@ def _silent_since(name: str, service: ServiceView, unknown: Instant) -> Instant 
     """
     streaming = [r for r in service.replicas if r.streaming and r.name == name]
     if not streaming:
-        return unknown
-    silent = [r.heard or unknown for r in streaming if r.heard is None or r.heard != service.seen]
-    return min(silent, key=lambda moment: moment.boot_ns, default=None)
+        return fallback
+    times = [r.last_alive_at or fallback for r in streaming if r.last_alive_at is None or r.last_alive_at != service.polled_at]
+    return min(times, key=lambda moment: moment.boot_ns, default=None)
 
 
-def silence_s(since: Instant | None, service: ServiceView) -> float:
+def elapsed_at_last_poll_s(since: Instant | None, service: ServiceView) -> float:
     """Return the time from `since` until the last poll of the service."""
-    return 0.0 if since is None or service.seen is None else max(0.0, holder_elapsed_s(since, service.seen))
+    return 0.0 if since is None or service.polled_at is None else max(0.0, holder_elapsed_s(since, service.polled_at))
 
 
-def wait(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing: Instant | None) -> SyncWait | None:
+def sync_wait(group: GroupSpec, record: LeaseRecord, service: ServiceView, missing_since: Instant | None) -> SyncWait | None:
     """Return the unresponsive standbys that commits wait for, or None if the wait is too short to report or there is none."""
-    if missing is None or not service.sync_names or silence_s(missing, service) < NOTED_S:
+    if missing_since is None or not service.sync_names or elapsed_at_last_poll_s(missing_since, service) < REPORT_WAIT_AFTER_S:
         return None
-    silent = tuple(name for name in _needed(record, service) if name != NO_STANDBY and _silent_since(name, service, missing) is not None)
-    until = missing.after(group.sync_timeout_s)
-    if group.is_strict and (not silent or all(r.name in silent for r in _live_candidates(group, record.holder, service))):
-        able = tuple(name for name, each in group.members.items() if name != record.holder and each.may_be_synchronous)
-        return SyncWait(silent, missing, until, is_indefinite=True, candidates=able)
-    return None if NO_STANDBY in service.sync_names and not silent else SyncWait(silent, missing, until)
+    unresponsive = tuple(
+        name
+        for name in _required_standbys(record, service)
+        if name != NO_STANDBY and _standby_unresponsive_since(name, service, missing_since) is not None
+    )
+    until = missing_since.after(group.sync_timeout_s)
+    if group.is_strict and (not unresponsive or all(r.name in unresponsive for r in _live_candidates(group, record.holder, service))):
+        possible_standbys = tuple(
+            name for name, candidacy in group.members.items() if name != record.holder and candidacy.may_be_synchronous
+        )
+        return SyncWait(unresponsive, missing_since, until, is_indefinite=True, candidates=possible_standbys)
+    return None if NO_STANDBY in service.sync_names and not unresponsive else SyncWait(unresponsive, missing_since, until)
 
 
-def refusal_of(service: ServiceView, waiting: SyncWait | None) -> tuple[str, str]:
+def write_refusal(service: ServiceView, waiting: SyncWait | None) -> tuple[str, str]:
     """Return the cause and message to report if writes fail or hang.
 
     An unresponsive standby explains waiting commits better than the server's own report does.
     """
-    if waiting is not None and (not service.refuses_writes or service.refusal_cause == RefusalCause.STANDBY_FLUSH):
+    if waiting is not None and (not service.write_refusal or service.refusal_cause == RefusalCause.STANDBY_FLUSH):
         return (RefusalCause.NO_STANDBY if waiting.is_indefinite else RefusalCause.STANDBY_SILENT).value, waiting.sentence
-    return service.refusal_cause, service.refuses_writes
+    return service.refusal_cause, service.write_refusal

@@ -14,7 +14,7 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.view import MemberView, ServiceView
 
 
-class Rejoin(StrEnum):
+class RejoinStep(StrEnum):
     """The step that a member needs to become the leader's standby."""
 
     FOLLOW = "follow"
@@ -32,7 +32,7 @@ class Loss:
     """
 
     sentence: str
-    may_pass: bool = False
+    is_inconclusive: bool = False
 
 
 class Engine(Protocol):
@@ -49,13 +49,13 @@ class Engine(Protocol):
     def is_recoverable(self, lsn: int) -> bool:
         """Return whether a server that has flushed up to `lsn` is certain to reach it again in crash recovery."""
 
-    def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
+    def rejoin(self, service: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> RejoinStep:
         """Return the step that makes the service of `node` a standby of `leader`."""
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
         """Return a message that explains how this member's history has diverged from the group's, or an empty string if it has not."""
 
-    def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
+    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
         """Return the data that `others` have and the leader's read-only service has lost, or None. A loss forbids its promotion.
 
         For an unreachable member, `others` has its last heartbeat with the state unknown, or None if it has never sent one.

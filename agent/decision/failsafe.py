@@ -26,7 +26,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import ClassVar
 
-from agent.decision.lease import Attempt, LeaseRecord, LeaseState, Position, Receipt, Tenure, Terms
+from agent.decision.lease import Attempt, HeldLease, LeaseRecord, LeaseState, Position, Receipt, Terms
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 NO_RECEIPTS: Mapping[str, Receipt] = {}
@@ -35,7 +35,7 @@ NO_RECEIPTS: Mapping[str, Receipt] = {}
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class PromiseRequest:
     """The leader's request that a voter block any failover of its epoch.
 
     `nonce` identifies the round; `wait_s` is the longest wait of the leader's records.
@@ -70,17 +70,17 @@ class PromiseReply:
     reason: str = ""
     is_conditional: bool = False
 
-    def fits(self, question: Question, member: str) -> bool:
+    def is_reply_to(self, request: PromiseRequest, member: str) -> bool:
         """Return whether this is the reply of `member` to exactly this request."""
-        said = (self.member, self.group, self.epoch, self.nonce)
-        return said == (member, question.group, question.epoch, question.nonce)
+        actual = (self.member, self.group, self.epoch, self.nonce)
+        return actual == (member, request.group, request.epoch, request.nonce)
 
 
 # ---------------------------------------------------------------------------------------------------- the voter's side
 
 
 @dataclass(frozen=True, slots=True)
-class KeptPromise:
+class StoredPromise:
     """An acknowledgement as stored on disk.
 
     It has no timestamp, and is binding for the full period again after an agent restart, so one write covers a whole epoch.
@@ -104,9 +104,9 @@ class Promise:
     since: Instant
 
     @property
-    def kept(self) -> KeptPromise | None:
+    def stored_form(self) -> StoredPromise | None:
         """Return the part that must be stored on disk, or None if the epoch is unknown."""
-        return None if self.epoch is None else KeptPromise(self.epoch, self.holder, self.wait_s)
+        return None if self.epoch is None else StoredPromise(self.epoch, self.holder, self.wait_s)
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,91 +114,91 @@ class VoterState:
     """A voter's state when a request arrives. Any uncertainty counts against acknowledging it."""
 
     node: str
-    leads: bool
+    is_leader: bool
     highest_epoch: int
-    hears: bool
+    has_recent_read: bool
     """Whether it has read the coordinator recently. If not, `record` may be out of date."""
     record: LeaseRecord | None
     went_back: bool
-    takeover_is_out: bool
-    vote_is_out: bool
+    has_pending_takeover: bool
+    has_pending_vote: bool
     """Whether it has voted `down` in the request's epoch, or has sent such a vote that may still commit."""
-    lost: bool
+    has_lost_state: bool
     """Whether its state directory was lost, so that earlier acknowledgements, votes or takeovers that it has forgotten may still count."""
-    called_unusable_since: Instant | None
+    voted_out_since: Instant | None
     patience_s: float
     standbys: frozenset[str] = frozenset()
     """The standbys whose heartbeats it currently sees in the coordinator."""
-    has_namesake: bool = False
+    has_duplicate_name: bool = False
     """Whether another agent uses this node's name."""
 
 
-def why_not_promise(question: Question, standing: VoterState, now: Instant) -> str:
+def refusal_reason(request: PromiseRequest, voter: VoterState, now: Instant) -> str:
     """Return why this voter must refuse the request, or an empty string if it may acknowledge.
 
     The checks ensure that an acknowledgement and a takeover cannot both take effect. The last two keep failsafe mode from preserving a
     primary that clients cannot use.
     """
-    record = None if standing.went_back else standing.record
-    foreign = record is not None and record.epoch == question.epoch and record.holder != question.holder
-    behind = record is not None and standing.hears and record.epoch != question.epoch
-    called = standing.called_unusable_since
+    record = None if voter.went_back else voter.record
+    names_other_leader = record is not None and record.epoch == request.epoch and record.holder != request.holder
+    names_other_epoch = record is not None and voter.has_recent_read and record.epoch != request.epoch
+    voted_out_since = voter.voted_out_since
     reasons = (
-        (question.holder == standing.node, "the request carries this node's own name"),
-        (standing.leads, "this node holds a lease itself"),
-        (standing.highest_epoch > question.epoch, f"epoch {standing.highest_epoch} has already begun"),
-        (standing.went_back and not question.knows_conditions, "the coordinator's data went back in time or was replaced"),
-        (foreign or behind, "the coordinator shows a different leader or epoch"),
-        (not foreign and record is not None and _is_given_up(record, question.epoch), "the lease of this epoch was released"),
-        (standing.lost, "this node lost its state directory, and its earlier votes may still count"),
-        (standing.has_namesake, "another agent uses this node's name and could vote for a failover"),
-        (standing.takeover_is_out, "this node's own attempt to take the lease may still commit"),
-        (standing.vote_is_out, "this node has voted for a failover in this epoch, or such a vote may still commit"),
+        (request.holder == voter.node, "the request carries this node's own name"),
+        (voter.is_leader, "this node holds a lease itself"),
+        (voter.highest_epoch > request.epoch, f"epoch {voter.highest_epoch} has already begun"),
+        (voter.went_back and not request.knows_conditions, "the coordinator's data went back in time or was replaced"),
+        (names_other_leader or names_other_epoch, "the coordinator shows a different leader or epoch"),
+        (not names_other_leader and record is not None and _is_released(record, request.epoch), "the lease of this epoch was released"),
+        (voter.has_lost_state, "this node lost its state directory, and its earlier votes may still count"),
+        (voter.has_duplicate_name, "another agent uses this node's name and could vote for a failover"),
+        (voter.has_pending_takeover, "this node's own attempt to take the lease may still commit"),
+        (voter.has_pending_vote, "this node has voted for a failover in this epoch, or such a vote may still commit"),
         (
-            called is not None and observer_elapsed_s(called, now) > standing.patience_s,
+            voted_out_since is not None and observer_elapsed_s(voted_out_since, now) > voter.patience_s,
             "a quorum has reported this primary as down for longer than `patience`",
         ),
         (
-            standing.hears and not standing.standbys.isdisjoint(question.awaits),
+            voter.has_recent_read and not voter.standbys.isdisjoint(request.awaits),
             "commits on this primary wait for a healthy standby that it cannot reach",
         ),
     )
-    return next((sentence for forbids, sentence in reasons if forbids), "")
+    return next((sentence for applies, sentence in reasons if applies), "")
 
 
-def _is_given_up(record: LeaseRecord, epoch: int) -> bool:
+def _is_released(record: LeaseRecord, epoch: int) -> bool:
     return record.epoch == epoch and record.state is LeaseState.VACATED
 
 
-def promise_to(question: Question, before: Promise | None, own: Terms, record: LeaseRecord | None, now: Instant) -> Promise:
+def new_promise(request: PromiseRequest, previous: Promise | None, local_terms: Terms, record: LeaseRecord | None, now: Instant) -> Promise:
     """Return the acknowledgement that a reply at `now` gives.
 
     It is never shorter than a previous one that is still in force, because a deadline based on that one may still be armed.
     """
-    waits_s = [question.wait_s, own.takeover_wait_s]
+    waits_s = [request.wait_s, local_terms.takeover_wait_s]
     if record is not None:
         waits_s.append(record.longest_wait_s)
-    if before is not None and is_in_force(before, own, None, now):
-        waits_s.append(before.wait_s)
-    return Promise(question.epoch, question.holder, max(waits_s), now)
+    if previous is not None and is_in_force(previous, local_terms, None, now):
+        waits_s.append(previous.wait_s)
+    return Promise(request.epoch, request.holder, max(waits_s), now)
 
 
-def is_in_force(promise: Promise, own: Terms, record: LeaseRecord | None, now: Instant) -> bool:
+def is_in_force(promise: Promise, local_terms: Terms, record: LeaseRecord | None, now: Instant) -> bool:
     """Return whether the acknowledgement is still binding: the longest wait that any node may apply has not elapsed by both clocks."""
-    return observer_elapsed_s(promise.since, now) < wait_s(promise, own, record)
+    return observer_elapsed_s(promise.since, now) < binding_period_s(promise, local_terms, record)
 
 
-def wait_s(promise: Promise, own: Terms, record: LeaseRecord | None) -> float:
+def binding_period_s(promise: Promise, local_terms: Terms, record: LeaseRecord | None) -> float:
     """Return for how long after `since` the acknowledgement is binding."""
-    return max(promise.wait_s, own.takeover_wait_s, 0.0 if record is None else record.longest_wait_s)
+    return max(promise.wait_s, local_terms.takeover_wait_s, 0.0 if record is None else record.longest_wait_s)
 
 
-def speaks_of(promise: Promise, epoch: int) -> bool:
+def covers_epoch(promise: Promise, epoch: int) -> bool:
     """Return whether the acknowledgement forbids voting against this epoch or taking it over. It also covers all earlier epochs."""
     return promise.epoch is None or epoch <= promise.epoch
 
 
-def is_freed_by(promise: Promise, record: LeaseRecord, node: str, receipts: Mapping[str, Receipt] = NO_RECEIPTS) -> bool:
+def is_ended_by(promise: Promise, record: LeaseRecord, node: str, receipts: Mapping[str, Receipt] = NO_RECEIPTS) -> bool:
     """Return whether the acknowledgement ends early: its epoch was released, its leader confirmed fencing, or a recovery replaced it.
 
     If this node has lost its state, the epoch is unknown. Acknowledgements to the leaders of older epochs are void, because each of those
@@ -210,8 +210,8 @@ def is_freed_by(promise: Promise, record: LeaseRecord, node: str, receipts: Mapp
     if recovery is not None and promise.epoch < recovery.epoch == record.epoch and promise.holder in record.voters:
         return promise.holder not in recovery.assumed_down  # unless assumed down, it has consented to the recovery
     receipt = receipts.get(promise.holder)
-    is_over = receipt is not None and record.epoch > promise.epoch and receipt.epoch >= promise.epoch
-    return is_over or _is_given_up(record, promise.epoch)
+    is_fenced = receipt is not None and record.epoch > promise.epoch and receipt.epoch >= promise.epoch
+    return is_fenced or _is_released(record, promise.epoch)
 
 
 # ---------------------------------------------------------------------------------------------------- the leader's side
@@ -225,18 +225,18 @@ def promises_needed(voters: int, votes_needed: int) -> int:
     return max(1, voters - votes_needed + 1)
 
 
-def voter_sets(tenure: Tenure) -> tuple[VoterSet, ...]:
+def voter_sets(held_lease: HeldLease) -> tuple[VoterSet, ...]:
     """Return the voters and k of every record that a takeover could be based on: the last confirmed one and all that were sent since."""
-    records = (tenure.record, *(a.record for a in tenure.attempts))
+    records = (held_lease.record, *(a.record for a in held_lease.attempts))
     return tuple(dict.fromkeys((frozenset(r.voters), r.votes_needed) for r in records))
 
 
-def voters_asked(tenure: Tenure) -> tuple[str, ...]:
+def voters_to_contact(held_lease: HeldLease) -> tuple[str, ...]:
     """Return the sorted names of all voters whose acknowledgement may count, except the leader."""
-    return tuple(sorted(frozenset[str]().union(*(voters for voters, _ in voter_sets(tenure))) - {tenure.record.holder}))
+    return tuple(sorted(frozenset[str]().union(*(voters for voters, _ in voter_sets(held_lease))) - {held_lease.record.holder}))
 
 
-def extended_from(promises: Mapping[str, Instant], sets: Iterable[VoterSet]) -> Instant | None:
+def extension_start(promises: Mapping[str, Instant], sets: Iterable[VoterSet]) -> Instant | None:
     """Return the time from which the acknowledgements extend the lease, or None if there are too few for any of the voter sets.
 
     `promises` has, for each voter, when the newest request that it acknowledged was sent. The result is the oldest of the newest
@@ -246,7 +246,11 @@ def extended_from(promises: Mapping[str, Instant], sets: Iterable[VoterSet]) -> 
     counted: list[Instant] = []
     for voters, votes_needed in sets:
         needed = promises_needed(len(voters), votes_needed)
-        newest = sorted((asked for name, asked in promises.items() if name in voters), key=lambda asked: asked.boot_ns, reverse=True)
+        newest = sorted(
+            (requested_at for name, requested_at in promises.items() if name in voters),
+            key=lambda requested_at: requested_at.boot_ns,
+            reverse=True,
+        )
         if len(newest) < needed:
             return None
         counted += newest[:needed]
@@ -262,104 +266,118 @@ def _oldest(moments: list[Instant]) -> Instant | None:
     return oldest
 
 
-def count_of(tenure: Tenure) -> tuple[int, int]:
+def promise_count(held_lease: HeldLease) -> tuple[int, int]:
     """Return how many acknowledgements support the latest extension and how many are needed, in the weakest voter set. For display."""
-    since = tenure.promised
+    since = held_lease.extended_at
 
-    def counts(voters: frozenset[str]) -> int:
-        return sum(name in voters and (since is None or asked.boot_ns >= since.boot_ns) for name, asked in tenure.promises)
+    def count_in(voters: frozenset[str]) -> int:
+        return sum(
+            name in voters and (since is None or requested_at.boot_ns >= since.boot_ns) for name, requested_at in held_lease.promises
+        )
 
-    found = [(counts(voters), promises_needed(len(voters), k)) for voters, k in voter_sets(tenure)]
-    return min(found, key=lambda pair: pair[0] - pair[1])
+    tallies = [(count_in(voters), promises_needed(len(voters), k)) for voters, k in voter_sets(held_lease)]
+    return min(tallies, key=lambda pair: pair[0] - pair[1])
 
 
-def with_round(tenure: Tenure, asked: Instant) -> Tenure:
+def with_round(held_lease: HeldLease, requested_at: Instant) -> HeldLease:
     """Return the held lease after a round of requests is sent. The leader's own acknowledgement counts from then, and may suffice."""
-    return with_promise(replace(tenure, asked=asked), tenure.record.holder, asked)
+    return with_promise(replace(held_lease, last_round_at=requested_at), held_lease.record.holder, requested_at)
 
 
-def with_promise(tenure: Tenure, voter: str, asked: Instant) -> Tenure:
+def with_promise(held_lease: HeldLease, voter: str, requested_at: Instant) -> HeldLease:
     """Return the held lease after `voter` acknowledged a request that was sent at `requested_at`.
 
     The extension never moves backwards, and acknowledgements are ignored once a release has been sent.
     """
-    if tenure.vacating:
-        return tenure
-    promises = dict(tenure.promises)
-    if voter not in promises or promises[voter].boot_ns < asked.boot_ns:
-        promises[voter] = asked
-    since = extended_from(promises, voter_sets(tenure))
-    before = tenure.promised
-    if since is None or (before is not None and since.boot_ns < before.boot_ns):
-        since = before
-    return replace(tenure, promises=tuple(sorted(promises.items())), promised=since)
+    if held_lease.is_releasing:
+        return held_lease
+    promises = dict(held_lease.promises)
+    if voter not in promises or promises[voter].boot_ns < requested_at.boot_ns:
+        promises[voter] = requested_at
+    since = extension_start(promises, voter_sets(held_lease))
+    previous = held_lease.extended_at
+    if since is None or (previous is not None and since.boot_ns < previous.boot_ns):
+        since = previous
+    return replace(held_lease, promises=tuple(sorted(promises.items())), extended_at=since)
 
 
-def question_of(tenure: Tenure, nonce: str, wrote_to: Position | None = None, awaits: tuple[str, ...] = ()) -> Question:
+def build_request(
+    held_lease: HeldLease, nonce: str, wrote_to: Position | None = None, awaited_standbys: tuple[str, ...] = ()
+) -> PromiseRequest:
     """Return the request for one round."""
-    record = tenure.record
-    waits_s = (record.longest_wait_s, *(a.record.longest_wait_s for a in tenure.attempts))
-    return Question(record.group, record.epoch, nonce, record.holder, max(waits_s), wrote_to, awaits, knows_conditions=True)
+    record = held_lease.record
+    waits_s = (record.longest_wait_s, *(a.record.longest_wait_s for a in held_lease.attempts))
+    return PromiseRequest(record.group, record.epoch, nonce, record.holder, max(waits_s), wrote_to, awaited_standbys, knows_conditions=True)
 
 
 # ---------------------------------------------------------------------------------------------------- the leader's persistent state
 
 
-def charter(record: LeaseRecord) -> tuple[object, ...]:
+def failsafe_fields(record: LeaseRecord) -> tuple[object, ...]:
     """Return the fields that a restarted agent needs to request acknowledgements. A renewal that changes none needs no disk write."""
     return (record.epoch, record.voters, record.votes_needed, record.terms, record.prior_wait_s, record.paused, record.state)
 
 
-def with_charter_of(record: LeaseRecord, known: LeaseRecord) -> LeaseRecord:
+def with_failsafe_fields_of(record: LeaseRecord, stored: LeaseRecord) -> LeaseRecord:
     """Return `record` with the voters, timeouts and pause flag of `stored`, so that it can be sent without a disk write."""
     return replace(
         record,
-        voters=known.voters,
-        votes_needed=known.votes_needed,
-        terms=known.terms,
-        prior_wait_s=known.prior_wait_s,
-        paused=known.paused,
+        voters=stored.voters,
+        votes_needed=stored.votes_needed,
+        terms=stored.terms,
+        prior_wait_s=stored.prior_wait_s,
+        paused=stored.paused,
     )
 
 
-def promises_of(record: LeaseRecord) -> tuple[object, ...]:
+def guaranteed_fields(record: LeaseRecord) -> tuple[object, ...]:
     """Return the fields that other nodes rely on while the record is current: the sync set, the voters and the timeouts."""
-    return (record.sync_set, *charter(record))
+    return (record.sync_set, *failsafe_fields(record))
 
 
-def kept_with(kept: tuple[LeaseRecord, ...], record: LeaseRecord) -> tuple[LeaseRecord, ...]:
+def records_to_store_before(stored_records: tuple[LeaseRecord, ...], record: LeaseRecord) -> tuple[LeaseRecord, ...]:
     """Return the records to store before `record` is sent: those of its epoch that may be in force, and `record` if it differs."""
-    of_epoch = tuple(r for r in kept if r.epoch == record.epoch)
-    return of_epoch if any(charter(r) == charter(record) for r in of_epoch) else (*of_epoch, record)
+    of_epoch = tuple(r for r in stored_records if r.epoch == record.epoch)
+    return of_epoch if any(failsafe_fields(r) == failsafe_fields(record) for r in of_epoch) else (*of_epoch, record)
 
 
-def kept_after(kept: tuple[LeaseRecord, ...], tenure: Tenure) -> tuple[LeaseRecord, ...]:
+def records_to_store_after(stored_records: tuple[LeaseRecord, ...], held_lease: HeldLease) -> tuple[LeaseRecord, ...]:
     """Return the records to store once the held lease's record is confirmed: that record and those that were sent since.
 
     It returns `stored_records` itself if no field that matters differs.
     """
-    records: tuple[LeaseRecord, ...] = (tenure.record,)
-    for attempt in tenure.attempts:
-        records = kept_with(records, attempt.record)
-    return kept if [charter(r) for r in kept] == [charter(r) for r in records] else records
+    records: tuple[LeaseRecord, ...] = (held_lease.record,)
+    for attempt in held_lease.attempts:
+        records = records_to_store_before(records, attempt.record)
+    return stored_records if [failsafe_fields(r) for r in stored_records] == [failsafe_fields(r) for r in records] else records
 
 
-def undecided_of(kept: tuple[LeaseRecord, ...], record: LeaseRecord, deadline: Instant) -> tuple[Attempt, ...]:
+def restored_attempts(stored_records: tuple[LeaseRecord, ...], record: LeaseRecord, deadline: Instant) -> tuple[Attempt, ...]:
     """Return the writes that the previous agent sent after `record` and that may still commit, for an agent that adopts `deadline`.
 
     Each may shorten the deadline by its own ttl. Their send times are not stored, but cannot be earlier than that of the renewal on which
     the deadline is based.
     """
     sent = deadline.after(-record.terms.ttl_s)
-    later = (r for r in kept if r.epoch == record.epoch and r.sequence > record.sequence and r.state is LeaseState.HELD)
+    later = (r for r in stored_records if r.epoch == record.epoch and r.sequence > record.sequence and r.state is LeaseState.HELD)
     return tuple(Attempt(r, sent) for r in later)
 
 
-def resumed(kept: tuple[LeaseRecord, ...], node: str, deadline: Instant, began: Instant) -> Tenure | None:
+def restored_lease(stored_records: tuple[LeaseRecord, ...], node: str, deadline: Instant, acquired_at: Instant) -> HeldLease | None:
     """Return the lease that a restarted agent holds according to its disk and the watchdog's deadline, or None if it holds none.
 
     The index is unknown, so the agent may request acknowledgements, but cannot renew before it has read the lease.
     """
-    if not kept or any(r.holder != node or r.epoch != kept[0].epoch or r.paused or r.state is not LeaseState.HELD for r in kept):
+    if not stored_records or any(
+        r.holder != node or r.epoch != stored_records[0].epoch or r.paused or r.state is not LeaseState.HELD for r in stored_records
+    ):
         return None
-    return Tenure(kept[0], 0, "", dated=None, adopted_deadline=deadline, attempts=undecided_of(kept, kept[0], deadline), began=began)
+    return HeldLease(
+        stored_records[0],
+        0,
+        "",
+        confirmed_sent_at=None,
+        adopted_deadline=deadline,
+        attempts=restored_attempts(stored_records, stored_records[0], deadline),
+        acquired_at=acquired_at,
+    )

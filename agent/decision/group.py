@@ -55,7 +55,7 @@ class Sites:
     """The site that is active until the group moves for the first time."""
 
     def nodes_in(self, site: str | None) -> tuple[str, ...]:
-        return tuple(sorted(node for node, its_site in self.of.items() if its_site == site))
+        return tuple(sorted(node for node, node_site in self.of.items() if node_site == site))
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,10 +118,10 @@ class GroupSpec:
     sites: Sites | None = None
 
     @once
-    def shared(self) -> str:
+    def shared_settings(self) -> str:
         """Return a summary of the settings that all members must agree on: the engine, the durability and the voters."""
-        who = hashlib.blake2s(",".join(self.voters).encode(), digest_size=4).hexdigest()
-        return f"{self.engine}/{self.durability.value}/{len(self.voters)} voters/{who}"
+        voters_digest = hashlib.blake2s(",".join(self.voters).encode(), digest_size=4).hexdigest()
+        return f"{self.engine}/{self.durability.value}/{len(self.voters)} voters/{voters_digest}"
 
     @once
     def nodes(self) -> tuple[str, ...]:
@@ -142,7 +142,7 @@ class GroupSpec:
         """Return the node's site, or None in a group without sites, in which all nodes therefore count as one site."""
         return None if self.sites is None else self.sites.of.get(node)
 
-    def are_apart(self, node: str, other: str) -> bool:
+    def are_in_different_sites(self, node: str, other: str) -> bool:
         """Return whether the two nodes are known to be in different sites."""
         return len({self.site_of(node), self.site_of(other)} - {None}) > 1
 
@@ -150,5 +150,5 @@ class GroupSpec:
         """Return the group as it is while its lease is in this site's coordinator."""
         if self.sites is None or site is None:
             return self
-        members = {name: replace(each, is_in_standby_site=self.site_of(name) != site) for name, each in self.members.items()}
+        members = {name: replace(candidacy, is_in_standby_site=self.site_of(name) != site) for name, candidacy in self.members.items()}
         return replace(self, members=members, sites=replace(self.sites, active=site, first=self.sites.first or site))

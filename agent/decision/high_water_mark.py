@@ -13,12 +13,12 @@ class HighWaterMark:
     sequence: int = 0
 
 
-NOWHERE = HighWaterMark()
+INITIAL_MARK = HighWaterMark()
 """The mark of a node that has never seen a record."""
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class TimedMark:
     """A high-water mark with the time at which it was seen, by this host's wall clock."""
 
     mark: HighWaterMark

@@ -12,15 +12,15 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from agent.decision.lease_record import (
-    KEPT_FORCED,
-    KEPT_OVERRIDES,
-    KILLED,
+    CAUSE_KILLED,
     MAX_DEBTS,
+    MAX_FORCED_EPOCHS,
+    MAX_OVERRIDES,
     MAX_SECONDS,
     NEWEST_VERSION,
     RATE_ERROR,
     RECORD_VERSION,
-    RESERVED,
+    RESERVED_LSN,
     Acknowledged,
     Debt,
     LeaseRecord,
@@ -40,10 +40,10 @@ from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 __all__ = [
-    "KEPT_FORCED",
+    "MAX_FORCED_EPOCHS",
     "MAX_ATTEMPTS",
-    "KEPT_OVERRIDES",
-    "KILLED",
+    "MAX_OVERRIDES",
+    "CAUSE_KILLED",
     "MAX_DEBTS",
     "NEWEST_VERSION",
     "Override",
@@ -51,7 +51,7 @@ __all__ = [
     "MAX_SECONDS",
     "RATE_ERROR",
     "RECORD_VERSION",
-    "RESERVED",
+    "RESERVED_LSN",
     "Acknowledged",
     "Attempt",
     "CountedVote",
@@ -62,7 +62,7 @@ __all__ = [
     "Position",
     "Promotion",
     "Receipt",
-    "Tenure",
+    "HeldLease",
     "Terms",
     "UnreadableRecord",
     "decode_record",
@@ -73,7 +73,7 @@ __all__ = [
 # ---------------------------------------------------------------------------------------------------- keys
 
 
-def group_folder(group: str) -> str:
+def group_prefix(group: str) -> str:
     """Return the key prefix under which all state of one group is stored."""
     return f"{group}/"
 
@@ -93,7 +93,7 @@ def member_key(group: str, node: str) -> str:
     return f"{group}/members/{node}"
 
 
-def formation_key(group: str, node: str) -> str:
+def bootstrap_key(group: str, node: str) -> str:
     """Return the key of a member's bootstrap confirmation: its service is not writable, and will stay so without a lease."""
     return f"{group}/formation/{node}"
 
@@ -129,11 +129,11 @@ class Attempt:
     """A lease write that was sent and is not yet known to have failed."""
 
     record: LeaseRecord
-    sent: Instant
+    sent_at: Instant
 
 
 @dataclass(frozen=True, slots=True)
-class Tenure:
+class HeldLease:
     """A leader's knowledge of its own lease: the last committed write, the writes that may still commit, and its deadline.
 
     `confirmed_sent_at` is when the last confirmed write was sent. It is None for a lease that was adopted after an agent restart, for which
@@ -143,16 +143,16 @@ class Tenure:
     record: LeaseRecord
     index: int
     session: str
-    dated: Instant | None
+    confirmed_sent_at: Instant | None
     adopted_deadline: Instant | None = None
     attempts: tuple[Attempt, ...] = ()
-    began: Instant | None = None
+    acquired_at: Instant | None = None
     """When this node learned that it holds this epoch. Pending fencing waits count from then."""
     promises: tuple[tuple[str, Instant], ...] = ()
     """The voters that have acknowledged in this epoch, each with when the newest request that it acknowledged was sent (failsafe.py)."""
-    promised: Instant | None = None
+    extended_at: Instant | None = None
     """The time from which failsafe acknowledgements extend the lease, like a renewal sent then. None if there are too few."""
-    asked: Instant | None = None
+    last_round_at: Instant | None = None
     """When the last round of failsafe requests was sent."""
 
     @property
@@ -162,13 +162,15 @@ class Tenure:
     @property
     def deadline(self) -> Instant | None:
         """Return until when the leader may act, by its last renewal or by failsafe acknowledgements, or None if it may not act yet."""
-        committed = self._adopted_cut() if self.dated is None else self._end_of(self.dated)
-        if self.promised is None:
-            return committed
-        promised = self._end_of(self.promised)
-        return promised if committed is None or committed.boot_ns < promised.boot_ns else committed
+        renewal_deadline = (
+            self._effective_adopted_deadline() if self.confirmed_sent_at is None else self._deadline_from(self.confirmed_sent_at)
+        )
+        if self.extended_at is None:
+            return renewal_deadline
+        failsafe_deadline = self._deadline_from(self.extended_at)
+        return failsafe_deadline if renewal_deadline is None or renewal_deadline.boot_ns < failsafe_deadline.boot_ns else renewal_deadline
 
-    def _end_of(self, since: Instant) -> Instant:
+    def _deadline_from(self, since: Instant) -> Instant:
         """Return the time one ttl after `since`.
 
         A pending write with a shorter ttl may bring it forward. That ttl counts from when the write was sent, because no other node can
@@ -176,23 +178,25 @@ class Tenure:
         """
         end = since.after(self.record.terms.ttl_s)
         for attempt in self.attempts:
-            begins = since if attempt.sent.boot_ns < since.boot_ns else attempt.sent
+            begins = since if attempt.sent_at.boot_ns < since.boot_ns else attempt.sent_at
             end = end.earlier(begins.after(attempt.record.terms.ttl_s))
         return end
 
     @property
-    def is_by_promises(self) -> bool:
+    def is_extended_by_promises(self) -> bool:
         """Return whether failsafe acknowledgements extend the lease beyond the last renewal that is known to have committed."""
-        return self.promised is not None and (self.dated is None or self.dated.boot_ns < self.promised.boot_ns)
+        return self.extended_at is not None and (
+            self.confirmed_sent_at is None or self.confirmed_sent_at.boot_ns < self.extended_at.boot_ns
+        )
 
-    def _adopted_cut(self) -> Instant | None:
+    def _effective_adopted_deadline(self) -> Instant | None:
         """Return the adopted deadline, brought forward by any pending write whose ttl ends earlier.
 
         It is not known when the renewal behind that deadline was sent, but each later write is binding from when it was sent.
         """
         deadline = self.adopted_deadline
         for attempt in self.attempts:
-            deadline = None if deadline is None else deadline.earlier(attempt.sent.after(attempt.record.terms.ttl_s))
+            deadline = None if deadline is None else deadline.earlier(attempt.sent_at.after(attempt.record.terms.ttl_s))
         return deadline
 
     @property
@@ -206,12 +210,12 @@ class Tenure:
         return max([self.record.sequence, *(a.record.sequence for a in self.attempts)])
 
     @property
-    def last_sent(self) -> Instant | None:
+    def last_sent_at(self) -> Instant | None:
         """Return when the newest write was sent."""
-        return self.attempts[-1].sent if self.attempts else self.dated
+        return self.attempts[-1].sent_at if self.attempts else self.confirmed_sent_at
 
     @property
-    def vacating(self) -> bool:
+    def is_releasing(self) -> bool:
         """Return whether a release was sent and may commit. The service then stays down in this epoch until a later renewal commits."""
         return LeaseState.VACATED in [self.record.state, *[a.record.state for a in self.attempts]]
 
@@ -220,35 +224,42 @@ MAX_ATTEMPTS = 64
 """The most writes with an unknown outcome that a leader tracks. At the limit, it sends nothing new until it has read the lease."""
 
 
-def with_attempt(tenure: Tenure, attempt: Attempt) -> Tenure:
+def with_attempt(held_lease: HeldLease, attempt: Attempt) -> HeldLease:
     """Return the held lease with `attempt` added. Call this before the request is sent, because it may commit at any time after."""
-    if len(tenure.attempts) >= MAX_ATTEMPTS:
+    if len(held_lease.attempts) >= MAX_ATTEMPTS:
         raise ValueError("too many lease writes with an unknown outcome; read the lease first")
     if attempt.record.state is LeaseState.VACATED:
-        tenure = replace(tenure, promises=(), promised=None)
-    return replace(tenure, attempts=(*tenure.attempts, attempt))
+        held_lease = replace(held_lease, promises=(), extended_at=None)
+    return replace(held_lease, attempts=(*held_lease.attempts, attempt))
 
 
-def settle(tenure: Tenure, record: LeaseRecord, index: int) -> Tenure | None:
+def reconcile(held_lease: HeldLease, record: LeaseRecord, index: int) -> HeldLease | None:
     """Return the held lease after a reliable read of the stored record, or None if the lease is no longer this node's.
 
     The deadline counts from the attempt whose nonce is in the record. That attempt and all earlier ones are resolved. Later ones are kept,
     because they may still commit if they were based on this record. An error reply does not prove that a write has failed.
     """
-    if record.holder != tenure.record.holder or record.epoch != tenure.epoch:
+    if record.holder != held_lease.record.holder or record.epoch != held_lease.epoch:
         return None
-    if record.nonce == tenure.record.nonce:
-        return tenure if index == tenure.index else replace(tenure, index=index)
-    named = next((i for i, a in enumerate(tenure.attempts) if a.record.nonce == record.nonce), None)
-    if named is None:
+    if record.nonce == held_lease.record.nonce:
+        return held_lease if index == held_lease.index else replace(held_lease, index=index)
+    attempt_index = next((i for i, a in enumerate(held_lease.attempts) if a.record.nonce == record.nonce), None)
+    if attempt_index is None:
         return None
-    attempt = tenure.attempts[named]
-    return replace(tenure, record=record, index=index, dated=attempt.sent, adopted_deadline=None, attempts=tenure.attempts[named + 1 :])
+    attempt = held_lease.attempts[attempt_index]
+    return replace(
+        held_lease,
+        record=record,
+        index=index,
+        confirmed_sent_at=attempt.sent_at,
+        adopted_deadline=None,
+        attempts=held_lease.attempts[attempt_index + 1 :],
+    )
 
 
-def without_attempt(tenure: Tenure, nonce: str) -> Tenure:
+def without_attempt(held_lease: HeldLease, nonce: str) -> HeldLease:
     """Return the held lease without an attempt that the coordinator has definitely refused."""
-    return replace(tenure, attempts=tuple(a for a in tenure.attempts if a.record.nonce != nonce))
+    return replace(held_lease, attempts=tuple(a for a in held_lease.attempts if a.record.nonce != nonce))
 
 
 # ---------------------------------------------------------------------------------------------------- the other nodes' side
@@ -270,7 +281,7 @@ class ObservedLease:
     """Identifies the write that was seen."""
 
 
-def look(sight: ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> ObservedLease:
+def observe(observed_lease: ObservedLease | None, record: LeaseRecord, index: int, seen_at: Instant) -> ObservedLease:
     """Return the observed lease after reading `record`. `seen_at` is when the response arrived.
 
     The wait restarts on the first read, on a change, and when the index has gone back. The nonce identifies each write of the leader. A
@@ -279,18 +290,18 @@ def look(sight: ObservedLease | None, record: LeaseRecord, index: int, seen: Ins
     wait.
     """
     wait_s = record.longest_wait_s
-    if sight is None:
-        return ObservedLease(record.epoch, record.sequence, index, seen, wait_s, wait_s, record.nonce)
-    is_the_same = (record.epoch, record.sequence, record.nonce) == (sight.epoch, sight.sequence, sight.nonce)
-    if is_the_same and index >= sight.index:
+    if observed_lease is None:
+        return ObservedLease(record.epoch, record.sequence, index, seen_at, wait_s, wait_s, record.nonce)
+    is_same_write = (record.epoch, record.sequence, record.nonce) == (observed_lease.epoch, observed_lease.sequence, observed_lease.nonce)
+    if is_same_write and index >= observed_lease.index:
         # A higher index alone is not a renewal: the leader's session has ended and the key was unlocked.
-        return replace(sight, index=index)
-    return ObservedLease(record.epoch, record.sequence, index, seen, wait_s, max(wait_s, sight.record_wait_s), record.nonce)
+        return replace(observed_lease, index=index)
+    return ObservedLease(record.epoch, record.sequence, index, seen_at, wait_s, max(wait_s, observed_lease.record_wait_s), record.nonce)
 
 
-def is_expired(sight: ObservedLease, own: Terms, now: Instant) -> bool:
+def is_expired(observed_lease: ObservedLease, local_terms: Terms, now: Instant) -> bool:
     """Return whether the leader must have stopped: the lease is unchanged, by both clocks, for the longest applicable takeover_wait."""
-    return observer_elapsed_s(sight.since, now) >= max(sight.wait_s, own.takeover_wait_s)
+    return observer_elapsed_s(observed_lease.since, now) >= max(observed_lease.wait_s, local_terms.takeover_wait_s)
 
 
 # ---------------------------------------------------------------------------------------------------- transactions
@@ -304,18 +315,24 @@ class CountedVote:
     index: int
 
 
-def formation(record: LeaseRecord, session: str, words: tuple[CountedVote, ...]) -> Transaction:
+def bootstrap_transaction(record: LeaseRecord, session: str, confirmations: tuple[CountedVote, ...]) -> Transaction:
     """Return the transaction that writes a group's first lease, provided that none exists and no member's confirmation has changed.
 
     It deletes the confirmations, so that a delayed earlier attempt fails even if the lease key has been deleted again.
     """
-    checks = tuple(Operation(Verb.CHECK_INDEX, formation_key(record.group, w.voter), index=w.index) for w in words)
+    checks = tuple(
+        Operation(Verb.CHECK_INDEX, bootstrap_key(record.group, confirmation.voter), index=confirmation.index)
+        for confirmation in confirmations
+    )
     # DELETE_CAS alone is not a sufficient check, because it succeeds if the key does not exist.
-    used = tuple(Operation(Verb.DELETE_CAS, formation_key(record.group, w.voter), index=w.index) for w in words)
-    return (Operation(Verb.CHECK_NOT_EXISTS, lease_key(record.group)), *checks, *used, _lock(record, session))
+    deletions = tuple(
+        Operation(Verb.DELETE_CAS, bootstrap_key(record.group, confirmation.voter), index=confirmation.index)
+        for confirmation in confirmations
+    )
+    return (Operation(Verb.CHECK_NOT_EXISTS, lease_key(record.group)), *checks, *deletions, _lock(record, session))
 
 
-def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
+def renewal_transaction(record: LeaseRecord, session: str, index: int) -> Transaction:
     """Return the transaction that renews or changes the record, provided that this session locks the key and `index` is unchanged."""
     key = lease_key(record.group)
     return (
@@ -324,12 +341,12 @@ def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
     )
 
 
-def relock(record: LeaseRecord, session: str, entry: Entry) -> Transaction:
+def relock_transaction(record: LeaseRecord, session: str, entry: Entry) -> Transaction:
     """Return the transaction that renews the lease under a new session, provided that the record is still the leader's last write."""
-    return (*_release(record.group, entry), _lock(record, session))
+    return (*_check_and_unlock(record.group, entry), _lock(record, session))
 
 
-def vacating(record: LeaseRecord, session: str, index: int) -> Transaction:
+def release_transaction(record: LeaseRecord, session: str, index: int) -> Transaction:
     """Return the transaction that writes the released record and unlocks the key, provided that this session wrote it last."""
     key = lease_key(record.group)
     return (
@@ -339,23 +356,23 @@ def vacating(record: LeaseRecord, session: str, index: int) -> Transaction:
     )
 
 
-def takeover(record: LeaseRecord, session: str, entry: Entry, votes: tuple[CountedVote, ...]) -> Transaction:
+def takeover_transaction(record: LeaseRecord, session: str, entry: Entry, votes: tuple[CountedVote, ...]) -> Transaction:
     """Return the transaction that takes over the lease as last read, with the counted votes.
 
     A late renewal, a withdrawn vote or a competing candidate makes it fail.
     """
     checks = tuple(Operation(Verb.CHECK_INDEX, vote_key(record.group, v.voter), index=v.index) for v in votes)
-    return (*checks, *_release(record.group, entry), _lock(record, session))
+    return (*checks, *_check_and_unlock(record.group, entry), _lock(record, session))
 
 
-def replacement(record: LeaseRecord, session: str, entry: Entry | None) -> Transaction:
+def recovery_transaction(record: LeaseRecord, session: str, entry: Entry | None) -> Transaction:
     """Return the transaction with which a recovery writes the lease over whatever was last read: a record, an invalid value or no key."""
     if entry is None:
         return (Operation(Verb.CHECK_NOT_EXISTS, lease_key(record.group)), _lock(record, session))
-    return relock(record, session, entry)
+    return relock_transaction(record, session, entry)
 
 
-def _release(group: str, entry: Entry) -> Transaction:
+def _check_and_unlock(group: str, entry: Entry) -> Transaction:
     key = lease_key(group)
     check = Operation(Verb.CHECK_INDEX, key, index=entry.index)
     if entry.session is None:

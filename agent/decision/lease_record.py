@@ -13,24 +13,24 @@ from typing import Any, ClassVar, cast
 
 RATE_ERROR = 0.01
 """The largest relative error of a clock's rate for which safety is guaranteed."""
-FASTEST = 1 + RATE_ERROR
-SLOWEST = 1 - RATE_ERROR
+FASTEST_RATE = 1 + RATE_ERROR
+SLOWEST_RATE = 1 - RATE_ERROR
 
 RECORD_VERSION = 2
 """The format version that is written. Version 1, which is still read, has one fencing wait and no `shared` or `forced_epochs`."""
 OLDEST_VERSION = 1
 NEWEST_VERSION = 3
 """The format version of a record with overrides. An agent that cannot read it does not rewind a member whose data must be kept."""
-KEPT_OVERRIDES = 8
+MAX_OVERRIDES = 8
 MAX_DEBTS = 4
 """The most pending fencing waits in a record. At the limit, no further takeover is forced."""
-KEPT_FORCED = 16
+MAX_FORCED_EPOCHS = 16
 """How many epochs that were ended by force the record lists."""
-RESERVED = 0
+RESERVED_LSN = 0
 """The switch LSN of a promotion that is not known to have happened. No timeline ends at 0."""
 MAX_SECONDS = 1e6
 """The longest duration that a record may contain. A record with a longer one is invalid."""
-KILLED = "quorate killed its service"
+CAUSE_KILLED = "quorate killed its service"
 """Begins `cause` if the leader fenced a running service. It is part of the record's format, so it never changes."""
 
 
@@ -58,7 +58,7 @@ class Terms:
 
         Expiry, failsafe acknowledgements and pending fencing waits all use this value.
         """
-        return (self.ttl_s + self.fence_budget_s) * FASTEST / SLOWEST
+        return (self.ttl_s + self.fence_budget_s) * FASTEST_RATE / SLOWEST_RATE
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -94,7 +94,7 @@ class Promotion:
     @property
     def is_reserved(self) -> bool:
         """Return whether the timeline is only reserved, and the promotion is not known to have happened."""
-        return self.switch_lsn == RESERVED
+        return self.switch_lsn == RESERVED_LSN
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,15 +136,15 @@ class Receipt:
     incarnation: str
     nonces: tuple[str, ...]
 
-    def proves(self, debt: Debt) -> bool:
+    def ends_wait(self, debt: Debt) -> bool:
         """Return whether this confirmation ends exactly this fencing wait.
 
         It must come from the same boot, because a clone or a copied file may use the same node name; after a reboot, the wait ends by time.
         It must also name the write that was taken over. The epoch alone is not enough, because a group that is bootstrapped again counts
         its epochs from the start, and an old confirmation may still exist.
         """
-        names_it = bool(debt.nonce) and debt.nonce in self.nonces and self.epoch >= debt.epoch
-        return names_it and is_same_boot(self.incarnation, debt.incarnation)
+        names_same_write = bool(debt.nonce) and debt.nonce in self.nonces and self.epoch >= debt.epoch
+        return names_same_write and is_same_boot(self.incarnation, debt.incarnation)
 
 
 def is_same_boot(incarnation: str, other: str) -> bool:
@@ -201,12 +201,12 @@ class LeaseRecord:
         return next((override for override in reversed(self.overrides) if override.is_recovery), None)
 
     @property
-    def left_out(self) -> tuple[str, ...]:
+    def excluded_nodes(self) -> tuple[str, ...]:
         """Return the nodes that a recovery assumed down, and that have not become voters again."""
         return tuple(sorted({name for override in self.overrides for name in override.assumed_down} - {*self.voters}))
 
     @property
-    def is_vacant(self) -> bool:
+    def is_cleanly_released(self) -> bool:
         """Return whether the lease was released with no pending fencing wait, so that it can be taken without waiting.
 
         That is never true of a key that is merely unlocked, missing or unreadable, because its leader may be healthy.
@@ -216,7 +216,7 @@ class LeaseRecord:
     @property
     def fence_detail(self) -> str | None:
         """Return the rest of `cause` after KILLED, or None unless the leader fenced a running service."""
-        return self.cause.removeprefix(KILLED) if self.cause.startswith(KILLED) else None
+        return self.cause.removeprefix(CAUSE_KILLED) if self.cause.startswith(CAUSE_KILLED) else None
 
     @property
     def longest_wait_s(self) -> float:
@@ -231,16 +231,16 @@ class UnreadableRecord(ValueError):
 def encode_record(record: LeaseRecord) -> bytes:
     """Encode the record as a JSON object, with the fields of `terms` at the top level and other nested values as lists."""
     value: dict[str, object] = {"protocol": record.protocol}
-    for name, said in _parts(record).items():
-        value |= _parts(said) if name == "terms" else {name: said}
+    for name, field_value in _fields_of(record).items():
+        value |= _fields_of(field_value) if name == "terms" else {name: field_value}
     if record.overrides:
         value["protocol"] = NEWEST_VERSION
     else:
         del value["overrides"]
-    return json.dumps(value, separators=(",", ":"), default=lambda each: [*_parts(each).values()]).encode()
+    return json.dumps(value, separators=(",", ":"), default=lambda nested: [*_fields_of(nested).values()]).encode()
 
 
-def _parts(value: Any) -> dict[str, object]:
+def _fields_of(value: Any) -> dict[str, object]:
     return {name: getattr(value, name) for name in value.__slots__}
 
 
@@ -248,9 +248,9 @@ def decode_record(value: bytes) -> LeaseRecord:
     """Decode a stored record. Raise UnreadableRecord if it is invalid or has an unsupported version."""
     try:
         raw = cast("dict[str, object]", json.loads(value))
-        if not OLDEST_VERSION <= _whole(raw["protocol"]) <= NEWEST_VERSION:
-            spoken = f"{OLDEST_VERSION} to {NEWEST_VERSION}"
-            raise UnreadableRecord(f"the lease record has protocol version {raw['protocol']!r}, but this agent supports {spoken}")
+        if not OLDEST_VERSION <= _integer(raw["protocol"]) <= NEWEST_VERSION:
+            supported = f"{OLDEST_VERSION} to {NEWEST_VERSION}"
+            raise UnreadableRecord(f"the lease record has protocol version {raw['protocol']!r}, but this agent supports {supported}")
         return _record_of(raw)
     except UnreadableRecord:
         raise
@@ -261,38 +261,38 @@ def decode_record(value: bytes) -> LeaseRecord:
 def is_of_a_newer_version(value: bytes) -> bool:
     """Return whether an unreadable value is a record from a newer agent, as opposed to corrupt data."""
     try:
-        return _whole(json.loads(value)["protocol"]) > NEWEST_VERSION
+        return _integer(json.loads(value)["protocol"]) > NEWEST_VERSION
     except (KeyError, TypeError, ValueError, RecursionError):
         return False
 
 
 def _record_of(raw: dict[str, object]) -> LeaseRecord:
     sync_set = raw["sync_set"]
-    is_first_form = raw["protocol"] == OLDEST_VERSION
+    is_version_1 = raw["protocol"] == OLDEST_VERSION
     return LeaseRecord(
         group=_text(raw["group"]),
         holder=_text(raw["holder"]),
         incarnation=_text(raw["incarnation"]),
-        epoch=_whole(raw["epoch"]),
-        sequence=_whole(raw["sequence"]),
+        epoch=_integer(raw["epoch"]),
+        sequence=_integer(raw["sequence"]),
         nonce=_text(raw["nonce"]),
         terms=Terms(_seconds(raw["ttl_s"]), _seconds(raw["fence_budget_s"])),
         state=LeaseState(_text(raw["state"])),
         voters=tuple(_text(v) for v in _list(raw["voters"])),
-        votes_needed=_whole(raw["votes_needed"]),
+        votes_needed=_integer(raw["votes_needed"]),
         sync_set=None if sync_set is None else tuple(_text(v) for v in _list(sync_set)),
         had_all=tuple(_text(v) for v in _list(raw.get("had_all", []))),
         promotions=tuple(_promotion_of(_list(p)) for p in _list(raw["promotions"])),
-        paused=_flag(raw["paused"]),
+        paused=_boolean(raw["paused"]),
         heir=None if raw["heir"] is None else _text(raw["heir"]),
         final_position=_position_of(raw["final_position"]),
         wrote_to=_position_of(raw.get("wrote_to")),
-        debts=_first_debts(raw["debt"]) if is_first_form else tuple(_debt_of(_list(d)) for d in _list(raw["debts"])),
+        debts=_version_1_debts(raw["debt"]) if is_version_1 else tuple(_debt_of(_list(d)) for d in _list(raw["debts"])),
         system_identifier=None if raw["system_identifier"] is None else _text(raw["system_identifier"]),
         prior_wait_s=_seconds(raw["prior_wait_s"]),
         cause=_text(raw["cause"]),
-        forced_epochs=() if is_first_form else tuple(_whole(e) for e in _list(raw["forced_epochs"])),
-        shared="" if is_first_form else _text(raw["shared"]),
+        forced_epochs=() if is_version_1 else tuple(_integer(e) for e in _list(raw["forced_epochs"])),
+        shared="" if is_version_1 else _text(raw["shared"]),
         acknowledged=_acknowledged_of(raw.get("acknowledged")),
         overrides=tuple(_override_of(_list(o)) for o in _list(raw.get("overrides", []))),
     )
@@ -300,41 +300,43 @@ def _record_of(raw: dict[str, object]) -> LeaseRecord:
 
 def _override_of(raw: list[object]) -> Override:
     epoch, node, timeline, position, is_recovery, copy_all, assumed_down = raw
-    at = Position(*map(_whole, _list(position)))
-    down = tuple(map(_text, _list(assumed_down)))
-    return Override(_whole(epoch), _text(node), _whole(timeline), at, _flag(is_recovery), _flag(copy_all), down)
+    parsed_position = Position(*map(_integer, _list(position)))
+    down_nodes = tuple(map(_text, _list(assumed_down)))
+    return Override(
+        _integer(epoch), _text(node), _integer(timeline), parsed_position, _boolean(is_recovery), _boolean(copy_all), down_nodes
+    )
 
 
 def _acknowledged_of(raw: object) -> Acknowledged | None:
     if raw is None:
         return None
     node, timeline, lsn = _list(raw)
-    return Acknowledged(_text(node), _whole(timeline), _whole(lsn))
+    return Acknowledged(_text(node), _integer(timeline), _integer(lsn))
 
 
 def _promotion_of(raw: list[object]) -> Promotion:
     epoch, node, timeline, parent, switch_lsn = raw
-    return Promotion(_whole(epoch), _text(node), _whole(timeline), _whole(parent), _whole(switch_lsn))
+    return Promotion(_integer(epoch), _text(node), _integer(timeline), _integer(parent), _integer(switch_lsn))
 
 
 def _position_of(raw: object) -> Position | None:
     if raw is None:
         return None
     timeline, lsn = _list(raw)
-    return Position(_whole(timeline), _whole(lsn))
+    return Position(_integer(timeline), _integer(lsn))
 
 
 def _debt_of(raw: list[object]) -> Debt:
     epoch, node, wait_s, incarnation, nonce = raw
-    return Debt(_whole(epoch), _text(node), _seconds(wait_s), _text(incarnation), _text(nonce))
+    return Debt(_integer(epoch), _text(node), _seconds(wait_s), _text(incarnation), _text(nonce))
 
 
-def _first_debts(raw: object) -> tuple[Debt, ...]:
+def _version_1_debts(raw: object) -> tuple[Debt, ...]:
     """Decode the single fencing wait that a version 1 record may have. It has no nonce, so no confirmation can end it."""
     if raw is None:
         return ()
     epoch, node, wait_s = _list(raw)
-    return (Debt(_whole(epoch), _text(node), _seconds(wait_s)),)
+    return (Debt(_integer(epoch), _text(node), _seconds(wait_s)),)
 
 
 def _text(value: object) -> str:
@@ -343,13 +345,13 @@ def _text(value: object) -> str:
     return value
 
 
-def _whole(value: object) -> int:
+def _integer(value: object) -> int:
     if not isinstance(value, int) or isinstance(value, bool):
         raise TypeError(f"{value!r} is not an integer")
     return value
 
 
-def _flag(value: object) -> bool:
+def _boolean(value: object) -> bool:
     if not isinstance(value, bool):
         raise TypeError(f"{value!r} is neither true nor false")
     return value

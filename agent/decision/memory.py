@@ -18,21 +18,21 @@ class Memory:
     """The last sign of life of a standby that commits wait for, if it is not streaming or has not replied since."""
     unwritable_since: Instant | None = None
     """Since when this node has held the lease while its service accepts no writes. A crash loop counts as one outage."""
-    vacancy_since: Instant | None = None
+    lease_free_since: Instant | None = None
     """Since when the lease can be taken. The wait for final positions starts then, because votes may arrive long after the expiry."""
-    called_since: Instant | None = None
+    voted_out_since: Instant | None = None
     """Since when a quorum has reported the leader's service as unusable. The leader has takeover_wait from then to step down."""
-    debts_seen: Instant | None = None
+    debts_seen_at: Instant | None = None
     """When the record was last seen with a pending fencing wait. Only then may its leader promote, so `patience` counts from then."""
-    owed_since: Instant | None = None
+    confirmation_due_since: Instant | None = None
     """Since when the record has been waiting for this node's fencing confirmation. Only a fence after this time counts."""
     vetoed_since: Instant | None = None
     """Since when a former primary has been seen to accept writes after its lease ended."""
-    deaf_since: Instant | None = None
+    not_streaming_since: Instant | None = None
     """Since when the local standby has had an upstream but has received nothing."""
     outranked_since: Instant | None = None
     """Since when a member with a higher priority than this leader has been eligible."""
     rerouted_since: Instant | None = None
     """Since when another member has been the leader, with its DNS records and proxies pointing to it."""
-    led_epoch: int | None = None
+    last_primary_epoch: int | None = None
     """The latest epoch in which this node held the lease and its service was seen to accept writes."""

@@ -20,6 +20,6 @@ class once(Generic[T]):  # noqa: N801 - used as a decorator
         self.name = func.__name__
         self.__doc__ = func.__doc__
 
-    def __get__(self, owner: Any, _: type | None = None) -> T:
-        said = owner.__dict__[self.name] = self.func(owner)
-        return said
+    def __get__(self, instance: Any, _: type | None = None) -> T:
+        value = instance.__dict__[self.name] = self.func(instance)
+        return value

@@ -16,12 +16,12 @@ from agent.decision.command import IntentOutcome, RejoinMode
 from agent.decision.lease import Position
 from agent.toolkit.instant import Instant
 
-SILENCE_S = 60.0
+ASSUME_DOWN_AFTER_S = 60.0
 """How long a node must have been unreachable before it can be assumed down."""
 FAILOVER_TIMEOUT_S = 10.0
 ORDER_TIMEOUT_S = 180.0
 """How long a recovery may take to stop and start servers, and how long a rebuild may wait before it begins."""
-ABANDONED_S = 15.0
+ABANDON_AFTER_S = 15.0
 """The other nodes close an order when the member that it names has been unreachable for this long."""
 
 
@@ -115,10 +115,10 @@ class Order:
     @property
     def summary(self) -> str:
         """Return a message for the history with the order's author, its reason and the accepted loss."""
-        down = f", assuming {', '.join(self.request.assume_down)} down" if self.request.assume_down else ""
-        what = f"{self.request.kind.value}{' of restored data' * self.request.restored}"
+        assumption = f", assuming {', '.join(self.request.assume_down)} down" if self.request.assume_down else ""
+        action = f"{self.request.kind.value}{' of restored data' * self.request.restored}"
         loss = "No data is lost" if self.loss is None else self.loss.sentence
-        return f"{what} ordered by {self.who}{down}: {self.why or 'no reason given'}. {loss}"
+        return f"{action} ordered by {self.who}{assumption}: {self.why or 'no reason given'}. {loss}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,11 +127,11 @@ class OpenOrder:
 
     order: Order
     index: int
-    seen: Instant
+    seen_at: Instant
 
 
 @dataclass(frozen=True, slots=True)
-class Recollection:
+class NodeEpochState:
     """What a node knows of its group, whichever coordinator it came from. A heartbeat without it is from an agent that predates orders."""
 
     may_grow: ClassVar[bool] = True

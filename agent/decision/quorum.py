@@ -27,12 +27,12 @@ def votes_to_force(record: LeaseRecord) -> int:
 
 def is_fresh(member: MemberView | None, renew_s: float, now: Instant) -> bool:
     """Return whether the member's heartbeat has changed recently. A stale heartbeat proves neither that it is up nor that it is down."""
-    return member is not None and observer_elapsed_s(member.moved, now) <= FRESH_PERIODS * renew_s
+    return member is not None and observer_elapsed_s(member.heartbeat_at, now) <= FRESH_PERIODS * renew_s
 
 
-def has_spoken(member: MemberView | None, since: Instant | None) -> bool:
+def has_heartbeat_since(member: MemberView | None, since: Instant | None) -> bool:
     """Return whether the member's heartbeat has changed after `since`, the end of the last gap in reading (None while it lasts)."""
-    return since is not None and member is not None and observer_elapsed_s(since, member.moved) > 0
+    return since is not None and member is not None and observer_elapsed_s(since, member.heartbeat_at) > 0
 
 
 def counted_votes(record: LeaseRecord, view: View, now: Instant) -> tuple[CountedVote, ...]:
@@ -41,28 +41,34 @@ def counted_votes(record: LeaseRecord, view: View, now: Instant) -> tuple[Counte
     A voter's heartbeat must also have changed since the last gap in this node's reads. One that merely looks new after a gap may be as old
     as the gap, and the voter may have failed meanwhile.
     """
-    against = {voter: vote.index for voter, vote in view.votes.items() if vote.down and vote.epoch == record.epoch}
-    if not against:
+    down_vote_indexes = {voter: vote.index for voter, vote in view.votes.items() if vote.down and vote.epoch == record.epoch}
+    if not down_vote_indexes:
         return ()
-    heard = ((voter, view.members.get(voter)) for voter in sorted(record.voters) if voter in against)
-    since = view.coordination.since
+    voter_heartbeats = ((voter, view.members.get(voter)) for voter in sorted(record.voters) if voter in down_vote_indexes)
+    since = view.coordination.connected_since
     renew_s = view.group.renew_s
-    return tuple(CountedVote(voter, against[voter]) for voter, m in heard if is_fresh(m, renew_s, now) and has_spoken(m, since))
+    return tuple(
+        CountedVote(voter, down_vote_indexes[voter])
+        for voter, member in voter_heartbeats
+        if is_fresh(member, renew_s, now) and has_heartbeat_since(member, since)
+    )
 
 
-def may_be_promised(record: LeaseRecord, view: View, now: Instant) -> bool:
+def may_lease_be_extended(record: LeaseRecord, view: View, now: Instant) -> bool:
     """Return whether the leader may be extending its lease in failsafe mode.
 
     That is ruled out only if at least k reachable voters report that they have not acknowledged it.
     """
     if record.state is not LeaseState.HELD:
         return False
-    heard = [view.members.get(name) for name in record.voters if name != record.holder]
-    free = [m for m in heard if m is not None and is_fresh(m, view.group.renew_s, now) and m.promised_epoch != record.epoch]
-    return len(free) < record.votes_needed
+    other_voters = [view.members.get(name) for name in record.voters if name != record.holder]
+    unbound_voters = [
+        m for m in other_voters if m is not None and is_fresh(m, view.group.renew_s, now) and m.promised_epoch != record.epoch
+    ]
+    return len(unbound_voters) < record.votes_needed
 
 
-def last_words(view: View, now: Instant) -> dict[str, MemberView | None]:
+def last_heartbeats(view: View, now: Instant) -> dict[str, MemberView | None]:
     """Return each other member's last heartbeat, with the state set to unknown if the heartbeat is stale."""
     others = {name: view.members.get(name) for name in view.group.members if name != view.node}
     for name, member in others.items():

@@ -5,17 +5,17 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decision import acknowledged, candidate, cooldown, quorum
-from agent.decision.command import FormGroup, PromoteService, RenewLease, SetSyncNames, UnsealService, VacateLease
+from agent.decision.command import BootstrapGroup, PromoteService, RenewLease, SetSyncNames, UnsealService, VacateLease
 from agent.decision.context import Context
 from agent.decision.group import Durability, FenceLayer
-from agent.decision.lease import KEPT_FORCED, RESERVED, Debt, LeaseRecord, LeaseState, Position, Promotion
+from agent.decision.lease import MAX_FORCED_EPOCHS, RESERVED_LSN, Debt, LeaseRecord, LeaseState, Position, Promotion
 from agent.decision.quorum import is_fresh
-from agent.decision.safeguards import reserved_timeline, resume_refusal, switchover_target, wants_pause, yields
+from agent.decision.safeguards import must_yield_to_votes, reserved_timeline, resume_refusal, should_pause, switchover_target
 from agent.decision.view import IntentKind, ServiceState
 
-KEPT_PROMOTIONS = 32
+MAX_PROMOTIONS = 32
 """How many promotions a record lists. No standby that is still worth rewinding has missed more."""
-KEPT_NEWEST = 12
+MIN_RECENT_PROMOTIONS = 12
 """This many of the newest promotions are always kept. That covers all failed ones that affect `safeguards.min_promotion_time_s`."""
 
 
@@ -28,8 +28,12 @@ def first_record(ctx: Context) -> LeaseRecord:
     votes = ctx.view.votes.values()
     receipts = ctx.view.receipts.values()
     nodes = ctx.view.members.values()
-    seen = (*(vote.epoch for vote in votes), *(each.receipt.epoch for each in receipts), *(node.highest_epoch for node in nodes))
-    epoch = 1 + max(seen, default=0)
+    known_epochs = (
+        *(vote.epoch for vote in votes),
+        *(stored.receipt.epoch for stored in receipts),
+        *(node.highest_epoch for node in nodes),
+    )
+    epoch = 1 + max(known_epochs, default=0)
     return LeaseRecord(
         group=ctx.group.name,
         holder=ctx.view.node,
@@ -45,7 +49,7 @@ def first_record(ctx: Context) -> LeaseRecord:
         promotions=_first_promotions(ctx, epoch),
         system_identifier=ctx.view.service.system_identifier,
         wrote_to=ctx.view.service.position if ctx.state is ServiceState.PRIMARY else None,
-        shared=ctx.group.shared,
+        shared=ctx.group.shared_settings,
         cause="the group was bootstrapped",
     )
 
@@ -59,25 +63,25 @@ def _first_promotions(ctx: Context, epoch: int) -> tuple[Promotion, ...]:
     return tuple(Promotion(epoch, ctx.view.node, position.timeline, parent.timeline, parent.switch_lsn) for parent in history[-1:])
 
 
-def taken_record(ctx: Context, cause: str) -> LeaseRecord:
+def takeover_record(ctx: Context, cause: str) -> LeaseRecord:
     """Return the record of a new epoch that replaces the record last read."""
     assert ctx.record is not None
     epoch = max(ctx.record.epoch, ctx.view.highest_epoch) + 1
     voters = _voters(ctx, ctx.record)
     # An `async` election allowed it to be up to max_lag behind the acknowledged position.
-    becomes_sync = ctx.record.sync_set is None and _inherited_set(ctx) is not None
+    becomes_sync = ctx.record.sync_set is None and _inherited_sync_set(ctx) is not None
     return replace(
         first_record(ctx),
         epoch=epoch,
         voters=voters,
         votes_needed=quorum.votes_needed(len(voters)),
-        shared=_shared(ctx, ctx.record),
-        sync_set=_inherited_set(ctx),
-        had_all=_had_all(ctx),
-        promotions=_with_reservation(ctx, epoch, _completed(ctx, ctx.record.promotions)),
+        shared=_shared_settings(ctx, ctx.record),
+        sync_set=_inherited_sync_set(ctx),
+        had_all=_members_with_all_writes(ctx),
+        promotions=_with_reservation(ctx, epoch, _with_known_forks(ctx, ctx.record.promotions)),
         debts=_inherited_debts(ctx),
-        wrote_to=candidate.last_known(ctx.group, ctx.record, ctx.view.members, ctx.engine, ctx.now),
-        forced_epochs=(*ctx.record.forced_epochs, *((ctx.record.epoch,) if ctx.is_forceable else ()))[-KEPT_FORCED:],
+        wrote_to=candidate.last_leader_position(ctx.group, ctx.record, ctx.view.members, ctx.engine, ctx.now),
+        forced_epochs=(*ctx.record.forced_epochs, *((ctx.record.epoch,) if ctx.can_force_takeover else ()))[-MAX_FORCED_EPOCHS:],
         system_identifier=ctx.record.system_identifier or ctx.view.service.system_identifier,
         cause=cause,
         acknowledged=None if becomes_sync else ctx.record.acknowledged,
@@ -86,7 +90,7 @@ def taken_record(ctx: Context, cause: str) -> LeaseRecord:
     )
 
 
-def _inherited_set(ctx: Context) -> tuple[str, ...] | None:
+def _inherited_sync_set(ctx: Context) -> tuple[str, ...] | None:
     """Return the sync set with which a new epoch begins (see durability.py).
 
     It is empty after a takeover, because the new leader's standby may lack earlier writes. A leader that reacquires its own lease keeps its
@@ -99,70 +103,72 @@ def _inherited_set(ctx: Context) -> tuple[str, ...] | None:
     return ctx.record.sync_set if ctx.record.holder == ctx.view.node else ()
 
 
-def _had_all(ctx: Context) -> tuple[str, ...]:
+def _members_with_all_writes(ctx: Context) -> tuple[str, ...]:
     """Return the members that could have been elected instead of this node.
 
     A leader that reacquires its own lease, and was never promoted under it, carries over the members that had every write before.
     """
     assert ctx.record is not None
-    record = candidate.as_given_up(ctx.record, ctx.view.node, ctx.view.service)
+    record = candidate.record_for_release(ctx.record, ctx.view.node, ctx.view.service)
     return () if record.sync_set is None else tuple(sorted({record.holder, *record.sync_set}))
 
 
 def _inherited_debts(ctx: Context) -> tuple[Debt, ...]:
     """Return the fencing waits of a new epoch: all that have not ended and, in a forced takeover, one for the replaced leader."""
     assert ctx.record is not None
-    if not ctx.is_forceable:
+    if not ctx.can_force_takeover:
         return ctx.debts
     record = ctx.record
-    return (*ctx.debts, Debt(record.epoch, record.holder, ctx.force_wait_s, record.incarnation, record.nonce))
+    return (*ctx.debts, Debt(record.epoch, record.holder, ctx.forced_takeover_wait_s, record.incarnation, record.nonce))
 
 
-def vacated_record(ctx: Context, cause: str) -> LeaseRecord:
+def released_record(ctx: Context, cause: str) -> LeaseRecord:
     """Return the record that releases the lease. For a switchover, it names the target and the primary's final position."""
-    assert ctx.tenure is not None
+    assert ctx.held_lease is not None
     target = switchover_target(ctx)
-    record = candidate.as_given_up(ctx.tenure.record, ctx.view.node, ctx.view.service)
+    record = candidate.record_for_release(ctx.held_lease.record, ctx.view.node, ctx.view.service)
     if ctx.engine.has_data and not ctx.engine.survives_a_crash:  # the others must not wait for data that is known to be lost
-        record = replace(record, wrote_to=candidate.last_known(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now))
+        record = replace(record, wrote_to=candidate.last_leader_position(ctx.group, record, ctx.members_before_fence, ctx.engine, ctx.now))
     return replace(
         record,
         incarnation=ctx.view.incarnation,
-        sequence=ctx.tenure.last_sequence + 1,
+        sequence=ctx.held_lease.last_sequence + 1,
         nonce="",
         state=LeaseState.VACATED,
         heir=target,
         final_position=None if target is None else ctx.view.service.position,
-        forced_epochs=(*ctx.tenure.record.forced_epochs, *((ctx.tenure.epoch,) if yields(ctx) else ()))[-KEPT_FORCED:],
+        forced_epochs=(*ctx.held_lease.record.forced_epochs, *((ctx.held_lease.epoch,) if must_yield_to_votes(ctx) else ()))[
+            -MAX_FORCED_EPOCHS:
+        ],
         cause=cause,
     )
 
 
 def renewed_record(ctx: Context) -> LeaseRecord:
     """Return the record that a renewal writes: the last confirmed one, with all changes that are due."""
-    assert ctx.tenure is not None
+    assert ctx.held_lease is not None
     return replace(
         wanted_record(ctx),
         incarnation=ctx.view.incarnation,
-        sequence=ctx.tenure.last_sequence + 1,
+        sequence=ctx.held_lease.last_sequence + 1,
         nonce="",
         wrote_to=_wrote_to(ctx),
-        acknowledged=acknowledged.advanced(ctx.tenure.record, ctx.view.service, ctx.engine),
+        acknowledged=acknowledged.next_position(ctx.held_lease.record, ctx.view.service, ctx.engine),
     )
 
 
 def _wrote_to(ctx: Context) -> Position | None:
     """Return the primary's position, or the previously recorded one while the service is not the primary."""
-    assert ctx.tenure is not None
-    return ctx.view.service.position if ctx.state is ServiceState.PRIMARY else ctx.tenure.record.wrote_to
+    assert ctx.held_lease is not None
+    return ctx.view.service.position if ctx.state is ServiceState.PRIMARY else ctx.held_lease.record.wrote_to
 
 
 def wanted_record(ctx: Context) -> LeaseRecord:
     """Return the confirmed record with the changes that this node wants, or the same object if there are none."""
-    assert ctx.tenure is not None
-    record = ctx.tenure.record
+    assert ctx.held_lease is not None
+    record = ctx.held_lease.record
     voters = _voters(ctx, record)
-    return _changed(
+    return _replace_if_changed(
         record,
         terms=ctx.group.terms,
         prior_wait_s=_prior_wait_s(ctx, record),
@@ -171,26 +177,26 @@ def wanted_record(ctx: Context) -> LeaseRecord:
         sync_set=_sync_set(ctx, record),
         had_all=() if ctx.state is ServiceState.PRIMARY else record.had_all,
         promotions=_promotions(ctx, record),
-        paused=_paused(ctx, record),
-        debts=ctx.own_debts,
+        paused=_pause_flag(ctx, record),
+        debts=ctx.pending_debts,
         system_identifier=record.system_identifier or ctx.view.service.system_identifier,
         forced_epochs=_forced_epochs(ctx, record),
-        shared=_shared(ctx, record),
+        shared=_shared_settings(ctx, record),
     )
 
 
-def _changed(record: LeaseRecord, **wishes: object) -> LeaseRecord:
+def _replace_if_changed(record: LeaseRecord, **wanted_values: object) -> LeaseRecord:
     """Return `record` with these values, like `dataclasses.replace`, or the same object if it already has them."""
-    differs = {name: wish for name, wish in wishes.items() if getattr(record, name) != wish}
-    return replace(record, **differs) if differs else record  # type: ignore[arg-type]
+    changes = {name: value for name, value in wanted_values.items() if getattr(record, name) != value}
+    return replace(record, **changes) if changes else record  # type: ignore[arg-type]
 
 
 def _forced_epochs(ctx: Context, record: LeaseRecord) -> tuple[int, ...]:
     """Return the forced epochs that still count. An operator's resume clears them, once the group is not paused."""
-    wish = ctx.pause_intent
-    if wish is not None and wish.kind is IntentKind.RESUME and not record.paused:
+    request = ctx.pause_intent
+    if request is not None and request.kind is IntentKind.RESUME and not record.paused:
         return ()
-    return cooldown.remembered(ctx.group, record.forced_epochs, ctx.view.forced, ctx.now)
+    return cooldown.epochs_to_keep(ctx.group, record.forced_epochs, ctx.view.forced_epochs, ctx.now)
 
 
 def _voters(ctx: Context, record: LeaseRecord) -> tuple[str, ...]:
@@ -200,27 +206,27 @@ def _voters(ctx: Context, record: LeaseRecord) -> tuple[str, ...]:
     voter remains, all new ones count at once, or the leader could never be voted out. Nodes that a recovery assumed down always count only
     once they are reachable.
     """
-    known = {*record.voters, ctx.view.node}
+    recorded_voters = {*record.voters, ctx.view.node}
     members = ctx.view.members
-    counted = tuple(name for name in ctx.group.voters if name in known or is_fresh(members.get(name), ctx.group.renew_s, ctx.now))
+    counted = tuple(name for name in ctx.group.voters if name in recorded_voters or is_fresh(members.get(name), ctx.group.renew_s, ctx.now))
     if counted != (ctx.view.node,):
         return counted
-    return tuple(name for name in ctx.group.voters if name in counted or name not in record.left_out)
+    return tuple(name for name in ctx.group.voters if name in counted or name not in record.excluded_nodes)
 
 
-def _shared(ctx: Context, record: LeaseRecord) -> str:
+def _shared_settings(ctx: Context, record: LeaseRecord) -> str:
     """Return the summary of shared settings to record.
 
     It is this node's own once every member with a heartbeat has it. Until then it is whichever most members have, among the recorded one
     and this node's current and earlier ones. So a change that is reloaded on one node after another makes no member ineligible, whichever
     node is first and whichever leads meanwhile.
     """
-    own = ctx.view.members.get(ctx.view.node)
-    mine = (ctx.group.shared, *(() if own is None else own.shared))
-    others = [ctx.view.members[n].shared for n in ctx.group.members if n != ctx.view.node and n in ctx.view.members]
-    if record.shared not in mine or all(ctx.group.shared in shared for shared in others):
-        return ctx.group.shared
-    return max((record.shared, *mine), key=lambda choice: sum(choice in shared for shared in others))
+    local_member = ctx.view.members.get(ctx.view.node)
+    local_summaries = (ctx.group.shared_settings, *(() if local_member is None else local_member.shared_settings))
+    other_summaries = [ctx.view.members[n].shared_settings for n in ctx.group.members if n != ctx.view.node and n in ctx.view.members]
+    if record.shared not in local_summaries or all(ctx.group.shared_settings in shared for shared in other_summaries):
+        return ctx.group.shared_settings
+    return max((record.shared, *local_summaries), key=lambda choice: sum(choice in shared for shared in other_summaries))
 
 
 def _prior_wait_s(ctx: Context, record: LeaseRecord) -> float:
@@ -234,11 +240,15 @@ def _prior_wait_s(ctx: Context, record: LeaseRecord) -> float:
     longest_s = record.longest_wait_s
     if longest_s <= ctx.group.terms.takeover_wait_s:
         return 0.0
-    tenure = ctx.tenure
-    armed = ctx.view.fences.armed_deadline
-    own = None if tenure is None or tenure.dated is None else tenure.deadline
-    settled = record.terms == ctx.group.terms and own is not None and (armed is None or armed.earlier(own) == armed)
-    return 0.0 if settled else longest_s
+    held_lease = ctx.held_lease
+    armed_deadline = ctx.view.fences.armed_deadline
+    lease_deadline = None if held_lease is None or held_lease.confirmed_sent_at is None else held_lease.deadline
+    is_shorter_ttl_armed = (
+        record.terms == ctx.group.terms
+        and lease_deadline is not None
+        and (armed_deadline is None or armed_deadline.earlier(lease_deadline) == armed_deadline)
+    )
+    return 0.0 if is_shorter_ttl_armed else longest_s
 
 
 def _sync_set(ctx: Context, record: LeaseRecord) -> tuple[str, ...] | None:
@@ -247,47 +257,49 @@ def _sync_set(ctx: Context, record: LeaseRecord) -> tuple[str, ...] | None:
     It never grows while the service's synchronous standbys are being changed, because what the service reports is about to be out of date.
     """
     plan = ctx.sync_plan
-    if ctx.state is not ServiceState.PRIMARY or ctx.record is None or not plan.record_changes:
+    if ctx.state is not ServiceState.PRIMARY or ctx.record is None or not plan.changes_record:
         return record.sync_set
-    return record.sync_set if plan.record_set and _names_are_uncertain(ctx) else plan.record_set
+    return record.sync_set if plan.record_set and _are_sync_names_uncertain(ctx) else plan.record_set
 
 
-def _names_are_uncertain(ctx: Context) -> bool:
+def _are_sync_names_uncertain(ctx: Context) -> bool:
     """Return whether a change of the synchronous standbys is in progress, or has failed and may still take effect.
 
     A promotion changes them too.
     """
     if ctx.is_busy(SetSyncNames.resource) or ctx.in_flight(PromoteService):
         return True
-    told = (ctx.view.outcomes.get(kind.stored_as) for kind in (SetSyncNames, PromoteService))
-    last = max((outcome for outcome in told if outcome is not None), key=lambda outcome: outcome.ended.boot_ns, default=None)
+    outcomes = (ctx.view.outcomes.get(command_type.stored_as) for command_type in (SetSyncNames, PromoteService))
+    last = max((outcome for outcome in outcomes if outcome is not None), key=lambda outcome: outcome.ended_at.boot_ns, default=None)
     return last is not None and not last.ok
 
 
-def wanted_names(ctx: Context) -> tuple[str, ...] | None:
+def wanted_sync_names(ctx: Context) -> tuple[str, ...] | None:
     """Return the synchronous standbys to configure in the service, or None if no change is needed or safe.
 
     They always include every member that is in the sync set of a record that may be in force.
     """
-    if _forgot_promises(ctx):
+    if _may_have_unknown_sync_set(ctx):
         return None
     names = ctx.sync_plan.names
-    if names is None and _names_are_uncertain(ctx):
+    if names is None and _are_sync_names_uncertain(ctx):
         names = ctx.view.service.sync_names
-    return names if names is not None and promised(ctx) <= set(names) else None
+    return names if names is not None and guaranteed_standbys(ctx) <= set(names) else None
 
 
-def _forgot_promises(ctx: Context) -> bool:
+def _may_have_unknown_sync_set(ctx: Context) -> bool:
     """Return whether a renewal from before an agent restart may still commit with an unknown sync set. It may until a new one commits."""
-    return ctx.tenure is not None and ctx.tenure.dated is None
+    return ctx.held_lease is not None and ctx.held_lease.confirmed_sent_at is None
 
 
-def promised(ctx: Context) -> frozenset[str]:
+def guaranteed_standbys(ctx: Context) -> frozenset[str]:
     """Return the members of the sync set of every record of this epoch that was read, confirmed or sent, or is being sent."""
-    tenure = ctx.tenure
-    read = ctx.record if ctx.record is not None and (tenure is None or ctx.record.epoch == tenure.epoch) else None
-    records = [read, *([] if tenure is None else [tenure.record, *(a.record for a in tenure.attempts)])]
-    records += [f.command.record for f in ctx.view.in_flight if isinstance(f.command, RenewLease | VacateLease | FormGroup)]
+    held_lease = ctx.held_lease
+    last_read = ctx.record if ctx.record is not None and (held_lease is None or ctx.record.epoch == held_lease.epoch) else None
+    records = [last_read, *([] if held_lease is None else [held_lease.record, *(a.record for a in held_lease.attempts)])]
+    records += [
+        flight.command.record for flight in ctx.view.in_flight if isinstance(flight.command, RenewLease | VacateLease | BootstrapGroup)
+    ]
     return frozenset(name for record in records if record is not None for name in record.sync_set or ())
 
 
@@ -299,15 +311,17 @@ def _promotions(ctx: Context, record: LeaseRecord) -> tuple[Promotion, ...]:
     service = ctx.view.service
     is_ready = service.state is ServiceState.STANDBY and not service.receiving and service.upstream is None
     if is_ready and reserved_timeline(ctx) is None and not ctx.in_flight(PromoteService):
-        return _with_reservation(ctx, record.epoch, _completed(ctx, record.promotions))
+        return _with_reservation(ctx, record.epoch, _with_known_forks(ctx, record.promotions))
     if service.state is not ServiceState.PRIMARY or service.position is None or not service.history:
         return record.promotions
     branch = service.history[-1]
-    mine = Promotion(record.epoch, ctx.view.node, service.position.timeline, branch.timeline, branch.switch_lsn)
-    if mine in record.promotions:
+    local_promotion = Promotion(record.epoch, ctx.view.node, service.position.timeline, branch.timeline, branch.switch_lsn)
+    if local_promotion in record.promotions:
         return record.promotions
-    others = (p for p in _completed(ctx, record.promotions) if (p.epoch, p.timeline) != (mine.epoch, mine.timeline))
-    return _kept((*others, mine))
+    others = (
+        p for p in _with_known_forks(ctx, record.promotions) if (p.epoch, p.timeline) != (local_promotion.epoch, local_promotion.timeline)
+    )
+    return _trimmed((*others, local_promotion))
 
 
 def _with_reservation(ctx: Context, epoch: int, promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
@@ -315,22 +329,22 @@ def _with_reservation(ctx: Context, epoch: int, promotions: tuple[Promotion, ...
     position = ctx.view.service.position
     if position is None:
         return promotions
-    number = max([position.timeline, ctx.view.service.archived_timeline, *(p.timeline for p in promotions)]) + 1
-    return _kept((*promotions, Promotion(epoch, ctx.view.node, number, position.timeline, RESERVED)))
+    timeline = max([position.timeline, ctx.view.service.archived_timeline, *(p.timeline for p in promotions)]) + 1
+    return _trimmed((*promotions, Promotion(epoch, ctx.view.node, timeline, position.timeline, RESERVED_LSN)))
 
 
-def _kept(promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
+def _trimmed(promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
     """Return at most MAX_PROMOTIONS promotions. Unused reservations are dropped first, because the others are the group's history.
 
     The newest always stay: the highest timeline must not be reused, and the number of consecutive failed promotions sets the back-off.
     """
-    while len(promotions) > KEPT_PROMOTIONS:
-        oldest = next((p for p in promotions[:-KEPT_NEWEST] if p.is_reserved), promotions[0])
+    while len(promotions) > MAX_PROMOTIONS:
+        oldest = next((p for p in promotions[:-MIN_RECENT_PROMOTIONS] if p.is_reserved), promotions[0])
         promotions = tuple(p for p in promotions if p is not oldest)
     return promotions
 
 
-def _completed(ctx: Context, promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
+def _with_known_forks(ctx: Context, promotions: tuple[Promotion, ...]) -> tuple[Promotion, ...]:
     """Return `promotions` with those reservations completed that the local history has gone through.
 
     Their leaders failed before recording the promotion, but the local history shows where each timeline branched off.
@@ -339,28 +353,30 @@ def _completed(ctx: Context, promotions: tuple[Promotion, ...]) -> tuple[Promoti
     if service.position is None or not service.history:
         return promotions
     children = [branch.timeline for branch in service.history[1:]] + [service.position.timeline]
-    began = dict(zip(children, service.history, strict=True))
+    branch_by_timeline = dict(zip(children, service.history, strict=True))
     return tuple(
-        replace(p, parent_timeline=began[p.timeline].timeline, switch_lsn=began[p.timeline].switch_lsn)
-        if p.is_reserved and p.timeline in began
+        replace(p, parent_timeline=branch_by_timeline[p.timeline].timeline, switch_lsn=branch_by_timeline[p.timeline].switch_lsn)
+        if p.is_reserved and p.timeline in branch_by_timeline
         else p
         for p in promotions
     )
 
 
-def _paused(ctx: Context, record: LeaseRecord) -> bool:
+def _pause_flag(ctx: Context, record: LeaseRecord) -> bool:
     """Return the pause flag to record.
 
     A pause is committed first, and the fences are disarmed afterwards. A resume arms the fences first, and clears the flag afterwards. So
     the fences are armed whenever the lease can expire.
     """
-    wish = ctx.pause_intent
-    if wish is None:
+    request = ctx.pause_intent
+    if request is None:
         return record.paused
-    if wish.kind is IntentKind.PAUSE:
-        return record.paused or wants_pause(ctx)
+    if request.kind is IntentKind.PAUSE:
+        return record.paused or should_pause(ctx)
     if resume_refusal(ctx):
         return record.paused
     is_sealed = ctx.view.service.sealed and not ctx.in_flight(UnsealService)
-    is_fenced = ctx.is_armed and ctx.is_port_leased and (is_sealed or not ctx.must_stand(FenceLayer.SEAL))
-    return record.paused and not (is_fenced and ctx.has_time)  # renew first, or the deadline would have passed as soon as the pause ended
+    are_fences_armed = ctx.is_watchdog_armed and ctx.is_kernel_fence_armed and (is_sealed or not ctx.is_fence_required(FenceLayer.SEAL))
+    return record.paused and not (
+        are_fences_armed and ctx.is_before_deadline
+    )  # renew first, or the deadline would have passed as soon as the pause ended

@@ -12,33 +12,33 @@ from functools import partial
 
 from agent.decision import command_builders, conditions, order_rules, safeguards, shutdown, signposts, sites, stale_clients, vips
 from agent.decision.command import (
-    AgreeToForm,
+    AssignVips,
     CastVote,
     Command,
+    ConfirmBootstrap,
     FinishIntent,
-    PointSignposts,
+    PointEndpoints,
     ProbeVips,
-    RaiseVips,
     Resource,
-    RestSignposts,
     SealService,
+    StopPointingEndpoints,
     StopReceiving,
     UnsealService,
 )
 from agent.decision.context import Context
-from agent.decision.intents import finished
-from agent.decision.votes import may_call_down, wants_withdrawal
+from agent.decision.intents import next_finished_intent
+from agent.decision.votes import should_vote_down, should_withdraw_vote
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
     """One rule. `commands` is called only if `matches` is true."""
 
-    concern: Resource
+    resource: Resource
     """At most one rule for each resource applies in a decision."""
     name: str
     sentence: str
-    holds: Callable[[Context], bool]
+    matches: Callable[[Context], bool]
     commands: Callable[[Context], tuple[Command, ...]]
     is_waiting: bool = False
     """The rule only waits for a command in progress, so it does not explain a decision."""
@@ -58,8 +58,8 @@ _receipt = partial(Rule, Resource.RECEIPT)
 _remote = partial(Rule, Resource.REMOTE)
 _intent = partial(Rule, Resource.INTENT)
 _order = partial(Rule, Resource.ORDER)
-_routes = partial(Rule, Resource.ROUTES)
-_signposts = partial(Rule, Resource.SIGNPOSTS)
+_vips = partial(Rule, Resource.ROUTES)
+_endpoints = partial(Rule, Resource.SIGNPOSTS)
 _hooks = partial(Rule, Resource.HOOKS)
 
 TABLE: tuple[Rule, ...] = (
@@ -73,132 +73,132 @@ TABLE: tuple[Rule, ...] = (
     _lease(
         "recovery-holds-lease",
         "A recovery is in progress. Do not take the lease, and renew it only until the service has stopped.",
-        order_rules.leaves_the_lease,
-        command_builders.nothing,
+        order_rules.suspends_lease_rules,
+        command_builders.no_commands,
     ),
     _lease(
         "follow-site",
         "The group has moved to the other site, or a move here failed before the bootstrap. Give up any lease, and switch coordinators.",
-        lambda c: sites.must_move(c.view, c.now),
+        lambda ctx: sites.must_move(ctx.view, ctx.now),
         order_rules.follow_site,
     ),
     _lease(
         "lease-frozen",
         "The coordinator's data went back in time or was replaced. Do not renew or take the lease until `quorate recover` is run.",
-        lambda c: c.view.coordination.went_back,
-        command_builders.nothing,
+        lambda ctx: ctx.view.coordination.went_back,
+        command_builders.no_commands,
     ),
     _lease(
         "lease-busy",
         "Wait for the lease write that is in progress.",
-        lambda c: c.is_busy(Resource.LEASE),
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.LEASE),
+        command_builders.no_commands,
         is_waiting=True,
     ),
     _lease(
         "recreate-key",
         "The lease key was deleted. Only the leader recreates it, and only while its lease is valid.",
-        conditions.key_is_lost,
-        command_builders.recreate,
+        conditions.must_recreate_key,
+        command_builders.recreate_lease_key,
     ),
     _lease(
         "form-group",
         "Bootstrap once all others have confirmed that they are read-only. The running primary or the best member takes the lease.",
-        conditions.may_form,
-        command_builders.form,
+        conditions.can_bootstrap,
+        command_builders.bootstrap,
     ),
     _lease(
         "give-up",
         "The local service is fenced and another member is eligible. Release the lease, so that failover need not wait for expiry.",
-        vips.may_give_up,
-        command_builders.vacate,
+        vips.can_release_lease,
+        command_builders.release_lease,
     ),
     _lease(
         "renew",
         "Renew the lease when the renewal is due, or at once if the record must change.",
-        conditions.renewal_is_due,
-        command_builders.renew,
+        conditions.is_renewal_due,
+        command_builders.renew_lease,
     ),
     _lease(
         "retake-own",
         "The record still names this node, its deadline has passed and the service is not writable. Reacquire it in a new epoch.",
-        conditions.may_retake,
-        command_builders.retake,
+        conditions.can_reacquire_lease,
+        command_builders.reacquire_lease,
     ),
     _lease(
         "take-vacancy",
         "Take the lease if it was released, or if a quorum reports the primary down and the lease expired or it did not step down.",
-        conditions.may_take,
-        command_builders.take_vacancy,
+        conditions.can_take_lease,
+        command_builders.take_free_lease,
     ),
     _lease(
         "force-failover",
         "An operator ordered a failover to this member, the lease is free and no member is eligible. Take the lease.",
-        order_rules.may_force,
-        order_rules.force,
+        order_rules.can_force_failover,
+        order_rules.force_failover,
     ),
     # -------- failsafe
     _failsafe(
         "failsafe-busy",
         "Wait for the failsafe round that is in progress.",
-        lambda c: c.is_busy(Resource.FAILSAFE),
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.FAILSAFE),
+        command_builders.no_commands,
         is_waiting=True,
     ),
     _failsafe(
         "ask-promises",
         "Renewals do not commit. Extend the lease in failsafe mode by asking the voters to block any failover.",
-        conditions.must_ask,
-        command_builders.ask_promises,
+        conditions.must_request_promises,
+        command_builders.request_promises,
     ),
     # -------- service
     _service(
         "fence-late",
         "This node's lease has expired and the service may still accept writes. Fence it immediately.",
-        lambda c: c.is_late and c.may_be_writable,
+        lambda ctx: ctx.is_past_deadline and ctx.may_be_writable,
         command_builders.fence("the lease expired"),
     ),
     _service(
         "adopt-unformed",
         "The group cannot be bootstrapped around this running primary. Stop it cleanly, so that all members can confirm read-only.",
-        conditions.is_unformed_stray,
+        conditions.must_stop_for_bootstrap,
         command_builders.stop("the group is not bootstrapped yet"),
     ),
     _service(
         "fence-stray",
         "The service accepts writes without a lease. Fence it.",
-        conditions.is_formed_stray,
+        conditions.must_fence_stray_primary,
         command_builders.fence("the service accepts writes without a lease"),
     ),
     _service(
         "fence-not-allowed",
         "The service accepts writes before the previous leader is known to be fenced. Fence it.",
-        conditions.is_not_allowed_yet,
+        conditions.is_writable_before_predecessor_fenced,
         command_builders.fence("the service accepts writes before the previous leader is known to be fenced"),
     ),
     _service(
         "fence-forced-out",
         "This node lost the lease in a forced takeover. Fence the service in any state, so that the fencing can be confirmed.",
-        conditions.must_prove_over,
+        conditions.must_fence_after_forced_takeover,
         command_builders.fence("the lease was taken in a forced takeover"),
     ),
     _service(
         "fence-remains",
         "The service's main process has exited, but remaining processes could still commit. Kill them.",
-        conditions.is_crashed,
+        conditions.must_fence_remaining_processes,
         command_builders.fence(_MAIN_PROCESS_EXITED),
     ),
     _service(
         "fence-hung",
         "The service has not responded for too long and is not saving the only copy of its data. Fence it for a restart or failover.",
-        conditions.is_hung,
+        conditions.must_fence_hung_service,
         command_builders.fence_hung,
     ),
     _service(
         "service-busy",
         "Wait for the service command that is in progress. Fencing does not wait, and following a former leader is abandoned.",
         conditions.is_service_busy,
-        command_builders.nothing,
+        command_builders.no_commands,
         is_waiting=True,
     ),
     _service(
@@ -210,47 +210,50 @@ TABLE: tuple[Rule, ...] = (
     _service(
         "prepare-recovery",
         "A recovery is in progress. Stop a primary cleanly, start the service read-only if it is needed, and read its final position.",
-        lambda c: order_rules.takes_over_the_service(c) and not c.is_shutting_down,
+        lambda ctx: order_rules.suspends_service_rules(ctx) and not ctx.is_shutting_down,
         order_rules.prepare_service,
     ),
     _service(
         "fence-failed-promotion",
         "The service cannot be promoted here and another member is eligible. Fence it, so that the lease can be released.",
-        conditions.lets_another_try,
-        command_builders.fence_for_another,
+        conditions.must_fence_failed_promotion,
+        command_builders.fence_to_release_lease,
     ),
     _service(
         "step-down-unfenced",
         "A required fencing layer is not available. Stop the service cleanly while the lease is still valid.",
-        conditions.steps_down,
-        command_builders.stop("a required fencing layer is not available", hurry=True),
+        conditions.must_step_down_without_fencing,
+        command_builders.stop("a required fencing layer is not available", immediate=True),
     ),
     _service(
         "step-down-called-unusable",
         "A quorum reports the primary down and another member is eligible. Stop it cleanly, so that the lease can be released.",
-        conditions.steps_down_at_a_call,
-        command_builders.stop("a quorum of voters reports the service as down", hurry=True),
+        conditions.must_step_down_when_voted_out,
+        command_builders.stop("a quorum of voters reports the service as down", immediate=True),
     ),
     _service(
         "switch-over",
         "A switchover was requested and the target is ready. Stop the primary cleanly.",
-        conditions.switches_over,
+        conditions.must_switch_over,
         command_builders.stop("switchover"),
     ),
     _service(
         "step-aside",
         "This member is unhealthy, or an eligible member has a higher priority. Stop the primary cleanly.",
-        conditions.steps_aside,
-        lambda c: command_builders.stop(safeguards.defers(c))(c),
+        conditions.must_step_down_for_better_member,
+        lambda ctx: command_builders.stop(safeguards.step_down_cause(ctx))(ctx),
     ),
     _service(
         "fence-crashed",
         "The leader's service is down. Fence it to make sure that none of its processes remain.",
-        conditions.must_prove_down,
+        conditions.must_fence_after_crash,
         command_builders.fence(_NOT_RUNNING),
     ),
     _service(
-        "stay-down", "This node is shutting down. Do not start or promote the service.", shutdown.stays_down, command_builders.nothing
+        "stay-down",
+        "This node is shutting down. Do not start or promote the service.",
+        shutdown.must_stay_down,
+        command_builders.no_commands,
     ),
     _service(
         "reinit",
@@ -261,26 +264,26 @@ TABLE: tuple[Rule, ...] = (
     _service(
         "leave-restore",
         "A point-in-time restore is pending in the data directory. Starting, promoting or rewinding the server would undo it.",
-        lambda c: bool(c.view.service.pending_restore),
-        command_builders.nothing,
+        lambda ctx: bool(ctx.view.service.pending_restore),
+        command_builders.no_commands,
     ),
     _service(
         "restart-in-place",
         "The leader's service is down and no failover is wanted or possible. Restart it read-only under the same lease.",
-        conditions.restarts_in_place,
+        conditions.must_restart_in_place,
         command_builders.start,
     ),
     _service(
         "restart-standby",
         "The standby needs a restart. Stop it, so that it is started again.",
-        conditions.must_start_anew,
-        lambda c: command_builders.stop(c.view.service.must_restart, hurry=True)(c),
+        conditions.must_restart,
+        lambda ctx: command_builders.stop(ctx.view.service.restart_reason, immediate=True)(ctx),
     ),
     _service(
         "stop-receiving",
         "The lease is free, or this node has just taken it. Stop replicating from earlier epochs and read the final position.",
         conditions.must_stop_receiving,
-        lambda c: (StopReceiving(conditions.epoch(c)),),
+        lambda ctx: (StopReceiving(conditions.current_epoch(ctx)),),
     ),
     _service(
         "promote",
@@ -291,27 +294,27 @@ TABLE: tuple[Rule, ...] = (
     _service(
         "seal",
         "The primary would be writable after a restart. Make it start read-only (seal it).",
-        conditions.lacks_seal,
-        lambda c: (SealService(conditions.epoch(c)),),
+        conditions.must_seal,
+        lambda ctx: (SealService(conditions.current_epoch(ctx)),),
     ),
     _service(
         "unseal",
         "The group is paused. Remove the seal, so that the primary is still the primary after a manual restart.",
         conditions.may_unseal,
-        lambda c: (UnsealService(conditions.epoch(c)),),
+        lambda ctx: (UnsealService(conditions.current_epoch(ctx)),),
     ),
     _service("start", "The service is down. Start it read-only.", conditions.may_start, command_builders.start),
     _service(
         "keep-diverged",
         "The local data may have writes that the leader lacks. Keep it read-only and disconnected until an operator rebuilds it.",
-        lambda c: c.diverged is not None,
+        lambda ctx: ctx.diverged is not None,
         command_builders.keep_diverged,
     ),
     _service(
         "keep-cut-off",
         "This Redis replica is cut off, and the group may be recovered without it. Disconnect it, so that no full sync replaces its data.",
         conditions.may_be_overwritten,
-        command_builders.disconnect,
+        command_builders.stop_replication,
     ),
     _service(
         "follow",
@@ -329,14 +332,14 @@ TABLE: tuple[Rule, ...] = (
     _settings(
         "settings-busy",
         "Wait for the settings change that is in progress.",
-        lambda c: c.is_busy(Resource.SETTINGS),
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.SETTINGS),
+        command_builders.no_commands,
         is_waiting=True,
     ),
     _settings(
         "sync-names",
         "The primary's synchronous standbys differ from the wanted ones. Reconfigure it.",
-        conditions.sync_names_differ,
+        conditions.must_set_sync_names,
         command_builders.set_sync_names,
     ),
     _settings(
@@ -349,35 +352,40 @@ TABLE: tuple[Rule, ...] = (
     _vote(
         "vote-busy",
         "Wait for the vote that is in progress, and until reads include this node's last write.",
-        lambda c: c.is_busy(Resource.VOTE) or c.view.coordination.lags,
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.VOTE) or ctx.view.coordination.is_read_stale,
+        command_builders.no_commands,
         is_waiting=True,
     ),
-    _vote("recovery-holds-votes", "A recovery is in progress. Do not vote.", lambda c: c.recovery is not None, command_builders.nothing),
+    _vote(
+        "recovery-holds-votes",
+        "A recovery is in progress. Do not vote.",
+        lambda ctx: ctx.recovery is not None,
+        command_builders.no_commands,
+    ),
     _vote(
         "give-word",
         "The group is not bootstrapped. Confirm that the service is read-only and will stay so without a lease.",
-        conditions.may_give_word,
-        lambda _: (AgreeToForm(0),),
+        conditions.must_confirm_bootstrap,
+        lambda _: (ConfirmBootstrap(0),),
     ),
     _vote(
         "call-down",
         "The primary fails this node's probe, and its lease is not being renewed or `patience` has elapsed. Vote for a failover.",
-        lambda c: may_call_down(c) and c.may_try(CastVote),
+        lambda ctx: should_vote_down(ctx) and ctx.may_try(CastVote),
         command_builders.vote(down=True),
     ),
     _vote(
         "withdraw-vote",
         "The primary is healthy again, or its lease is being renewed again. Withdraw the vote with a committed write.",
-        lambda c: wants_withdrawal(c) and c.may_try(CastVote),
+        lambda ctx: should_withdraw_vote(ctx) and ctx.may_try(CastVote),
         command_builders.vote(down=False),
     ),
     # -------- fencing confirmations and remote fencing
     _receipt(
         "receipt-busy",
         "Wait for the fencing confirmation that is being written.",
-        lambda c: c.is_busy(Resource.RECEIPT),
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.RECEIPT),
+        command_builders.no_commands,
         is_waiting=True,
     ),
     _receipt(
@@ -389,8 +397,8 @@ TABLE: tuple[Rule, ...] = (
     _remote(
         "remote-busy",
         "Wait for the remote fencing that is in progress.",
-        lambda c: c.is_busy(Resource.REMOTE),
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.REMOTE),
+        command_builders.no_commands,
         is_waiting=True,
     ),
     _remote(
@@ -403,29 +411,29 @@ TABLE: tuple[Rule, ...] = (
     _intent(
         "intent-busy",
         "Wait for the request that is being completed, and until reads include this node's last write.",
-        lambda c: c.is_busy(Resource.INTENT) or c.view.coordination.lags,
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.INTENT) or ctx.view.coordination.is_read_stale,
+        command_builders.no_commands,
         is_waiting=True,
     ),
     _intent(
         "finish-intent",
         "An operator's request has succeeded, was refused or timed out. Record the result and close the request.",
-        lambda c: finished(c) is not None and not c.view.coordination.went_back and c.may_try(FinishIntent),
-        command_builders.finish,
+        lambda ctx: next_finished_intent(ctx) is not None and not ctx.view.coordination.went_back and ctx.may_try(FinishIntent),
+        command_builders.finish_intent,
     ),
     # -------- orders
     _order(
         "order-busy",
         "Wait for the change to an order that is in progress.",
-        lambda c: c.is_busy(Resource.ORDER),
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.ORDER),
+        command_builders.no_commands,
         is_waiting=True,
     ),
     _order(
         "finish-order",
         "An operator's order has ended, is obsolete or has timed out. Record the result and close it.",
-        lambda c: bool(order_rules.finish(c)),
-        order_rules.finish,
+        lambda ctx: bool(order_rules.finish_order(ctx)),
+        order_rules.finish_order,
     ),
     _order(
         "consent",
@@ -434,54 +442,58 @@ TABLE: tuple[Rule, ...] = (
         order_rules.consent,
     ),
     # -------- VIPs
-    _routes(
+    _vips(
         "routes-drop",
         "A VIP is assigned here, but this node is not the leader or its service is down. Remove the VIP, after any fencing.",
-        vips.must_drop,
-        command_builders.drop_vips,
+        vips.must_remove,
+        command_builders.remove_vips,
     ),
-    _routes(
+    _vips(
         "routes-busy",
         "Wait for the VIP change that is in progress. A removal does not wait.",
-        lambda c: c.is_busy(Resource.ROUTES),
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.ROUTES),
+        command_builders.no_commands,
         is_waiting=True,
     ),
-    _routes(
+    _vips(
         "routes-raise",
         "This node holds a valid lease and its service accepts writes. Assign the VIPs.",
-        vips.must_raise,
-        lambda c: (RaiseVips(conditions.epoch(c)),),
+        vips.must_assign,
+        lambda ctx: (AssignVips(conditions.current_epoch(ctx)),),
     ),
-    _routes(
+    _vips(
         "routes-probe",
         "After an election, and periodically on the leader, check whether another host answers for the VIPs.",
         vips.must_probe,
-        lambda c: (ProbeVips(conditions.epoch(c)),),
+        lambda ctx: (ProbeVips(conditions.current_epoch(ctx)),),
     ),
     # -------- DNS records and proxies
-    _signposts(
+    _endpoints(
         "signposts-busy",
         "Wait for the change of DNS records and proxies that is in progress.",
-        lambda c: c.is_busy(Resource.SIGNPOSTS),
-        command_builders.nothing,
+        lambda ctx: ctx.is_busy(Resource.SIGNPOSTS),
+        command_builders.no_commands,
         is_waiting=True,
     ),
-    _signposts(
+    _endpoints(
         "signposts-rest",
         "This node is no longer the primary. Stop maintaining DNS records and proxies; the next leader updates them.",
-        signposts.must_rest,
-        lambda c: (RestSignposts(conditions.epoch(c)),),
+        signposts.must_stop_pointing,
+        lambda ctx: (StopPointingEndpoints(conditions.current_epoch(ctx)),),
     ),
-    _signposts(
+    _endpoints(
         "signposts-point",
         "This node holds a valid lease and its service accepts writes. Point DNS records and proxies at it, and keep them there.",
         signposts.must_point,
-        lambda c: (PointSignposts(conditions.epoch(c)),),
+        lambda ctx: (PointEndpoints(conditions.current_epoch(ctx)),),
     ),
     # -------- hooks
     _hooks(
-        "hooks-busy", "Wait for the hooks that are running.", lambda c: c.is_busy(Resource.HOOKS), command_builders.nothing, is_waiting=True
+        "hooks-busy",
+        "Wait for the hooks that are running.",
+        lambda ctx: ctx.is_busy(Resource.HOOKS),
+        command_builders.no_commands,
+        is_waiting=True,
     ),
     _hooks(
         "hooks-run",

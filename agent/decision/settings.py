@@ -12,20 +12,20 @@ from dataclasses import replace
 from agent.decision.view import Inventory, MemberView
 
 MAX_SETTINGS = 100
-CONCEALED = "#"
+DIGEST_PREFIX = "#"
 """The prefix of a digest that replaces a text value."""
 
 
-def concealed(value: str) -> str:
+def conceal(value: str) -> str:
     """Return a digest that is long enough to show a difference, and too short to identify a secret in the value."""
-    return CONCEALED + hashlib.blake2s(value.encode(), digest_size=2).hexdigest()
+    return DIGEST_PREFIX + hashlib.blake2s(value.encode(), digest_size=2).hexdigest()
 
 
 def with_settings(inventory: Inventory, settings: Mapping[str, str]) -> Inventory:
     """Return the inventory with these settings and their digest. The caller must `conceal` any value that may contain a secret."""
-    listed = tuple(sorted(settings.items()))
-    digest = hashlib.blake2s(repr(listed).encode(), digest_size=4).hexdigest()
-    return replace(inventory, settings_digest=digest, settings=listed if len(listed) <= MAX_SETTINGS else None)
+    sorted_settings = tuple(sorted(settings.items()))
+    digest = hashlib.blake2s(repr(sorted_settings).encode(), digest_size=4).hexdigest()
+    return replace(inventory, settings_digest=digest, settings=sorted_settings if len(sorted_settings) <= MAX_SETTINGS else None)
 
 
 def for_heartbeat(inventory: Inventory | None, members: Iterable[MemberView]) -> Inventory | None:

@@ -8,7 +8,7 @@ the shutdown, the node takes no lease and starts nothing.
 from __future__ import annotations
 
 from agent.decision import conditions, safeguards, vips
-from agent.decision.candidate import has_replay_backlog, why_never
+from agent.decision.candidate import exclusion_by_settings, has_replay_backlog
 from agent.decision.command import Resource, StopService, TakeLease
 from agent.decision.context import Context
 from agent.decision.quorum import is_fresh
@@ -31,7 +31,7 @@ def must_stop(ctx: Context) -> bool:
     return not _waits_for_a_candidate(ctx) and not _waits_to_leave_the_sync_set(ctx)
 
 
-def stays_down(ctx: Context) -> bool:
+def must_stay_down(ctx: Context) -> bool:
     """Return whether the rules that start, promote or reconfigure the service are off. A primary that still serves keeps its seal."""
     return ctx.is_shutting_down and ctx.state is not ServiceState.PRIMARY
 
@@ -41,18 +41,18 @@ def is_complete(ctx: Context) -> bool:
     if not ctx.is_shutting_down or any(map(ctx.is_busy, (Resource.SERVICE, Resource.ROUTES, Resource.HOOKS))) or ctx.in_flight(TakeLease):
         return False
     if _is_running(ctx):
-        last = ctx.view.outcomes.get(StopService.stored_as)
-        return last is not None and last.failures >= MAX_FAILED_STOPS and not _predates_the_shutdown(ctx, last.ended)
-    if vips.must_drop(ctx) or vips.must_run_hooks(ctx):
+        last_stop = ctx.view.outcomes.get(StopService.stored_as)
+        return last_stop is not None and last_stop.failures >= MAX_FAILED_STOPS and not _predates_the_shutdown(ctx, last_stop.ended_at)
+    if vips.must_remove(ctx) or vips.must_run_hooks(ctx):
         return False
-    if ctx.tenure is not None:
-        return not ctx.is_live or not (conditions.must_prove_down(ctx) or safeguards.gives_up(ctx))
+    if ctx.held_lease is not None:
+        return not ctx.has_valid_lease or not (conditions.must_fence_after_crash(ctx) or safeguards.release_cause(ctx))
     return not _waits_for_a_successor(ctx)
 
 
 def _is_running(ctx: Context) -> bool:
     """Return whether there is a service to stop. A service without data has nothing to stop unless this node is its leader."""
-    has_something_to_stop = ctx.engine.has_data or ctx.tenure is not None or ctx.state is ServiceState.PRIMARY
+    has_something_to_stop = ctx.engine.has_data or ctx.held_lease is not None or ctx.state is ServiceState.PRIMARY
     return ctx.is_member and ctx.state is not ServiceState.DOWN and has_something_to_stop
 
 
@@ -69,15 +69,21 @@ def _waits_for_a_candidate(ctx: Context) -> bool:
 
     A standby is ready if it is streaming, because only then does a clean stop send it the last writes.
     """
-    if not ctx.is_live or ctx.state is not ServiceState.PRIMARY or ctx.record is None or ctx.record.paused or ctx.is_blind:
+    if (
+        not ctx.has_valid_lease
+        or ctx.state is not ServiceState.PRIMARY
+        or ctx.record is None
+        or ctx.record.paused
+        or ctx.is_coordinator_unreachable
+    ):
         return False
     standbys = {
         name: member
         for name, member in ctx.view.members.items()
-        if name != ctx.view.node and name in ctx.group.members and not why_never(name, ctx.group, ctx.record, member)
+        if name != ctx.view.node and name in ctx.group.members and not exclusion_by_settings(name, ctx.group, ctx.record, member)
         if is_fresh(member, ctx.group.renew_s, ctx.now) and not member.is_shutting_down
     }
-    eligible = (member for name, member in standbys.items() if name in ctx.prospects.order)
+    eligible = (member for name, member in standbys.items() if name in ctx.forecast_ranking.order)
     is_ready = any((member.receiving or not ctx.engine.has_data) and not has_replay_backlog(member) for member in eligible)
     return bool(standbys) and not is_ready and _is_within(ctx, ctx.view.shutdown_since, CANDIDATE_WAIT_S)
 
@@ -88,8 +94,8 @@ def _waits_to_leave_the_sync_set(ctx: Context) -> bool:
 
 
 def _waits_for_a_successor(ctx: Context) -> bool:
-    if ctx.record is None or ctx.is_blind or ctx.record.paused:
+    if ctx.record is None or ctx.is_coordinator_unreachable or ctx.record.paused:
         return False
     is_promoting = ctx.is_led_by_other and ctx.leader is not None and ctx.leader.state is ServiceState.STANDBY
     since = ctx.view.service.since if ctx.is_member and ctx.state is ServiceState.DOWN else ctx.view.shutdown_since
-    return (ctx.record.is_vacant or is_promoting) and _is_within(ctx, since, SUCCESSOR_WAIT_S)
+    return (ctx.record.is_cleanly_released or is_promoting) and _is_within(ctx, since, SUCCESSOR_WAIT_S)

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from agent.decision.group import GroupSpec
-from agent.decision.order import SILENCE_S, OpenOrder, OrderKind, OrderRequest
-from agent.decision.quorum import FRESH_PERIODS, has_spoken, is_fresh
+from agent.decision.order import ASSUME_DOWN_AFTER_S, OpenOrder, OrderKind, OrderRequest
+from agent.decision.quorum import FRESH_PERIODS, has_heartbeat_since, is_fresh
 from agent.decision.view import CoordinationView, MemberView, ServiceState, StandbySite, View
 from agent.toolkit.instant import Instant, holder_elapsed_s, observer_elapsed_s
 
@@ -26,18 +26,22 @@ def is_move(group: GroupSpec, request: OrderRequest) -> bool:
     return request.kind is OrderKind.RECOVER and group.active_site is not None and request.node in {*group.nodes} - {*group.voters}
 
 
-def has_answered(coordination: CoordinationView, group: GroupSpec, now: Instant) -> bool:
-    return coordination.answered is not None and observer_elapsed_s(coordination.answered, now) <= FRESH_PERIODS * group.renew_s
+def has_recent_read(coordination: CoordinationView, group: GroupSpec, now: Instant) -> bool:
+    return coordination.last_read_at is not None and observer_elapsed_s(coordination.last_read_at, now) <= FRESH_PERIODS * group.renew_s
 
 
-def is_reachable(view: View, now: Instant) -> bool:
+def is_standby_site_reachable(view: View, now: Instant) -> bool:
     """Return whether the standby site's coordinator has responded recently."""
-    return view.standby_site is not None and has_answered(view.standby_site.coordination, view.group, now)
+    return view.standby_site is not None and has_recent_read(view.standby_site.coordination, view.group, now)
 
 
 def current_orders(view: View, now: Instant) -> tuple[OpenOrder, ...]:
     """Return the open orders, except those in an unreachable standby site, which may have been closed long ago."""
-    return tuple(each for each in view.orders if not is_move(view.group, each.order.request) or is_reachable(view, now))
+    return tuple(
+        open_order
+        for open_order in view.orders
+        if not is_move(view.group, open_order.order.request) or is_standby_site_reachable(view, now)
+    )
 
 
 # ------------------------------------------------------------------ which site is active
@@ -45,9 +49,13 @@ def current_orders(view: View, now: Instant) -> tuple[OpenOrder, ...]:
 
 def is_superseded(view: View) -> bool:
     """Return whether the standby site's coordinator has the newer lease."""
-    own = view.lease.record
-    other = None if view.standby_site is None else view.standby_site.lease.record
-    return other is not None and other.epoch >= view.highest_epoch and (own is None or other.epoch > own.epoch)
+    local_record = view.lease.record
+    other_record = None if view.standby_site is None else view.standby_site.lease.record
+    return (
+        other_record is not None
+        and other_record.epoch >= view.highest_epoch
+        and (local_record is None or other_record.epoch > local_record.epoch)
+    )
 
 
 def must_move(view: View, now: Instant) -> bool:
@@ -71,7 +79,7 @@ def first_move_has_failed(view: View, now: Instant) -> bool:
     sites = view.group.sites
     if site is None or sites is None or site.name != sites.first or view.highest_epoch or view.lease.exists or site.lease.exists:
         return False
-    return has_answered(view.coordination, view.group, now) and is_reachable(view, now)
+    return has_recent_read(view.coordination, view.group, now) and is_standby_site_reachable(view, now)
 
 
 def _had_a_primary(view: View, now: Instant) -> bool:
@@ -80,40 +88,42 @@ def _had_a_primary(view: View, now: Instant) -> bool:
 
 
 def is_recent(view: View, moment: Instant | None, now: Instant) -> bool:
-    return moment is not None and holder_elapsed_s(moment, now) < evidence_lasts_s(view)
+    return moment is not None and holder_elapsed_s(moment, now) < evidence_lifetime_s(view)
 
 
 def _has_a_primary(site: StandbySite, group: GroupSpec) -> bool:
     """Return whether the last read of this site's coordinator showed a primary there."""
-    answered = site.coordination.answered
-    since = site.coordination.since
+    last_read_at = site.coordination.last_read_at
+    since = site.coordination.connected_since
     primaries = (member for name, member in site.members.items() if member.state is ServiceState.PRIMARY and name not in group.voters)
-    return answered is not None and any(is_fresh(member, group.renew_s, answered) and has_spoken(member, since) for member in primaries)
+    return last_read_at is not None and any(
+        is_fresh(member, group.renew_s, last_read_at) and has_heartbeat_since(member, since) for member in primaries
+    )
 
 
-def stands_by(view: View) -> bool:
+def is_other_site_on_standby(view: View) -> bool:
     """Return whether the last read of the standby site's coordinator shows that this site is still the active one.
 
     It must have been read for long enough to show the heartbeats of the nodes there, in case it was emptied or restored.
     """
     site = view.standby_site
     group = view.group
-    if site is None or site.coordination.since is None or site.coordination.answered is None:
+    if site is None or site.coordination.connected_since is None or site.coordination.last_read_at is None:
         return False
-    if observer_elapsed_s(site.coordination.since, site.coordination.answered) < group.terms.takeover_wait_s:
+    if observer_elapsed_s(site.coordination.connected_since, site.coordination.last_read_at) < group.terms.takeover_wait_s:
         return False
     members = [site.members.get(name) for name in group.members if name not in group.voters]
-    knows_no_more = all(m is not None and m.recollection is not None and m.recollection.epoch <= view.highest_epoch for m in members)
-    return knows_no_more and view.recovery is None and not is_superseded(view) and not _has_a_primary(site, group)
+    knows_no_later_epoch = all(m is not None and m.epoch_state is not None and m.epoch_state.epoch <= view.highest_epoch for m in members)
+    return knows_no_later_epoch and view.recovery is None and not is_superseded(view) and not _has_a_primary(site, group)
 
 
-def evidence_lasts_s(view: View) -> float:
+def evidence_lifetime_s(view: View) -> float:
     """Return for how long evidence that this site is active remains valid.
 
     Any promotion that the evidence allows has then ended, or been fenced, before the other site can assume this one down.
     """
     recorded_s = 0.0 if view.lease.record is None else view.lease.record.longest_wait_s
-    return SILENCE_S - CLOCK_MARGIN_S - max(view.group.terms.takeover_wait_s, recorded_s)
+    return ASSUME_DOWN_AFTER_S - CLOCK_MARGIN_S - max(view.group.terms.takeover_wait_s, recorded_s)
 
 
 def is_active(view: View, now: Instant) -> bool:
@@ -122,7 +132,7 @@ def is_active(view: View, now: Instant) -> bool:
         return True
     if is_superseded(view):
         return False
-    return _had_a_primary(view, now) or (is_recent(view, view.standby_site.contact, now) and stands_by(view))
+    return _had_a_primary(view, now) or (is_recent(view, view.standby_site.contact_at, now) and is_other_site_on_standby(view))
 
 
 # ------------------------------------------------------------------ the view during a recovery
@@ -136,14 +146,14 @@ def with_all_heartbeats(view: View, now: Instant) -> View:
 
 
 def _merged(first: Mapping[str, MemberView], second: Mapping[str, MemberView], renew_s: float, now: Instant) -> dict[str, MemberView]:
-    def is_better(name: str) -> bool:
-        own = first.get(name)
-        return own is None or (not is_fresh(own, renew_s, now) and own.moved.boot_ns < second[name].moved.boot_ns)
+    def is_newer(name: str) -> bool:
+        current = first.get(name)
+        return current is None or (not is_fresh(current, renew_s, now) and current.heartbeat_at.boot_ns < second[name].heartbeat_at.boot_ns)
 
-    return {**first, **{name: member for name, member in second.items() if is_better(name)}}
+    return {**first, **{name: member for name, member in second.items() if is_newer(name)}}
 
 
-def for_order(view: View, request: OrderRequest, now: Instant) -> View:
+def view_for_order(view: View, request: OrderRequest, now: Instant) -> View:
     """Return the view from the coordinator in which the order belongs, with the newer of the two lease records."""
     site = view.standby_site
     active = view.group.active_site
@@ -156,15 +166,19 @@ def for_order(view: View, request: OrderRequest, now: Instant) -> View:
     return replace(
         view,
         group=view.group.with_active_site(site.name),
-        coordination=replace(site.coordination, heard_epoch=view.coordination.heard_epoch, heard_sequence=view.coordination.heard_sequence),
+        coordination=replace(
+            site.coordination,
+            highest_reported_epoch=view.coordination.highest_reported_epoch,
+            highest_reported_sequence=view.coordination.highest_reported_sequence,
+        ),
         lease=replace(lease, entry=site.lease.entry),
         members=_merged(members, view.members, view.group.renew_s, now),
         standby_site=StandbySite(active, view.coordination, view.lease, view.members),
-        is_of_standby_site=not view.is_of_standby_site,
+        has_swapped_sites=not view.has_swapped_sites,
     )
 
 
-def for_decision(view: View, now: Instant) -> View:
+def view_for_decision(view: View, now: Instant) -> View:
     """Return the view on which the rules decide. It differs from the node's own only during a recovery with two sites.
 
     A leader keeps its own view, in order to renew until it has stopped. The other nodes use that of the order. A record that comes from
@@ -172,9 +186,9 @@ def for_decision(view: View, now: Instant) -> View:
     """
     if view.standby_site is None or view.recovery is None:
         return view
-    if view.tenure is not None:
+    if view.held_lease is not None:
         return with_all_heartbeats(view, now)
-    shown = for_order(view, view.recovery.order.request, now)
-    if shown.is_of_standby_site or is_superseded(view):
-        return replace(shown, coordination=replace(shown.coordination, went_back=True))
-    return shown
+    order_view = view_for_order(view, view.recovery.order.request, now)
+    if order_view.has_swapped_sites or is_superseded(view):
+        return replace(order_view, coordination=replace(order_view.coordination, went_back=True))
+    return order_view

@@ -21,9 +21,9 @@ def is_rerouted(ctx: Context) -> bool:
     """Return whether another member is the leader, and reports that all its DNS records and proxies point to it."""
     record = ctx.record
     leader = ctx.leader
-    if record is None or leader is None or not leader.signposts or not ctx.is_led_by_other:
+    if record is None or leader is None or not leader.endpoints or not ctx.is_led_by_other:
         return False
-    return all(signpost.epoch == record.epoch and signpost.here for signpost in leader.signposts)
+    return all(endpoint.epoch == record.epoch and endpoint.here for endpoint in leader.endpoints)
 
 
 def converged_after_s(ctx: Context) -> float:
@@ -35,8 +35,12 @@ def must_disconnect(ctx: Context) -> bool:
     record = ctx.record
     if since is None or record is None or record.paused or ctx.state is not ServiceState.STANDBY or not ctx.engine.has_data:
         return False
-    last = ctx.view.outcomes.get(DisconnectClients.stored_as)
-    if last is not None and last.command.epoch == record.epoch and (last.ok or last.failures >= MAX_FAILURES):
+    last_disconnect = ctx.view.outcomes.get(DisconnectClients.stored_as)
+    if (
+        last_disconnect is not None
+        and last_disconnect.command.epoch == record.epoch
+        and (last_disconnect.ok or last_disconnect.failures >= MAX_FAILURES)
+    ):
         return False
     return _was_primary(ctx) and observer_elapsed_s(since, ctx.now) >= converged_after_s(ctx) and ctx.may_try(DisconnectClients)
 
@@ -44,12 +48,14 @@ def must_disconnect(ctx: Context) -> bool:
 def _was_primary(ctx: Context) -> bool:
     """Return whether this node has been the primary since its clients were last disconnected. After a reboot, only the record shows it."""
     assert ctx.record is not None
-    last = ctx.view.outcomes.get(DisconnectClients.stored_as)
-    led_epoch = ctx.memory.led_epoch
-    if led_epoch is None and StartService.stored_as in ctx.view.outcomes:
+    last_disconnect = ctx.view.outcomes.get(DisconnectClients.stored_as)
+    last_primary_epoch = ctx.memory.last_primary_epoch
+    if last_primary_epoch is None and StartService.stored_as in ctx.view.outcomes:
         earlier = [p for p in ctx.record.promotions if not p.is_reserved and p.epoch < ctx.record.epoch]
-        led_epoch = next((p.epoch for p in earlier[-1:] if p.node == ctx.view.node), None)
-    return led_epoch is not None and (last is None or not last.ok or last.command.epoch <= led_epoch)
+        last_primary_epoch = next((p.epoch for p in earlier[-1:] if p.node == ctx.view.node), None)
+    return last_primary_epoch is not None and (
+        last_disconnect is None or not last_disconnect.ok or last_disconnect.command.epoch <= last_primary_epoch
+    )
 
 
 def disconnect(ctx: Context) -> tuple[Command, ...]:

@@ -9,149 +9,162 @@ from __future__ import annotations
 
 from math import ceil
 
-from agent.decision.candidate import GATHERING_S
+from agent.decision.candidate import POSITION_WAIT_S
 from agent.decision.command import FenceRemotely, FenceService
 from agent.decision.conditions import (
-    ASK_AFTER_PERIODS,
-    DEAF_S,
-    POSITIONS_PERIODS,
-    RECEIVER_PATIENCE_S,
-    REMOTE_AFTER_PERIODS,
-    REMOTE_AGAIN_S,
+    FOLLOW_RETRY_S,
+    NOT_STREAMING_GRACE_S,
+    REMOTE_FENCE_AFTER_PERIODS,
+    REMOTE_FENCE_RETRY_S,
+    REPLICA_POSITION_WAIT_PERIODS,
+    REQUEST_PROMISES_AFTER_PERIODS,
 )
-from agent.decision.context import BACKOFF_S, BLIND_PERIODS, INTENT_TIMEOUT_S, REPLAY_WAIT_S, Context
-from agent.decision.cooldown import WINDOW_S, hold_ends
-from agent.decision.failsafe import wait_s
-from agent.decision.order import ABANDONED_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S
+from agent.decision.context import BACKOFF_S, INTENT_TIMEOUT_S, REPLAY_WAIT_S, UNREACHABLE_AFTER_PERIODS, Context
+from agent.decision.cooldown import WINDOW_S, cooldown_end
+from agent.decision.failsafe import binding_period_s
+from agent.decision.order import ABANDON_AFTER_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S
 from agent.decision.quorum import FRESH_PERIODS
-from agent.decision.safeguards import tries_for_s
+from agent.decision.safeguards import min_promotion_time_s
 from agent.decision.shutdown import CANDIDATE_WAIT_S, SYNC_SET_WAIT_S
-from agent.decision.sites import evidence_lasts_s
+from agent.decision.sites import evidence_lifetime_s
 from agent.decision.stale_clients import converged_after_s
-from agent.decision.succession import turn_comes_at
-from agent.decision.vips import PROBE_FRESH_S, PROBE_HELD_S, RIVAL_PAUSE_S
+from agent.decision.succession import takeover_due_at
+from agent.decision.vips import CONFLICT_RETRY_S, PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.toolkit.instant import NANOSECONDS, Instant
 
-LONGEST_NS = NANOSECONDS
+MAX_SLEEP_NS = NANOSECONDS
 """The longest time between two decisions."""
 SLACK_NS = 2
 """Added to each limit. Rules compare seconds as floats, so a wake-up exactly at a limit could come a nanosecond early and miss it."""
 
-Bound = tuple[Instant | None, float]
+TimeLimit = tuple[Instant | None, float]
 """A number of seconds after a start time. It is ignored if the start time is None."""
 
 
-def wake_up(ctx: Context) -> Instant:
+def next_decision_at(ctx: Context) -> Instant:
     """Return when to decide again, unless something happens earlier. It is always in the future, by both clocks."""
     now_boot_ns = ctx.now.boot_ns
     now_raw_ns = ctx.now.raw_ns
-    pause_ns = LONGEST_NS
-    for by_the_faster, bounds in ((True, _holder_bounds(ctx)), (False, _observer_bounds(ctx))):
-        for moment, seconds in bounds:
+    sleep_ns = MAX_SLEEP_NS
+    for uses_faster_clock, limits in ((True, _leader_limits(ctx)), (False, _observer_limits(ctx))):
+        for moment, seconds in limits:
             if moment is None:
                 continue
             boot_ns = moment.boot_ns - now_boot_ns
             raw_ns = moment.raw_ns - now_raw_ns
-            nearer_ns = boot_ns if (boot_ns < raw_ns) is by_the_faster else raw_ns
-            left_ns = nearer_ns + ceil(seconds * NANOSECONDS) + SLACK_NS
-            if 0 < left_ns < pause_ns:
-                pause_ns = left_ns
-    return Instant(now_boot_ns + pause_ns, now_raw_ns + pause_ns)
+            start_offset_ns = boot_ns if (boot_ns < raw_ns) is uses_faster_clock else raw_ns
+            remaining_ns = start_offset_ns + ceil(seconds * NANOSECONDS) + SLACK_NS
+            if 0 < remaining_ns < sleep_ns:
+                sleep_ns = remaining_ns
+    return Instant(now_boot_ns + sleep_ns, now_raw_ns + sleep_ns)
 
 
-def _holder_bounds(ctx: Context) -> list[Bound]:
+def _leader_limits(ctx: Context) -> list[TimeLimit]:
     group = ctx.group
-    tenure = ctx.tenure
+    held_lease = ctx.held_lease
     budget_s = group.terms.fence_budget_s
-    bounds: list[Bound] = [(ctx.deadline, 0), (ctx.deadline, -budget_s), (ctx.view.fences.armed_deadline, 0)]
-    if tenure is not None:
-        bounds += [(tenure.last_sent, group.renew_s), (tenure.dated, ASK_AFTER_PERIODS * group.renew_s), (tenure.asked, group.renew_s)]
+    limits: list[TimeLimit] = [(ctx.deadline, 0), (ctx.deadline, -budget_s), (ctx.view.fences.armed_deadline, 0)]
+    if held_lease is not None:
+        limits += [
+            (held_lease.last_sent_at, group.renew_s),
+            (held_lease.confirmed_sent_at, REQUEST_PROMISES_AFTER_PERIODS * group.renew_s),
+            (held_lease.last_round_at, group.renew_s),
+        ]
     if ctx.view.standby_site is not None:
-        evidence = (ctx.view.active_at, ctx.view.standby_site.contact, ctx.view.coordination.answered)
-        bounds += [(moment, evidence_lasts_s(ctx.view)) for moment in evidence]
-    bounds += [(flight.since, budget_s) for flight in ctx.view.in_flight if isinstance(flight.command, FenceService)]
-    return bounds
+        evidence = (ctx.view.active_at, ctx.view.standby_site.contact_at, ctx.view.coordination.last_read_at)
+        limits += [(moment, evidence_lifetime_s(ctx.view)) for moment in evidence]
+    limits += [(flight.since, budget_s) for flight in ctx.view.in_flight if isinstance(flight.command, FenceService)]
+    return limits
 
 
-def _observer_bounds(ctx: Context) -> list[Bound]:
-    bounds = [*_lease_bounds(ctx), *_witness_bounds(ctx), *_service_bounds(ctx), *_route_bounds(ctx)]
+def _observer_limits(ctx: Context) -> list[TimeLimit]:
+    limits = [*_lease_limits(ctx), *_freshness_limits(ctx), *_service_limits(ctx), *_vip_limits(ctx)]
     for outcome in ctx.view.outcomes.values():
         if not outcome.ok:
-            bounds += [(ctx.retry_at(type(outcome.command)), 0), (outcome.ended, BACKOFF_S)]
-    bounds += [(intent.seen, after_s) for intent in ctx.view.intents for after_s in (REPLAY_WAIT_S, INTENT_TIMEOUT_S)]
-    for found in ctx.view.orders:
-        named = ctx.view.members.get(found.order.request.node)
-        bounds += [(found.seen, after_s) for after_s in (ABANDONED_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S)]
-        bounds += [(ctx.view.coordination.since, ABANDONED_S), (None if named is None else named.moved, ABANDONED_S)]
-    return bounds
+            limits += [(ctx.retry_at(type(outcome.command)), 0), (outcome.ended_at, BACKOFF_S)]
+    limits += [(intent.seen_at, after_s) for intent in ctx.view.intents for after_s in (REPLAY_WAIT_S, INTENT_TIMEOUT_S)]
+    for open_order in ctx.view.orders:
+        target = ctx.view.members.get(open_order.order.request.node)
+        limits += [(open_order.seen_at, after_s) for after_s in (ABANDON_AFTER_S, FAILOVER_TIMEOUT_S, ORDER_TIMEOUT_S)]
+        limits += [
+            (ctx.view.coordination.connected_since, ABANDON_AFTER_S),
+            (None if target is None else target.heartbeat_at, ABANDON_AFTER_S),
+        ]
+    return limits
 
 
-def _lease_bounds(ctx: Context) -> list[Bound]:
-    sight = ctx.view.lease.sight
+def _lease_limits(ctx: Context) -> list[TimeLimit]:
+    observed_lease = ctx.view.lease.observed_lease
     terms = ctx.group.terms
-    tenure = ctx.tenure
+    held_lease = ctx.held_lease
     memory = ctx.memory
-    remote = ctx.view.outcomes.get(FenceRemotely.stored_as)
-    bounds: list[Bound] = [
-        (turn_comes_at(ctx), 0),
-        (ctx.vacancy_began, GATHERING_S),
-        (None if remote is None else remote.ended, REMOTE_AGAIN_S),
-        (memory.vetoed_since, REMOTE_AFTER_PERIODS * ctx.group.renew_s),
+    last_remote_fence = ctx.view.outcomes.get(FenceRemotely.stored_as)
+    limits: list[TimeLimit] = [
+        (takeover_due_at(ctx), 0),
+        (ctx.lease_free_since, POSITION_WAIT_S),
+        (None if last_remote_fence is None else last_remote_fence.ended_at, REMOTE_FENCE_RETRY_S),
+        (memory.vetoed_since, REMOTE_FENCE_AFTER_PERIODS * ctx.group.renew_s),
     ]
-    bounds.append((ctx.view.coordination.since, terms.takeover_wait_s))
-    if sight is not None:
-        bounds += [(sight.since, terms.ttl_s / 2), (sight.since, max(sight.wait_s, terms.takeover_wait_s))]
+    limits.append((ctx.view.coordination.connected_since, terms.takeover_wait_s))
+    if observed_lease is not None:
+        limits += [(observed_lease.since, terms.ttl_s / 2), (observed_lease.since, max(observed_lease.wait_s, terms.takeover_wait_s))]
     if ctx.view.promise is not None:
-        bounds.append((ctx.view.promise.since, wait_s(ctx.view.promise, terms, ctx.record)))
-    if tenure is not None:
-        bounds += [(tenure.began, debt.wait_s) for debt in tenure.record.debts]
-    if memory.called_since is not None:
-        bounds.append((memory.called_since, ctx.force_wait_s))
-    if ctx.view.forced:
-        bounds += [(hold_ends(ctx.group, ctx.view.forced, ctx.now), 0), *((moment, WINDOW_S) for _, moment in ctx.view.forced)]
-    return bounds
+        limits.append((ctx.view.promise.since, binding_period_s(ctx.view.promise, terms, ctx.record)))
+    if held_lease is not None:
+        limits += [(held_lease.acquired_at, debt.wait_s) for debt in held_lease.record.debts]
+    if memory.voted_out_since is not None:
+        limits.append((memory.voted_out_since, ctx.forced_takeover_wait_s))
+    if ctx.view.forced_epochs:
+        limits += [
+            (cooldown_end(ctx.group, ctx.view.forced_epochs, ctx.now), 0),
+            *((moment, WINDOW_S) for _, moment in ctx.view.forced_epochs),
+        ]
+    return limits
 
 
-def _witness_bounds(ctx: Context) -> list[Bound]:
+def _freshness_limits(ctx: Context) -> list[TimeLimit]:
     """Return the limits after which reads, heartbeats and probe results become stale, or `patience` elapses."""
-    seen = ctx.view.observation
+    observation = ctx.view.observation
     renew_s = ctx.group.renew_s
     patience_s = ctx.group.patience_s
     fresh_s = FRESH_PERIODS * renew_s
-    bounds: list[Bound] = [(ctx.view.coordination.answered, BLIND_PERIODS * renew_s), (ctx.memory.debts_seen, patience_s)]
+    limits: list[TimeLimit] = [
+        (ctx.view.coordination.last_read_at, UNREACHABLE_AFTER_PERIODS * renew_s),
+        (ctx.memory.debts_seen_at, patience_s),
+    ]
     for member in ctx.view.members.values():
-        bounds.append((member.moved, fresh_s))
-        bounds += [(member.moved, fresh_s - witness.age_s) for witness in member.witnessed]
+        limits.append((member.heartbeat_at, fresh_s))
+        limits += [(member.heartbeat_at, fresh_s - sighting.age_s) for sighting in member.sightings]
     if (site := ctx.view.standby_site) is not None:
-        bounds += [(site.coordination.answered, fresh_s), *((member.moved, fresh_s) for member in site.members.values())]
-    if seen is not None:
-        bounds += [(seen.asked, fresh_s), (seen.since, patience_s)]
-    return bounds
+        limits += [(site.coordination.last_read_at, fresh_s), *((member.heartbeat_at, fresh_s) for member in site.members.values())]
+    if observation is not None:
+        limits += [(observation.probed_at, fresh_s), (observation.since, patience_s)]
+    return limits
 
 
-def _service_bounds(ctx: Context) -> list[Bound]:
-    follow = ctx.view.outcomes.get("FollowLeader")
+def _service_limits(ctx: Context) -> list[TimeLimit]:
+    last_follow = ctx.view.outcomes.get("FollowLeader")
     since = ctx.view.service.since
     memory = ctx.memory
     return [
-        (None if follow is None else follow.ended, RECEIVER_PATIENCE_S),
-        (memory.deaf_since, DEAF_S),
+        (None if last_follow is None else last_follow.ended_at, FOLLOW_RETRY_S),
+        (memory.not_streaming_since, NOT_STREAMING_GRACE_S),
         (ctx.view.shutdown_since, CANDIDATE_WAIT_S),
         (ctx.view.shutdown_since, SYNC_SET_WAIT_S),
         (memory.rerouted_since, converged_after_s(ctx)),
         (memory.outranked_since, ctx.group.preempt_after_s or 0),
-        (since, POSITIONS_PERIODS * ctx.group.renew_s),
+        (since, REPLICA_POSITION_WAIT_PERIODS * ctx.group.renew_s),
         (since, ctx.group.terms.ttl_s),
         (since, ctx.group.patience_s),
         (since, ctx.group.terms.ttl_s + ctx.group.patience_s),
         (memory.unwritable_since, ctx.group.restart_timeout_s),
-        (memory.unwritable_since, tries_for_s(ctx)),
+        (memory.unwritable_since, min_promotion_time_s(ctx)),
     ]
 
 
-def _route_bounds(ctx: Context) -> list[Bound]:
-    proof = ctx.view.outcomes.get(FenceService.stored_as)
-    bounds: list[Bound] = [(None if proof is None else proof.ended, ctx.group.terms.fence_budget_s)]
-    for route in ctx.view.routes:
-        bounds += [(route.asked, PROBE_FRESH_S), (route.asked, PROBE_HELD_S), (route.asked, RIVAL_PAUSE_S)]
-    return bounds
+def _vip_limits(ctx: Context) -> list[TimeLimit]:
+    last_fence = ctx.view.outcomes.get(FenceService.stored_as)
+    limits: list[TimeLimit] = [(None if last_fence is None else last_fence.ended_at, ctx.group.terms.fence_budget_s)]
+    for vip in ctx.view.vips:
+        limits += [(vip.probed_at, PROBE_FRESH_S), (vip.probed_at, PROBE_INTERVAL_S), (vip.probed_at, CONFLICT_RETRY_S)]
+    return limits

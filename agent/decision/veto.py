@@ -22,10 +22,10 @@ class Veto:
 
     node: str
     epoch: int
-    witnesses: tuple[str, ...]
+    seen_by: tuple[str, ...]
 
 
-def subjects(record: LeaseRecord) -> tuple[tuple[str, int], ...]:
+def primaries_to_watch(record: LeaseRecord) -> tuple[tuple[str, int], ...]:
     """Return the (node, epoch) of the lease holder, unless it has released the lease, and of each pending fencing wait."""
     holder = ((record.holder, record.epoch),) if record.state is LeaseState.HELD else ()
     return (*holder, *((debt.node, debt.epoch) for debt in record.debts))
@@ -35,17 +35,17 @@ def vetoes(
     record: LeaseRecord, watched: tuple[tuple[str, int], ...], members: Mapping[str, MemberView], renew_s: float, now: Instant
 ) -> tuple[Veto, ...]:
     """Return a veto for each of the `watched` primaries that a voter of the record has recently seen accept writes."""
-    found = ((node, epoch, tuple(_witnesses(node, epoch, record, members, renew_s, now))) for node, epoch in watched)
-    return tuple(Veto(node, epoch, seen_by) for node, epoch, seen_by in found if seen_by)
+    reports = ((node, epoch, tuple(_voters_seeing_writes(node, epoch, record, members, renew_s, now))) for node, epoch in watched)
+    return tuple(Veto(node, epoch, seen_by) for node, epoch, seen_by in reports if seen_by)
 
 
-def _witnesses(
+def _voters_seeing_writes(
     node: str, epoch: int, record: LeaseRecord, members: Mapping[str, MemberView], renew_s: float, now: Instant
 ) -> Iterator[str]:
     for name, member in sorted(members.items()):
-        age_s = observer_elapsed_s(member.moved, now)  # a sighting ages together with the heartbeat that reports it
+        age_s = observer_elapsed_s(member.heartbeat_at, now)  # a sighting ages together with the heartbeat that reports it
         if name not in record.voters:
             continue
-        sightings = (w for w in member.witnessed if (w.node, w.epoch) == (node, epoch))
-        if any(w.age_s + age_s <= FRESH_PERIODS * renew_s for w in sightings):
+        sightings = (sighting for sighting in member.sightings if (sighting.node, sighting.epoch) == (node, epoch))
+        if any(sighting.age_s + age_s <= FRESH_PERIODS * renew_s for sighting in sightings):
             yield name

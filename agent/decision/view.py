@@ -14,8 +14,8 @@ from typing import ClassVar
 from agent.decision.command import Command, HookRole
 from agent.decision.failsafe import Promise
 from agent.decision.group import FenceLayer, GroupSpec
-from agent.decision.lease import LeaseRecord, ObservedLease, Position, Receipt, Tenure
-from agent.decision.order import Divergence, OpenOrder, OrderKind, Recollection
+from agent.decision.lease import HeldLease, LeaseRecord, ObservedLease, Position, Receipt
+from agent.decision.order import Divergence, NodeEpochState, OpenOrder, OrderKind
 from agent.decision.transaction import Entry
 from agent.toolkit.instant import Instant
 
@@ -57,15 +57,15 @@ class Replica:
     streaming: bool
     flushed_lsn: int
     is_sync: bool
-    sender: int = 0
+    sender_pid: int = 0
     """The primary's process that serves this standby. A new connection gets a new one, while the old one may remain for a while."""
-    reply: str = ""
+    reply_stamp: str = ""
     """The timestamp of its last reply, by the standby's clock. It is used only to detect that a reply is new."""
-    owes: bool = False
+    has_unflushed_wal: bool = False
     """Whether the primary has flushed WAL that the standby has not yet reported as flushed."""
-    heard: Instant | None = None
+    last_alive_at: Instant | None = None
     """When it last replied or had no reply due (see durability.with_signs_of_life). None if it has shown no sign of life yet."""
-    streams_since: Instant | None = None
+    streaming_since: Instant | None = None
 
 
 class RefusalCause(StrEnum):
@@ -157,7 +157,7 @@ class ServiceView:
     """The state of the local service. For a service that is down, it has what can be read from its files."""
 
     state: ServiceState
-    seen: Instant | None = None
+    polled_at: Instant | None = None
     since: Instant | None = None
     """When the current `state` was first seen."""
     sentence: str = ""
@@ -170,7 +170,7 @@ class ServiceView:
     """The member that this one is configured to replicate from, if any."""
     receiving: bool = False
     """Whether it is streaming from its upstream right now."""
-    is_stranded: bool = False
+    needs_removed_wal: bool = False
     """Whether the leader no longer has the WAL that this standby would have to receive next."""
     stopped_for_epoch: int | None = None
     """The epoch for which replication was stopped, so that `position` is final for an election in that epoch."""
@@ -179,11 +179,11 @@ class ServiceView:
     sync_effective_lsn: int | None = None
     """An LSN that was read after `sync_names` took effect. A standby that has flushed it has everything acknowledged before then."""
     replicas: tuple[Replica, ...] = ()
-    own_timelines: tuple[tuple[int, int], ...] = ()
+    promoted_timelines: tuple[tuple[int, int], ...] = ()
     """The (epoch, timeline) of each promotion of this node, as stored on its disk."""
-    unwell: str = ""
+    unhealthy_reason: str = ""
     """Why its health checks make another member preferable, or empty if they pass."""
-    refuses_writes: str = ""
+    write_refusal: str = ""
     """Why this running primary rejects writes, or empty if it accepts them. Reported only; no rule reads it."""
     replication_id: str = ""
     """The Redis replication ID, or empty if it has none or no data. Positions on timeline 0 are comparable only under the same ID."""
@@ -193,17 +193,17 @@ class ServiceView:
     """Whether it has an append-only file, so that a crash loses at most the last writes."""
     is_position_final: bool = False
     """Whether `position` is exact although the data was reloaded, because it was a primary that stopped cleanly."""
-    took_writes: bool = False
+    was_primary_before_bootstrap: bool = False
     """Whether it was found accepting writes before the group had its first lease, so that it has what clients wrote last."""
-    replays_late: bool = False
+    is_delayed: bool = False
     """Whether it is a delayed standby. It then streams from a new leader only after replaying all the WAL that it has."""
-    must_restart: str = ""
+    restart_reason: str = ""
     """Why this standby must be restarted, or empty if it need not be."""
-    caution: str = ""
+    warning: str = ""
     """A problem that an operator should check but that is no reason for a failover, or empty."""
-    strangers: tuple[str, ...] = ()
+    unknown_replicas: tuple[str, ...] = ()
     """The replication clients that are not members of the group, whatever names they use."""
-    streams_as: str = ""
+    replication_name: str = ""
     """The name under which it replicates, and by which commits wait for it. If empty, it is the node's name."""
     error: str = ""
     """The server's own reason for not serving: why it exited, or that it is loading. Reported only; no rule reads it."""
@@ -230,11 +230,11 @@ class ServiceView:
 class FenceView:
     """The fencing layers that are in place on this node, and the deadline that the watchdog has acknowledged."""
 
-    standing: frozenset[FenceLayer]
+    available: frozenset[FenceLayer]
     watchdog_alive: bool = False
     armed_epoch: int | None = None
     armed_deadline: Instant | None = None
-    refused: str = ""
+    watchdog_refusal: str = ""
     """Why the watchdog refused the last deadline, or empty if it accepted it."""
     suspended: bool = False
     """Whether the watchdog's deadline is suspended for a pause, so that the agent can be stopped without the service being fenced."""
@@ -263,9 +263,9 @@ class VipView:
     name: str
     present: bool | None = None
     """Whether it is assigned to this host, or None if that could not be determined."""
-    rival: str = ""
+    conflicting_mac: str = ""
     """The hardware address of another host that answered the last probe, or empty if none did."""
-    asked: Instant | None = None
+    probed_at: Instant | None = None
     """When the network was last probed for another host that answers for it."""
     sentence: str = ""
     """The last error, if any."""
@@ -273,7 +273,7 @@ class VipView:
     @property
     def state(self) -> VipState:
         """Return the state that summarises `present` and any conflict."""
-        if self.rival:
+        if self.conflicting_mac:
             return VipState.CONFLICT
         return {True: VipState.PRESENT, False: VipState.ABSENT, None: VipState.UNKNOWN}[self.present]
 
@@ -315,20 +315,20 @@ class LastHookRun:
 class CoordinationView:
     """This node's connection to the coordinator. `last_read_at` is the time of the last complete read."""
 
-    answered: Instant | None
+    last_read_at: Instant | None
     session: str | None = None
-    lags: bool = False
+    is_read_stale: bool = False
     """Whether the last read is older than this agent's own last write, so that nothing may be concluded from it."""
     went_back: bool = False
     """Whether the record is older than the highest (epoch, sequence) on disk, or the store is a different one.
 
     The lease is then neither renewed nor taken over.
     """
-    since: Instant | None = None
+    connected_since: Instant | None = None
     """Since when it has been read without a gap, or None if it has not been read yet."""
-    heard_epoch: int = 0
+    highest_reported_epoch: int = 0
     """The highest epoch that any reachable node reports having seen."""
-    heard_sequence: int = 0
+    highest_reported_sequence: int = 0
     """The highest sequence number in that epoch, from the same report."""
 
 
@@ -339,7 +339,7 @@ class LeaseView:
     exists: bool = False
     record: LeaseRecord | None = None
     entry: Entry | None = None
-    sight: ObservedLease | None = None
+    observed_lease: ObservedLease | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -351,7 +351,7 @@ class Observation:
     """The epoch of the lease when the probe was sent. The result applies only to the leader of that epoch."""
     writable: bool | None
     """True if it accepts writes, False if it does not or does not respond, and None if that cannot be determined."""
-    asked: Instant
+    probed_at: Instant
     since: Instant
     sentence: str
 
@@ -381,7 +381,7 @@ class MemberView:
     """A node of the group, as its last heartbeat describes it. `heartbeat_at` is when this node last saw that heartbeat change."""
 
     name: str
-    moved: Instant
+    heartbeat_at: Instant
     incarnation: str
     state: ServiceState
     position: Position | None = None
@@ -394,13 +394,13 @@ class MemberView:
     """Why it reports that it should be elected only if no other member is eligible. Empty if it has no problem."""
     paused_epoch: int | None = None
     """The epoch whose pause this node has seen."""
-    routes: tuple[VipView, ...] = ()
+    vips: tuple[VipView, ...] = ()
     """The VIPs as seen on that node, without the times of their probes."""
-    signposts: tuple[EndpointView, ...] = ()
+    endpoints: tuple[EndpointView, ...] = ()
     """The DNS records and proxies as that node sees them."""
-    witnessed: tuple[PrimarySighting, ...] = ()
+    sightings: tuple[PrimarySighting, ...] = ()
     """The former primaries that it has recently seen accept writes."""
-    shared: tuple[str, ...] = ()
+    shared_settings: tuple[str, ...] = ()
     """The summaries of its current and previous shared settings. Empty if its agent is too old to report them."""
     promised_epoch: int | None = None
     """The epoch to whose leader it has given a failsafe acknowledgement that is still in force."""
@@ -410,23 +410,23 @@ class MemberView:
     """The highest epoch that it has ever seen in this store."""
     highest_sequence: int = 0
     """The highest sequence number that it has seen in that epoch."""
-    caution: str = ""
+    warning: str = ""
     """A problem there that an operator should check but that does not affect its eligibility, or empty."""
-    refuses_writes: str = ""
+    write_refusal: str = ""
     """Why its running primary rejects writes, or empty if it accepts them."""
-    strangers: tuple[str, ...] = ()
+    unknown_replicas: tuple[str, ...] = ()
     """The replication clients of its service that are not members of the group."""
-    streams_as: str = ""
+    replication_name: str = ""
     """The name under which its service replicates. If empty, as it always is from older agents, it is the node's name."""
     is_reloaded: bool = False
     """Whether its service started from its own append-only file."""
     is_append_only: bool = False
     """Whether its service has an append-only file."""
-    replays_late: bool = False
+    is_delayed: bool = False
     """Whether its service is a delayed standby."""
     pending_restore: str = ""
     archive_gap: str = ""
-    is_double: bool = False
+    has_duplicate_name: bool = False
     """Whether two agents use its name, so that it is unknown which service this heartbeat describes."""
     last_error: str = ""
     """Why it does not work, from group/last_error.py. Reported only; no rule reads it."""
@@ -436,7 +436,7 @@ class MemberView:
     """These three are as in ServiceView."""
     is_shutting_down: bool = False
     max_lag_bytes: int | None = None
-    recollection: Recollection | None = None
+    epoch_state: NodeEpochState | None = None
     consent: str = ""
     """The recovery order for which this node stays read-only and without a lease, as long as it is open."""
     diverged: Divergence | None = None
@@ -455,7 +455,7 @@ class StandbySite:
     coordination: CoordinationView
     lease: LeaseView
     members: Mapping[str, MemberView]
-    contact: Instant | None = None
+    contact_at: Instant | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -470,7 +470,7 @@ class VoteView:
 
 
 @dataclass(frozen=True, slots=True)
-class FormationConsent:
+class BootstrapConfirmation:
     """A member's bootstrap confirmation. `position` determines which member bootstraps the group."""
 
     node: str
@@ -481,7 +481,7 @@ class FormationConsent:
     system_identifier: str | None
     history: tuple[Branch, ...] = ()
     replication_id: str = ""
-    took_writes: bool = False
+    was_primary_before_bootstrap: bool = False
 
 
 class IntentKind(StrEnum):
@@ -505,7 +505,7 @@ class Intent:
     """The group's epoch when the request was written. The request applies to that epoch and the next."""
     who: str
     why: str
-    seen: Instant
+    seen_at: Instant
 
 
 # ------------------------------------------------------------------ running commands and their results
@@ -525,7 +525,7 @@ class Outcome:
 
     command: Command
     ok: bool
-    ended: Instant
+    ended_at: Instant
     sentence: str = ""
     failures: int = 0
 
@@ -539,13 +539,13 @@ class View:
     group: GroupSpec
     coordination: CoordinationView
     lease: LeaseView
-    tenure: Tenure | None
+    held_lease: HeldLease | None
     service: ServiceView
     fences: FenceView
     observation: Observation | None = None
     members: Mapping[str, MemberView] = field(default_factory=dict)
     votes: Mapping[str, VoteView] = field(default_factory=dict)
-    words: Mapping[str, FormationConsent] = field(default_factory=dict)
+    confirmations: Mapping[str, BootstrapConfirmation] = field(default_factory=dict)
     intents: tuple[Intent, ...] = ()
     in_flight: tuple[InFlight, ...] = ()
     outcomes: Mapping[str, Outcome] = field(default_factory=dict)
@@ -558,14 +558,14 @@ class View:
     """The failsafe acknowledgement that this node gave, or may have given before it lost its state directory. It may have expired."""
     vote_is_uncertain: bool = False
     """Whether this node has sent a vote that may still commit. Only a later write that commits removes the uncertainty."""
-    routes: tuple[VipView, ...] = ()
+    vips: tuple[VipView, ...] = ()
     """The VIPs as seen on this host."""
-    signposts: tuple[EndpointView, ...] = ()
+    endpoints: tuple[EndpointView, ...] = ()
     """The DNS records and proxies that route clients to the leader."""
-    told: LastHookRun | None = None
+    last_hook_run: LastHookRun | None = None
     receipts: Mapping[str, ReceiptView] = field(default_factory=dict)
     """The fencing confirmations of leaders that were replaced by force, by node."""
-    forced: tuple[tuple[int, Instant], ...] = ()
+    forced_epochs: tuple[tuple[int, Instant], ...] = ()
     """The epochs that the record lists as ended by force, each with when this node first saw it there."""
     shutdown_since: Instant | None = None
     """When this node began to leave the group because its host or its watchdog is about to stop, or None."""
@@ -580,7 +580,7 @@ class View:
     """When the active site was last seen to have a primary, or this node began a recovery there."""
     move_epoch: int = 0
     """The epoch of a move to the other site to which this node has consented, until that move is known to have failed."""
-    is_of_standby_site: bool = False
+    has_swapped_sites: bool = False
     """Whether the roles of the two sites are exchanged in this view (see sites.view_for_order)."""
 
     @property
@@ -591,8 +591,8 @@ class View:
         """
         if not self.orders:
             return None
-        other = None if self.standby_site is None else self.standby_site.lease.record
-        begun = max(self.highest_epoch, 0 if other is None else other.epoch)
-        recoveries = (each for each in self.orders if each.order.request.kind is OrderKind.RECOVER)
-        pending = (each for each in recoveries if begun < each.order.epoch + each.order.keeps_primary)
-        return max(pending, key=lambda each: each.order.epoch, default=None)
+        other_record = None if self.standby_site is None else self.standby_site.lease.record
+        latest_epoch = max(self.highest_epoch, 0 if other_record is None else other_record.epoch)
+        recoveries = (open_order for open_order in self.orders if open_order.order.request.kind is OrderKind.RECOVER)
+        pending = (open_order for open_order in recoveries if latest_epoch < open_order.order.epoch + open_order.order.keeps_primary)
+        return max(pending, key=lambda open_order: open_order.order.epoch, default=None)

@@ -19,7 +19,7 @@ class NotReady(QuorateError):
     """The group did not come up in time."""
 
 
-async def ask_status(address: str) -> StatusDocument | None:
+async def fetch_status(address: str) -> StatusDocument | None:
     """Return an agent's status document, or None if the agent does not respond or its reply is invalid."""
     with contextlib.suppress(aiohttp.ClientError, TimeoutError, OSError, StatusUnreadable):
         async with (
@@ -31,43 +31,47 @@ async def ask_status(address: str) -> StatusDocument | None:
     return None
 
 
-async def wait_for_group(api: Mapping[str, str], within_s: float) -> str:
+async def wait_for_group(api: Mapping[str, str], timeout_s: float) -> str:
     """Wait until the group has a leader and all other members stream from it, and return the leader's name. Raises NotReady."""
-    seen = await _poll(api, within_s, _is_whole)
-    if seen is None:
-        raise NotReady(f"the group did not start within {within_s:.0f} s; see the agent logs above")
-    return seen
+    leader = await _poll(api, timeout_s, _leader_if_ready)
+    if leader is None:
+        raise NotReady(f"the group did not start within {timeout_s:.0f} s; see the agent logs above")
+    return leader
 
 
-async def wait_until_streaming(api: Mapping[str, str], node: str, within_s: float) -> bool:
+async def wait_until_streaming(api: Mapping[str, str], node: str, timeout_s: float) -> bool:
     """Wait until `node` streams as a standby of another leader."""
 
     def streams(group: GroupStatus) -> str | None:
-        member = next((m for m in group.members if m.name == node), None)
-        good = member is not None and member.role is Role.STANDBY and member.receiving and group.leader not in (None, node)
-        return node if good else None
+        member = next((status for status in group.members if status.name == node), None)
+        is_streaming = member is not None and member.role is Role.STANDBY and member.receiving and group.leader not in (None, node)
+        return node if is_streaming else None
 
-    return await _poll(api, within_s, streams) is not None
+    return await _poll(api, timeout_s, streams) is not None
 
 
-async def _poll(api: Mapping[str, str], within_s: float, judge: Callable[[GroupStatus], str | None]) -> str | None:
+async def _poll(api: Mapping[str, str], timeout_s: float, evaluate: Callable[[GroupStatus], str | None]) -> str | None:
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(within_s):
+        async with asyncio.timeout(timeout_s):
             while True:
                 for address in api.values():
-                    status = await ask_status(address)
-                    verdict = judge(status.groups[0]) if status is not None and status.groups else None
-                    if verdict is not None:
-                        return verdict
+                    status = await fetch_status(address)
+                    result = evaluate(status.groups[0]) if status is not None and status.groups else None
+                    if result is not None:
+                        return result
                 await asyncio.sleep(POLL_S)
     return None
 
 
-def _is_whole(group: GroupStatus) -> str | None:
+def _leader_if_ready(group: GroupStatus) -> str | None:
     """Return the leader's name if it accepts writes, all others stream and, with `durability: sync`, the sync set is not empty."""
-    leader = next((m for m in group.members if m.role is Role.LEADER and m.state.value == "primary"), None)
-    others = [m for m in group.members if m.role is Role.STANDBY]
-    synced = group.durability != "sync" or bool(group.sync_set)
-    whole = leader is not None and len(others) == len(group.members) - 1 and all(m.receiving for m in others) and synced
-    whole = whole and all(m.healthy for m in group.members)  # a resumed agent still shows its state from before the suspension
-    return leader.name if whole and leader is not None else None
+    leader = next((member for member in group.members if member.role is Role.LEADER and member.state.value == "primary"), None)
+    standbys = [member for member in group.members if member.role is Role.STANDBY]
+    has_sync_standby = group.durability != "sync" or bool(group.sync_set)
+    is_ready = (
+        leader is not None and len(standbys) == len(group.members) - 1 and all(member.receiving for member in standbys) and has_sync_standby
+    )
+    is_ready = is_ready and all(
+        member.healthy for member in group.members
+    )  # a resumed agent still shows its state from before the suspension
+    return leader.name if is_ready and leader is not None else None

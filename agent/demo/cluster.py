@@ -19,7 +19,7 @@ from pathlib import Path
 import yaml
 
 from agent.demo.supervisor import Program, Supervisor
-from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, PostgresServer, free_port, own
+from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, PostgresServer, chown_to_os_user, free_port
 from agent.toolkit.errors import QuorateError
 
 GROUP = "main"
@@ -36,51 +36,51 @@ class Cluster:
         self.environment: Mapping[str, str] = {}
         """Extra environment variables for the agents and watchdogs."""
         self._progress = progress
-        self.folder = Path(tempfile.mkdtemp(prefix="quorate-demo-", dir=parent))
-        self.folder.chmod(0o755)
+        self.directory = Path(tempfile.mkdtemp(prefix="quorate-demo-", dir=parent))
+        self.directory.chmod(0o755)
         self._preparing: asyncio.Task[None] | None = None
         self._closing = False
         self.supervisor = Supervisor()
         self.servers: dict[str, PostgresServer] = {}
         self.api = {name: f"127.0.0.1:{free_port()}" for name in MEMBERS}
-        self.config_file = self.folder / "quorate.yaml"
-        self.coordination = self.folder / "coordination.sqlite"
+        self.config_file = self.directory / "quorate.yaml"
+        self.coordination = self.directory / "coordination.sqlite"
 
     async def prepare(self) -> None:
         """Create a Postgres cluster and two copies of it, all stopped and sealed, and write the configuration file."""
-        self._preparing = asyncio.create_task(asyncio.to_thread(self._make_servers))
+        self._preparing = asyncio.create_task(asyncio.to_thread(self._create_servers))
         await asyncio.shield(self._preparing)
         self._write_configuration()
 
-    def _make_servers(self) -> None:
+    def _create_servers(self) -> None:
         for name in MEMBERS:
-            folder = self.folder / name
-            folder.mkdir()
-            own(folder)
-            self.servers[name] = PostgresServer(folder, self.bin_dir)
-        first = self.servers[MEMBERS[0]]
+            server_dir = self.directory / name
+            server_dir.mkdir()
+            chown_to_os_user(server_dir)
+            self.servers[name] = PostgresServer(server_dir, self.bin_dir)
+        primary = self.servers[MEMBERS[0]]
         self._progress("initialising a Postgres cluster")
-        self._make_data(first)
-        first.start()
-        first.psql("CREATE TABLE quorate_demo (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
-        first.psql("ALTER ROLE quorate_rewind SUPERUSER")
-        first.psql("GRANT INSERT, SELECT ON quorate_demo TO plain")
+        self._initialise_data(primary)
+        primary.start()
+        primary.psql("CREATE TABLE quorate_demo (id bigint PRIMARY KEY, at timestamptz DEFAULT now())")
+        primary.psql("ALTER ROLE quorate_rewind SUPERUSER")
+        primary.psql("GRANT INSERT, SELECT ON quorate_demo TO plain")
         for name in MEMBERS[1:]:
             if self._closing:
                 return
             self._progress(f"taking a base backup for {name}")
-            self.servers[name].base_backup_from(first, name=name)
-        first.stop()
+            self.servers[name].base_backup_from(primary, name=name)
+        primary.stop()
         for name in MEMBERS:
             seal = self.servers[name].data_dir / "standby.signal"
             seal.touch()
-            own(seal)
+            chown_to_os_user(seal)
 
-    def _make_data(self, server: PostgresServer) -> None:
+    def _initialise_data(self, server: PostgresServer) -> None:
         server.initdb()
 
     def _write_configuration(self) -> None:
-        secrets = self.folder / "secrets"
+        secrets = self.directory / "secrets"
         secrets.mkdir(mode=0o700)
         for role, password in PASSWORDS.items():
             (secrets / role).write_text(password + "\n", encoding="utf-8")
@@ -89,31 +89,31 @@ class Cluster:
 
     def _configuration(self, secrets: Path) -> dict[str, object]:
         return {
-            "state_dir": str(self.folder / "state"),
+            "state_dir": str(self.directory / "state"),
             "coordination": {"local": {"path": str(self.coordination)}},
             "nodes": {name: {"address": "127.0.0.1", "api": self.api[name]} for name in MEMBERS},
-            "checks": {f"{name}-alive": self._check(name, secrets) for name in MEMBERS},
-            "groups": {GROUP: self._group(secrets)},
+            "checks": {f"{name}-alive": self._check_config(name, secrets) for name in MEMBERS},
+            "groups": {GROUP: self._group_config(secrets)},
         }
 
-    def _check(self, name: str, secrets: Path) -> dict[str, object]:
+    def _check_config(self, name: str, secrets: Path) -> dict[str, object]:
         dsn = f"host=127.0.0.1 port={self.servers[name].port} user=quorate dbname=postgres"
         return {"type": "postgres", "level": "deep", "dsn": dsn, "password_file": str(secrets / "quorate"), "on": [name], "every": "1s"}
 
-    def _group(self, secrets: Path) -> dict[str, object]:
+    def _group_config(self, secrets: Path) -> dict[str, object]:
         def login(role: str) -> dict[str, str]:
             return {"user": role, "password_file": str(secrets / role)}
 
-        first = self.servers[MEMBERS[0]]
+        primary = self.servers[MEMBERS[0]]
         return {
             "engine": "postgres",
-            "members": {name: self._member(name) for name in MEMBERS},
+            "members": {name: self._member_config(name) for name in MEMBERS},
             "durability": "sync",
             "lease": {"ttl": "2s", "renew": "400ms", "fence_budget": "300ms"},
             "postgres": {
-                "data_dir": str(first.data_dir),
-                "bin_dir": str(first.bin_dir),
-                "socket_dir": str(first.socket_dir),
+                "data_dir": str(primary.data_dir),
+                "bin_dir": str(primary.bin_dir),
+                "socket_dir": str(primary.socket_dir),
                 "admin": {"user": "postgres"},
                 "monitor": login("quorate"),
                 "replication": login("replicator"),
@@ -122,7 +122,7 @@ class Cluster:
             },
         }
 
-    def _member(self, name: str) -> dict[str, object]:
+    def _member_config(self, name: str) -> dict[str, object]:
         server = self.servers[name]
         return {
             "data_dir": str(server.data_dir),
@@ -140,14 +140,14 @@ class Cluster:
             self.start_agent(name)
 
     def start_watchdog(self, name: str) -> None:
-        state = self.folder / "state" / name
+        state = self.directory / "state" / name
         state.mkdir(parents=True, exist_ok=True, mode=0o700)
         command = [sys.executable, "-m", "agent", "watchdog", "--state-dir", str(state)]
-        self.supervisor.start(Program(f"watchdog {name}", command, self.folder / f"{name}.watchdog.log", self.environment))
+        self.supervisor.start(Program(f"watchdog {name}", command, self.directory / f"{name}.watchdog.log", self.environment))
 
     def start_agent(self, name: str) -> None:
         command = [sys.executable, "-m", "agent", "agent", "--config", str(self.config_file), "--node", name]
-        self.supervisor.start(Program(f"agent {name}", command, self.folder / f"{name}.agent.log", self.environment))
+        self.supervisor.start(Program(f"agent {name}", command, self.directory / f"{name}.agent.log", self.environment))
 
     def kill_service(self, name: str) -> None:
         """Send SIGKILL to all processes of this member's Postgres at once."""
@@ -157,19 +157,19 @@ class Cluster:
         """Return a libpq connection string that lists all members and selects the primary."""
         ports = ",".join(str(self.servers[name].port) for name in MEMBERS)
         hosts = ",".join("127.0.0.1" for _ in MEMBERS)
-        whom = f"user=plain password={PASSWORDS['plain']} dbname=postgres"
-        return f"host={hosts} port={ports} {whom} connect_timeout=2 target_session_attrs=read-write"
+        credentials = f"user=plain password={PASSWORDS['plain']} dbname=postgres"
+        return f"host={hosts} port={ports} {credentials} connect_timeout=2 target_session_attrs=read-write"
 
-    def last_words(self) -> str:
+    def log_tails(self) -> str:
         """Return the last lines of each agent's log, to diagnose a failure before the logs are deleted with the directory."""
         lines = []
         for name in MEMBERS:
-            log = self.folder / f"{name}.agent.log"
+            log = self.directory / f"{name}.agent.log"
             if log.exists():
                 lines += [f"{name}: {line[:300]}" for line in log.read_text(encoding="utf-8", errors="replace").splitlines()[-4:]]
         return "\n".join(lines)
 
-    async def take_down(self) -> None:
+    async def close_uninterruptibly(self) -> None:
         """Run `close` to completion even if the caller is cancelled, so that a second Ctrl-C leaves nothing behind."""
         closing = asyncio.ensure_future(self.close())
         while not closing.done():
@@ -189,12 +189,12 @@ class Cluster:
             with contextlib.suppress(QuorateError, OSError):
                 await asyncio.to_thread(server.close)
         self._kill_stray_watchdogs()
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     def _kill_stray_watchdogs(self) -> None:
         """Kill the watchdogs that agents started themselves, which outlive them by design. Their pids are in their lock files."""
-        for lock in (self.folder / "state").glob("*/watchdog.lock"):
+        for lock in (self.directory / "state").glob("*/watchdog.lock"):
             with contextlib.suppress(OSError, ValueError):
                 pid = int(lock.read_text(encoding="ascii").split()[0])
-                if str(self.folder).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
+                if str(self.directory).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
                     os.kill(pid, signal.SIGKILL)

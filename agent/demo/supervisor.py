@@ -28,7 +28,7 @@ class Program:
     environment: Mapping[str, str] = field(default_factory=dict)
     restarts: int = 0
     pid: int | None = None
-    wanted: bool = True
+    should_run: bool = True
 
 
 class Supervisor:
@@ -41,10 +41,10 @@ class Supervisor:
     def start(self, program: Program) -> None:
         """Start the program, and restart it whenever it exits."""
         self.programs[program.name] = program
-        self._tasks[program.name] = asyncio.create_task(self._keep(program), name=f"keep {program.name}")
+        self._tasks[program.name] = asyncio.create_task(self._supervise(program), name=f"keep {program.name}")
 
-    async def _keep(self, program: Program) -> None:
-        while program.wanted:
+    async def _supervise(self, program: Program) -> None:
+        while program.should_run:
             with program.log.open("ab") as log:
                 process = await asyncio.create_subprocess_exec(
                     *program.command,
@@ -55,32 +55,32 @@ class Supervisor:
                     start_new_session=True,
                 )
             program.pid = process.pid
-            if not program.wanted:  # it was stopped while it was starting
+            if not program.should_run:  # it was stopped while it was starting
                 process.kill()
             await process.wait()
             program.pid = None
             program.restarts += 1
-            if program.wanted:
+            if program.should_run:
                 await asyncio.sleep(RESTART_PAUSE_S)
 
-    def send_signal(self, name: str, number: Signals) -> bool:
+    def send_signal(self, name: str, signum: Signals) -> bool:
         """Send a signal to the program. Return False if it is not running."""
         pid = self.programs[name].pid
         if pid is None:
             return False
         with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, number)
+            os.kill(pid, signum)
         return True
 
-    async def stop(self, name: str, number: Signals = Signals.SIGTERM) -> None:
+    async def stop(self, name: str, signum: Signals = Signals.SIGTERM) -> None:
         """Stop a program permanently with the given signal, or with SIGKILL if it does not exit in time."""
         program = self.programs[name]
-        program.wanted = False
+        program.should_run = False
         self.send_signal(name, Signals.SIGCONT)
-        self.send_signal(name, number)
+        self.send_signal(name, signum)
         task = self._tasks.pop(name)
-        _, late = await asyncio.wait({task}, timeout=STOP_TIMEOUT_S)
-        if late:
+        _, pending = await asyncio.wait({task}, timeout=STOP_TIMEOUT_S)
+        if pending:
             self.send_signal(name, Signals.SIGKILL)
             await asyncio.wait({task}, timeout=KILL_TIMEOUT_S)
         task.cancel()
@@ -89,7 +89,7 @@ class Supervisor:
     async def close(self) -> None:
         """Kill all programs at once with SIGKILL, so that none of them reacts to the others' exit."""
         for program in self.programs.values():
-            program.wanted = False
+            program.should_run = False
         for name in self._tasks:
             self.send_signal(name, Signals.SIGKILL)
         for name in list(self._tasks):

@@ -40,7 +40,7 @@ STEP_OF_EVENT = {
 
 
 @dataclass(frozen=True, slots=True)
-class Happened:
+class StepEvent:
     """An event that marks a step of the failover. `at_s` is CLOCK_BOOTTIME in seconds."""
 
     step: Step
@@ -54,40 +54,40 @@ class Timeline:
     """The steps observed so far, each with its first occurrence after the kill."""
 
     killed_s: float = float("inf")
-    steps: dict[Step, Happened] = field(default_factory=dict)
-    on_step: Callable[[Happened], None] = lambda _happened: None
+    steps: dict[Step, StepEvent] = field(default_factory=dict)
+    on_step: Callable[[StepEvent], None] = lambda _event: None
     changed: asyncio.Event = field(default_factory=asyncio.Event)
 
-    def add(self, happened: Happened) -> None:
+    def add(self, step_event: StepEvent) -> None:
         """Record the event if it is the first of its step after the kill."""
-        if happened.at_s < self.killed_s or happened.step in self.steps:
+        if step_event.at_s < self.killed_s or step_event.step in self.steps:
             return
-        self.steps[happened.step] = happened
-        self.on_step(happened)
+        self.steps[step_event.step] = step_event
+        self.on_step(step_event)
         self.changed.set()
 
     def at_ms(self, step: Step) -> float:
         """Return the milliseconds from the kill to this step."""
         return (self.steps[step].at_s - self.killed_s) * 1000
 
-    async def wait_for(self, step: Step, within_s: float) -> bool:
+    async def wait_for(self, step: Step, timeout_s: float) -> bool:
         """Wait for the step, and return whether it happened before the timeout."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(within_s):
+            async with asyncio.timeout(timeout_s):
                 while step not in self.steps:
                     self.changed.clear()
                     await self.changed.wait()
         return step in self.steps
 
 
-def step_in(node: str, line: bytes) -> Happened | None:
+def parse_step_event(node: str, line: bytes) -> StepEvent | None:
     """Return the step that a line of the event stream reports, or None for any other line (such as `events.lost`)."""
     if not line.startswith(b"data:"):
         return None
     try:
         event = json.loads(line[5:])
         step = STEP_OF_EVENT.get(str(event["kind"]))
-        return None if step is None else Happened(step, node, float(event["fields"]["boot_s"]), str(event["sentence"]))
+        return None if step is None else StepEvent(step, node, float(event["fields"]["boot_s"]), str(event["sentence"]))
     except (ValueError, KeyError, TypeError):
         return None
 
@@ -102,7 +102,7 @@ async def follow_events(node: str, address: str, timeline: Timeline) -> None:
                 session.get(f"http://{address}/api/v1/events", timeout=timeout) as response,
             ):
                 async for line in response.content:
-                    happened = step_in(node, line)
-                    if happened is not None:
-                        timeline.add(happened)
+                    step_event = parse_step_event(node, line)
+                    if step_event is not None:
+                        timeline.add(step_event)
         await asyncio.sleep(0.1)

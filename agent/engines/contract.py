@@ -15,7 +15,7 @@ from actions.base import Guard
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, Position, Promotion
 from agent.decision.view import ServiceView
-from agent.watchdog.deadline import Kind, Target
+from agent.watchdog.deadline import Target, TargetKind
 from checks.base import Status
 
 
@@ -23,15 +23,15 @@ from checks.base import Status
 class Findings:
     """The result of validating a configuration against running servers: errors on this node, and warnings. One line each."""
 
-    faults: tuple[str, ...] = ()
-    cautions: tuple[str, ...] = ()
+    errors: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
 
 @runtime_checkable
 class SupportsHealthChecks(Protocol):
     """Optional: a service whose health is determined by configured checks."""
 
-    def hear(self, check: str, status: Status, sentence: str) -> bool:
+    def on_check_result(self, check: str, status: Status, sentence: str) -> bool:
         """Record the status of one check. Returns True if the check concerns this service, which should then be polled again."""
         ...
 
@@ -40,7 +40,7 @@ class SupportsHealthChecks(Protocol):
 class SupportsReplicaNames(Protocol):
     """Optional: a service that must distinguish the replication connections of members from those of other clients."""
 
-    def set_replica_names(self, streams: Mapping[str, str], record: LeaseRecord | None) -> None:
+    def set_replica_names(self, replica_names: Mapping[str, str], record: LeaseRecord | None) -> None:
         """Record the replication name of each other member. An empty name means an older agent, whose standby uses its node name.
 
         `record` is the lease record, or None until it has been read. A start needs it to know the group's timelines and its leader.
@@ -115,7 +115,7 @@ class Service(Protocol):
         ...
 
     @property
-    def guarded_as(self) -> Kind:
+    def guarded_as(self) -> TargetKind:
         """How the watchdog fences this service."""
         ...
 
@@ -156,7 +156,7 @@ class Service(Protocol):
         """Rejoin a diverged instance as a standby of `leader`, by a rewind or a new base backup."""
         ...
 
-    async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
+    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
         """Promote the instance and seal it. The guard is checked immediately before and after."""
         ...
 
@@ -180,7 +180,7 @@ class Service(Protocol):
 class LeaderProbe(Protocol):
     """Tests over the network whether another member's service accepts writes."""
 
-    async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
+    async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """Return True, False, or None for unknown, together with a message."""
         ...
 

@@ -15,11 +15,11 @@ from agent.configuration.secrets import read_login
 UpstreamT = TypeVar("UpstreamT")
 
 
-def log_of(folder: Path) -> Path:
+def log_of(directory: Path) -> Path:
     """Return the file for a server's stdout and stderr: next to its working directory, or inside it if the parent is not writable."""
-    name = f"{folder.name}.quorate.log"
-    beside = folder.parent / name
-    return beside if os.access(beside if beside.exists() else folder.parent, os.W_OK) else folder / name
+    name = f"{directory.name}.quorate.log"
+    sibling = directory.parent / name
+    return sibling if os.access(sibling if sibling.exists() else directory.parent, os.W_OK) else directory / name
 
 
 def login_of(section: LoginSection) -> Login:

@@ -15,7 +15,7 @@ from agent.engines.contract import Findings, LeaderProbe, Service
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
     from agent.reporting.events import EventLog
-    from agent.routing.hooks import HookMemory, HookSpec
+    from agent.routing.hooks import HookRunStore, HookSpec
     from agent.routing.vips import VipDriver
     from agent.toolkit.clock import Clock
 
@@ -28,7 +28,7 @@ class EngineParts:
     """Builds the adapter of the instance that a node runs. It takes the configuration, the group and the node."""
     probe: Callable[[Configuration, str], LeaderProbe]
     """Builds the probe that tests a group's leader over the network."""
-    judge: Callable[[Configuration, str, str], Awaitable[Findings]] | None = None
+    validate: Callable[[Configuration, str, str], Awaitable[Findings]] | None = None
     """Validates the configuration of a group and a node against the running servers."""
     hand_back: Callable[[Configuration, str, str], Coroutine[None, None, str]] | None = None
     """Returns a node's server to manual control, and describes the state that it is left in."""
@@ -37,10 +37,10 @@ class EngineParts:
 def _postgres() -> EngineParts:
     from agent.engines.postgres.adapter import postgres_service  # noqa: PLC0415 - import psycopg only if there is a Postgres group
     from agent.engines.postgres.leave import hand_back  # noqa: PLC0415 - loaded on demand
-    from agent.engines.postgres.preflight import judge  # noqa: PLC0415 - loaded on demand
+    from agent.engines.postgres.preflight import validate  # noqa: PLC0415 - loaded on demand
     from agent.engines.postgres.probe import PostgresProbe  # noqa: PLC0415 - loaded on demand
 
-    return EngineParts(postgres_service, PostgresProbe, judge, hand_back)
+    return EngineParts(postgres_service, PostgresProbe, validate, hand_back)
 
 
 def _redis() -> EngineParts:
@@ -52,10 +52,10 @@ def _redis() -> EngineParts:
 
 def _service() -> EngineParts:
     from agent.engines.service.adapter import plain_service  # noqa: PLC0415 - loaded on demand
-    from agent.engines.service.preflight import judge  # noqa: PLC0415 - loaded on demand
+    from agent.engines.service.preflight import validate  # noqa: PLC0415 - loaded on demand
     from agent.engines.service.probe import ServiceProbe  # noqa: PLC0415 - loaded on demand
 
-    return EngineParts(plain_service, ServiceProbe, judge)
+    return EngineParts(plain_service, ServiceProbe, validate)
 
 
 ENGINES: Mapping[str, Callable[[], EngineParts]] = {"postgres": _postgres, "redis": _redis, "service": _service}
@@ -66,23 +66,23 @@ def parts_of(configuration: Configuration, group: str) -> EngineParts:
     return ENGINES[configuration.groups[group].engine]()
 
 
-def follow_sentinel(
+def build_sentinel_loop(
     configuration: Configuration,
     group: str,
     node: str,
     clock: Clock,
     audit: EventLog,
-    remembered: HookMemory,
+    persistent_state: HookRunStore,
     hooks: tuple[HookSpec, ...],
-    routes: tuple[VipDriver, ...],
+    vips: tuple[VipDriver, ...],
 ) -> SentinelLoop:
     """Construct the loop of a Sentinel group, without starting it. On a witness it only observes."""
     from agent.engines.sentinel.loop import SentinelLoop  # noqa: PLC0415 - loaded on demand
 
     is_member = node in configuration.groups[group].members
-    loop = SentinelLoop(configuration, group, node, clock, audit, remembered, hooks if is_member else ())
-    if routes:
+    loop = SentinelLoop(configuration, group, node, clock, audit, persistent_state, hooks if is_member else ())
+    if vips:
         from agent.routing.vips import Vips  # noqa: PLC0415 - it needs the logger, which validation does not load
 
-        loop.follower.vips = Vips(routes, clock, loop.vips_changed)
+        loop.follower.vips = Vips(vips, clock, loop.vips_changed)
     return loop

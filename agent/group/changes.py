@@ -15,54 +15,64 @@ from agent.decision.lease import LeaseRecord
 from agent.decision.view import LeaseView, MemberView, Replica, ServiceState, ServiceView
 from agent.toolkit.instant import observer_elapsed_s
 
-_terms = attrgetter(*(field.name for field in fields(LeaseRecord) if field.name not in ("sequence", "nonce", "wrote_to", "acknowledged")))
+_stable_lease_fields = attrgetter(
+    *(field.name for field in fields(LeaseRecord) if field.name not in ("sequence", "nonce", "wrote_to", "acknowledged"))
+)
 """The fields of a lease record that a renewal does not change."""
 
 # ------------------------------------------------------------------ coordinator readings
 
 
-def tells_news(before: GroupReading | None, now: GroupReading, silence_s: float) -> bool:
+def has_changes(previous: GroupReading | None, current: GroupReading, silence_s: float) -> bool:
     """Return whether a reading differs from the previous one by more than routine progress.
 
     Heartbeats, renewals and advancing positions do not count, because the decision core runs at least once a second anyway. A lease or
     heartbeat that advances after a gap of at least `silence_s` does count.
     """
-    if before is None or _said(before) != _said(now):
+    if previous is None or _votes_and_requests(previous) != _votes_and_requests(current):
         return True
-    return _lease_news(before.lease, now.lease, silence_s) or _member_news(before.members, now.members, silence_s)
+    return _has_lease_changed(previous.lease, current.lease, silence_s) or _have_members_changed(
+        previous.members, current.members, silence_s
+    )
 
 
-def _said(reading: GroupReading) -> tuple[object, ...]:
-    return reading.votes, reading.words, reading.intents, reading.receipts, reading.orders
+def _votes_and_requests(reading: GroupReading) -> tuple[object, ...]:
+    return reading.votes, reading.confirmations, reading.intents, reading.receipts, reading.orders
 
 
-def _lease_news(before: LeaseView, now: LeaseView, silence_s: float) -> bool:
-    if before.record is None or now.record is None or before.entry is None or now.entry is None or now.sight is None:
-        return (before.exists, before.entry) != (now.exists, now.entry)
-    if before.entry.session != now.entry.session or now.entry.index < before.entry.index:
+def _has_lease_changed(previous: LeaseView, current: LeaseView, silence_s: float) -> bool:
+    if (
+        previous.record is None
+        or current.record is None
+        or previous.entry is None
+        or current.entry is None
+        or current.observed_lease is None
+    ):
+        return (previous.exists, previous.entry) != (current.exists, current.entry)
+    if previous.entry.session != current.entry.session or current.entry.index < previous.entry.index:
         return True
-    if before.sight is None or observer_elapsed_s(before.sight.since, now.sight.since) >= silence_s:
+    if previous.observed_lease is None or observer_elapsed_s(previous.observed_lease.since, current.observed_lease.since) >= silence_s:
         return True
-    if before.record is now.record:
+    if previous.record is current.record:
         return False
-    return _terms(before.record) != _terms(now.record)
+    return _stable_lease_fields(previous.record) != _stable_lease_fields(current.record)
 
 
-def _member_news(before: Mapping[str, MemberView], now: Mapping[str, MemberView], silence_s: float) -> bool:
-    if before.keys() != now.keys():
+def _have_members_changed(previous: Mapping[str, MemberView], current: Mapping[str, MemberView], silence_s: float) -> bool:
+    if previous.keys() != current.keys():
         return True
-    for name, member in now.items():
-        old = before[name]
+    for name, member in current.items():
+        old = previous[name]
         if member is old:
             continue
-        if observer_elapsed_s(old.moved, member.moved) >= silence_s or _timeline(old) != _timeline(member):
+        if observer_elapsed_s(old.heartbeat_at, member.heartbeat_at) >= silence_s or _timeline(old) != _timeline(member):
             return True
-        if _standing(member) != _standing(old):
+        if _stable_member_fields(member) != _stable_member_fields(old):
             return True
     return False
 
 
-def _standing(member: MemberView) -> tuple[object, ...]:
+def _stable_member_fields(member: MemberView) -> tuple[object, ...]:
     """Return the fields of a member that do not change during routine progress."""
     return (
         member.incarnation,
@@ -73,18 +83,18 @@ def _standing(member: MemberView) -> tuple[object, ...]:
         member.receiving,
         member.system_identifier,
         member.problem,
-        member.streams_as,
+        member.replication_name,
         member.is_reloaded,
-        member.is_double,
+        member.has_duplicate_name,
         member.is_shutting_down,
         member.max_lag_bytes,
         member.consent,
         member.diverged,
         member.paused_epoch,
-        member.routes,
-        member.shared,
+        member.vips,
+        member.shared_settings,
         member.promised_epoch,
-        tuple((witness.node, witness.epoch) for witness in member.witnessed),
+        tuple((sighting.node, sighting.epoch) for sighting in member.sightings),
     )
 
 
@@ -95,27 +105,29 @@ def _timeline(member: MemberView) -> int | None:
 # ------------------------------------------------------------------ the local service
 
 
-def what_matters(service: ServiceView) -> tuple[object, ...]:
+def decision_inputs(service: ServiceView) -> tuple[object, ...]:
     """Return the parts of a service observation that require a new decision when they change.
 
     An advancing position can wait for the next iteration. The time for which a standby has been unresponsive cannot.
     """
     timeline = None if service.position is None else service.position.timeline
-    replicas = tuple(replica_news(r, service) for r in service.replicas) if service.state is ServiceState.PRIMARY else ()
-    return timeline, replicas, standing_facts(service)
+    replicas = (
+        tuple(replica_decision_inputs(replica, service) for replica in service.replicas) if service.state is ServiceState.PRIMARY else ()
+    )
+    return timeline, replicas, stable_service_fields(service)
 
 
-def replica_news(replica: Replica, service: ServiceView) -> tuple[object, ...]:
+def replica_decision_inputs(replica: Replica, service: ServiceView) -> tuple[object, ...]:
     """Return the parts of a standby's state that affect its primary's decisions.
 
     They show whether it is connected, whether it responds, and whether it has the WAL up to where the sync setting took effect.
     """
-    answers = replica.heard is not None and replica.heard == service.seen
-    has_it = service.sync_effective_lsn is not None and replica.flushed_lsn >= service.sync_effective_lsn
-    return replica.name, replica.sender, replica.streaming, replica.is_sync, has_it, None if answers else service.seen
+    is_responding = replica.last_alive_at is not None and replica.last_alive_at == service.polled_at
+    has_caught_up = service.sync_effective_lsn is not None and replica.flushed_lsn >= service.sync_effective_lsn
+    return replica.name, replica.sender_pid, replica.streaming, replica.is_sync, has_caught_up, None if is_responding else service.polled_at
 
 
-def standing_facts(service: ServiceView) -> tuple[object, ...]:
+def stable_service_fields(service: ServiceView) -> tuple[object, ...]:
     """Return the fields of a service that do not change during routine progress."""
     return (
         service.state,
@@ -129,16 +141,16 @@ def standing_facts(service: ServiceView) -> tuple[object, ...]:
         service.sealed,
         service.sync_names,
         service.sync_effective_lsn,
-        service.own_timelines,
-        service.unwell,
-        service.must_restart,
+        service.promoted_timelines,
+        service.unhealthy_reason,
+        service.restart_reason,
         service.is_busy,
         service.pending_restore,
-        service.replays_late,
+        service.is_delayed,
     )
 
 
-def is_told_at_once(service: ServiceView) -> tuple[object, ...]:
+def urgent_heartbeat_fields(service: ServiceView) -> tuple[object, ...]:
     """Return the fields whose change must be published immediately. An advancing position can wait for the next heartbeat."""
     return (
         service.state,
@@ -148,9 +160,9 @@ def is_told_at_once(service: ServiceView) -> tuple[object, ...]:
         service.history,
         service.system_identifier,
         service.position.timeline if service.position is not None else None,
-        service.unwell,
-        service.refuses_writes,
+        service.unhealthy_reason,
+        service.write_refusal,
         service.pending_restore,
-        service.replays_late,
-        service.streams_as,
+        service.is_delayed,
+        service.replication_name,
     )

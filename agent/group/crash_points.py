@@ -12,31 +12,31 @@ import signal
 from collections.abc import Mapping
 from pathlib import Path
 
-VARIABLE = "QUORATE_CRASH_POINT"
-FROM_FILE = "@"
+ENVIRONMENT_VARIABLE = "QUORATE_CRASH_POINT"
+FILE_PREFIX = "@"
 
 
 class CrashPoint:
     """The crash point of this agent, if it was started with one."""
 
     def __init__(self, environment: Mapping[str, str], state_dir: Path) -> None:
-        self._wanted = environment.get(VARIABLE, "")
+        self._point = environment.get(ENVIRONMENT_VARIABLE, "")
         self._marker = state_dir / "crashed"
 
-    def passing(self, command: str, step: str) -> None:
+    def before_step(self, command: str, step: str) -> None:
         """Kill this process if this step is the crash point and it has not been triggered before."""
-        if self._wanted and self._is_due(f"{command}/{step}"):
+        if self._point and self._should_crash(f"{command}/{step}"):
             os.kill(os.getpid(), signal.SIGKILL)
 
-    def _is_due(self, point: str) -> bool:
+    def _should_crash(self, point: str) -> bool:
         try:
-            if self._wanted.startswith(FROM_FILE):
-                file = Path(self._wanted.removeprefix(FROM_FILE))
+            if self._point.startswith(FILE_PREFIX):
+                file = Path(self._point.removeprefix(FILE_PREFIX))
                 if file.read_text(encoding="ascii").strip() != point:
                     return False
                 file.unlink()
                 return True
-            if self._wanted != point:
+            if self._point != point:
                 return False
             self._marker.touch(exist_ok=False)
         except OSError:  # the file does not exist, or the marker shows an earlier crash

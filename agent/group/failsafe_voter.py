@@ -11,8 +11,8 @@ from __future__ import annotations
 import contextlib
 from dataclasses import replace
 
-from agent.decision.context import BLIND_PERIODS
-from agent.decision.failsafe import Promise, PromiseReply, Question, VoterState, promise_to, why_not_promise
+from agent.decision.context import UNREACHABLE_AFTER_PERIODS
+from agent.decision.failsafe import Promise, PromiseReply, PromiseRequest, VoterState, new_promise, refusal_reason
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord
 from agent.group.disk.persistent_state import PersistentGroupState
@@ -27,111 +27,112 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 class FailsafeVoter:
     """Handles the failsafe requests that this node receives for one group."""
 
-    def __init__(self, knowledge: GroupRuntimeState, remembered: PersistentGroupState, clock: Clock) -> None:
-        self._knowledge = knowledge
-        self._remembered = remembered
+    def __init__(self, runtime_state: GroupRuntimeState, persistent_state: PersistentGroupState, clock: Clock) -> None:
+        self._runtime_state = runtime_state
+        self._persistent_state = persistent_state
         self._clock = clock
 
-    async def answer(self, question: Question) -> PromiseReply:
+    async def handle_request(self, request: PromiseRequest) -> PromiseReply:
         """Give the promise, or reply with the reason for refusing. On return, a promise is in force and on disk, so it survives a crash."""
-        knowledge = self._knowledge
+        runtime_state = self._runtime_state
         now = self._clock.now()
-        knowledge.hear_leader(question, now)
-        if question.recovered_epoch:
-            await self._note_recovery(question.recovered_epoch)
-            return self._say(question, "the notice was received")
-        standing = standing_of(knowledge, question.epoch, now)
-        reason = why_not_promise(question, standing, now)
+        runtime_state.note_failsafe_request(request, now)
+        if request.recovered_epoch:
+            await self._note_recovery(request.recovered_epoch)
+            return self._reply(request, "the notice was received")
+        voter = voter_state(runtime_state, request.epoch, now)
+        reason = refusal_reason(request, voter, now)
         if reason:
-            return self._say(question, reason)
+            return self._reply(request, reason)
         # There must be no await between the check above and setting the mark. See the module docstring.
-        promise = promise_to(question, knowledge.promise, knowledge.group.terms, _record(knowledge), now)
-        knowledge.promise = promise
-        knowledge.high = max(knowledge.high, HighWaterMark(question.epoch, 0))
-        kept = promise.kept
-        assert kept is not None
+        promise = new_promise(request, runtime_state.promise, runtime_state.group.terms, _current_record(runtime_state), now)
+        runtime_state.promise = promise
+        runtime_state.highest_seen = max(runtime_state.highest_seen, HighWaterMark(request.epoch, 0))
+        stored_promise = promise.stored_form
+        assert stored_promise is not None
         try:
-            await self._remembered.note_promise(kept)
+            await self._persistent_state.note_promise(stored_promise)
         except StorageError as error:
-            return self._say(question, str(error))
-        return replace(self._say(question, self._confirm(promise)), is_conditional=standing.went_back)
+            return self._reply(request, str(error))
+        return replace(self._reply(request, self._confirm(promise)), is_conditional=voter.went_back)
 
     async def _note_recovery(self, epoch: int) -> None:
         """Handle the notice of a recovery: distrust every earlier epoch. A primary on this node loses its lease, and is fenced."""
-        knowledge = self._knowledge
+        runtime_state = self._runtime_state
         mark = HighWaterMark(epoch, 0)
-        if knowledge.high < mark:
-            knowledge.high = mark
-            knowledge.tenure = None
-            knowledge.went_back = True
+        if runtime_state.highest_seen < mark:
+            runtime_state.highest_seen = mark
+            runtime_state.held_lease = None
+            runtime_state.went_back = True
         with contextlib.suppress(StorageError):  # the leader repeats the notice
-            await self._remembered.note_seen(epoch, 0)
+            await self._persistent_state.note_seen(epoch, 0)
 
     def _confirm(self, promise: Promise) -> str:
         """Start the saved promise's period now, at the time of the reply. Return "", or a reason if its epoch ended during the write."""
-        current = self._knowledge.promise
+        current = self._runtime_state.promise
         if current is None or current.epoch != promise.epoch:
             return "the epoch ended while the acknowledgement was being saved"
-        self._knowledge.promise = replace(current, wait_s=max(current.wait_s, promise.wait_s), since=self._clock.now())
+        self._runtime_state.promise = replace(current, wait_s=max(current.wait_s, promise.wait_s), since=self._clock.now())
         return ""
 
-    def _say(self, question: Question, reason: str) -> PromiseReply:
-        return PromiseReply(self._knowledge.node, question.group, question.epoch, question.nonce, promised=not reason, reason=reason)
+    def _reply(self, request: PromiseRequest, reason: str) -> PromiseReply:
+        return PromiseReply(self._runtime_state.node, request.group, request.epoch, request.nonce, promised=not reason, reason=reason)
 
 
-def standing_of(knowledge: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:
+def voter_state(runtime_state: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:
     """Return the current facts about this node that could forbid a promise in `epoch`."""
-    answered = knowledge.sightings.answered
+    last_read_at = runtime_state.observed_times.last_read_at
     return VoterState(
-        node=knowledge.node,
-        leads=knowledge.tenure is not None,
-        highest_epoch=knowledge.high.epoch,
-        hears=answered is not None and observer_elapsed_s(answered, now) <= BLIND_PERIODS * knowledge.group.renew_s,
-        record=_record(knowledge),
-        went_back=knowledge.went_back or knowledge.foreign_store,
-        takeover_is_out=knowledge.undecided_takeover_index is not None,
-        vote_is_out=knowledge.vote_is_out(epoch),
-        lost=knowledge.lost_since is not None,
-        called_unusable_since=knowledge.called_unusable_since,
-        patience_s=knowledge.group.patience_s,
-        standbys=knowledge.standbys(now),
-        has_namesake=knowledge.node in knowledge.namesakes(now),
+        node=runtime_state.node,
+        is_leader=runtime_state.held_lease is not None,
+        highest_epoch=runtime_state.highest_seen.epoch,
+        has_recent_read=last_read_at is not None
+        and observer_elapsed_s(last_read_at, now) <= UNREACHABLE_AFTER_PERIODS * runtime_state.group.renew_s,
+        record=_current_record(runtime_state),
+        went_back=runtime_state.went_back or runtime_state.is_foreign_store,
+        has_pending_takeover=runtime_state.undecided_takeover_index is not None,
+        has_pending_vote=runtime_state.is_vote_outstanding(epoch),
+        has_lost_state=runtime_state.lost_since is not None,
+        voted_out_since=runtime_state.voted_out_since,
+        patience_s=runtime_state.group.patience_s,
+        standbys=runtime_state.live_standbys(now),
+        has_duplicate_name=runtime_state.node in runtime_state.duplicate_names(now),
     )
 
 
-def _record(knowledge: GroupRuntimeState) -> LeaseRecord | None:
-    return None if knowledge.reading is None else knowledge.reading.lease.record
+def _current_record(runtime_state: GroupRuntimeState) -> LeaseRecord | None:
+    return None if runtime_state.reading is None else runtime_state.reading.lease.record
 
 
-def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
+def restore_saved_state(runtime_state: GroupRuntimeState, state: GroupState, now: Instant) -> None:
     """Initialise the runtime state from disk. A saved promise is binding again in full, because the previous process's times are lost."""
-    knowledge.own_vote = state.vote
-    knowledge.joined_epoch = state.joined_epoch or state.highest.epoch
-    knowledge.undecided_takeover_index = None if state.takeover is None else state.takeover.over_index
-    if (known := knowledge.group.sites) is not None and known.active is not None:
-        active = state.site if state.site in known.of.values() else known.active
-        knowledge.group = knowledge.group.with_active_site(active)
-        knowledge.move_epoch = state.move_epoch
-        knowledge.standby_site = SiteReading(min({*known.of.values()} - {active}))
+    runtime_state.own_vote = state.vote
+    runtime_state.joined_epoch = state.joined_epoch or state.highest.epoch
+    runtime_state.undecided_takeover_index = None if state.takeover is None else state.takeover.over_index
+    if (sites := runtime_state.group.sites) is not None and sites.active is not None:
+        active_site = state.site if state.site in sites.of.values() else sites.active
+        runtime_state.group = runtime_state.group.with_active_site(active_site)
+        runtime_state.move_epoch = state.move_epoch
+        runtime_state.standby_site = SiteReading(min({*sites.of.values()} - {active_site}))
     if state.lost:
-        knowledge.lost_since = now
-        knowledge.promise = Promise(None, "", knowledge.group.terms.takeover_wait_s, now)
+        runtime_state.lost_since = now
+        runtime_state.promise = Promise(None, "", runtime_state.group.terms.takeover_wait_s, now)
     elif state.promise is not None:
-        knowledge.promise = Promise(state.promise.epoch, state.promise.holder, state.promise.wait_s, now)
+        runtime_state.promise = Promise(state.promise.epoch, state.promise.holder, state.promise.wait_s, now)
 
 
-async def settle_vote(knowledge: GroupRuntimeState, remembered: PersistentGroupState) -> None:
+async def save_settled_vote(runtime_state: GroupRuntimeState, persistent_state: PersistentGroupState) -> None:
     """Save this node's vote as it was read back, once that shows the outcome of the last one sent. If saving fails, it stays uncertain."""
-    sent = remembered.state.vote
-    read = knowledge.own_vote
+    sent = persistent_state.state.vote
+    read = runtime_state.own_vote
     if sent is None or sent.settled or read is None or not read.settled or read.over_index <= sent.over_index:
         return
     with contextlib.suppress(StorageError):
-        await remembered.vote_read(sent, read)
+        await persistent_state.note_vote_read(sent, read)
 
 
-async def forget_loss(knowledge: GroupRuntimeState, remembered: PersistentGroupState, now: Instant) -> None:
+async def clear_lost_mark_if_safe(runtime_state: GroupRuntimeState, persistent_state: PersistentGroupState, now: Instant) -> None:
     """Clear the mark of a lost state directory once no promise, vote or takeover from before the loss can count any more."""
-    if knowledge.loss_is_over(now):
-        await remembered.loss_is_over()
-        knowledge.lost_since = None
+    if runtime_state.can_clear_lost_mark(now):
+        await persistent_state.clear_lost_mark()
+        runtime_state.lost_since = None

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from actions.base import ActionAbandoned
-from agent.decision.command import Finished, FollowLeader, PromoteService, RejoinService, Resource, StartService
+from agent.decision.command import CommandResult, FollowLeader, PromoteService, RejoinService, Resource, StartService
 from agent.decision.context import BACKOFF_MAX_S
 from agent.decision.view import ServiceState, ServiceView
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -17,13 +17,13 @@ from agent.toolkit.secrets import hide_secrets
 from agent.toolkit.words import clean
 
 MAX_LENGTH = 300
-KEPT_S = BACKOFF_MAX_S + 5.0
+FAILURE_RETENTION_S = BACKOFF_MAX_S + 5.0
 """How long a failure is reported once the service works. It exceeds the longest retry delay, so a repeated failure does not flicker."""
-REPORTED = frozenset({Resource.SERVICE, Resource.SETTINGS, Resource.HOOKS, Resource.REMOTE})
+REPORTED_RESOURCES = frozenset({Resource.SERVICE, Resource.SETTINGS, Resource.HOOKS, Resource.REMOTE})
 """A lost race for the lease or a vote is routine, and VIPs and DNS records report their own errors."""
-RECOVERY = frozenset(kind.stored_as for kind in (StartService, FollowLeader, RejoinService, PromoteService))
+RECOVERY_COMMANDS = frozenset(kind.stored_as for kind in (StartService, FollowLeader, RejoinService, PromoteService))
 """Commands whose failure is irrelevant as soon as the service works."""
-RUNNING = (ServiceState.PRIMARY, ServiceState.STANDBY)
+RUNNING_STATES = (ServiceState.PRIMARY, ServiceState.STANDBY)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,27 +40,27 @@ def printable(text: str) -> str:
     return clean(hide_secrets(text[: 10 * MAX_LENGTH]), MAX_LENGTH) if text else ""
 
 
-def after_command(failure: Failure | None, finished: Finished, service: ServiceView, now: Instant) -> Failure | None:
+def after_command(failure: Failure | None, finished: CommandResult, service: ServiceView, now: Instant) -> Failure | None:
     """Return the failure to report after a command has ended."""
     command = finished.command
     if finished.ok:
         return None if failure is not None and failure.command == command.stored_as else failure
     was_cancelled = finished.error is None or isinstance(finished.error, ActionAbandoned)
-    lost_its_server = service.state is ServiceState.DOWN and bool(service.error) and not isinstance(command, StartService | RejoinService)
-    if was_cancelled or lost_its_server or command.resource not in REPORTED:
+    has_server_died = service.state is ServiceState.DOWN and bool(service.error) and not isinstance(command, StartService | RejoinService)
+    if was_cancelled or has_server_died or command.resource not in REPORTED_RESOURCES:
         return failure
     return Failure(finished.sentence, now, command.stored_as)
 
 
-def after_poll(failure: Failure | None, before: ServiceView, service: ServiceView, now: Instant, *, replicates: bool) -> Failure | None:
+def after_poll(failure: Failure | None, previous: ServiceView, service: ServiceView, now: Instant, *, replicates: bool) -> Failure | None:
     """Return the failure to report after a poll of the service. `replicates` is True if a working standby of this engine streams."""
-    if service.state is ServiceState.DOWN and service.error and (before.state, before.error) != (service.state, service.error):
+    if service.state is ServiceState.DOWN and service.error and (previous.state, previous.error) != (service.state, service.error):
         return Failure(service.error, now)
-    if failure is None or service.state not in RUNNING:
+    if failure is None or service.state not in RUNNING_STATES:
         return failure
-    works = service.state is ServiceState.PRIMARY or service.receiving or not replicates
-    is_over = works and (failure.command in RECOVERY or observer_elapsed_s(failure.at, now) >= KEPT_S)
-    return None if is_over or failure.command == StartService.stored_as else failure
+    is_working = service.state is ServiceState.PRIMARY or service.receiving or not replicates
+    is_resolved = is_working and (failure.command in RECOVERY_COMMANDS or observer_elapsed_s(failure.at, now) >= FAILURE_RETENTION_S)
+    return None if is_resolved or failure.command == StartService.stored_as else failure
 
 
 def last_error(failure: Failure | None, service: ServiceView, coordinator_error: str) -> str:

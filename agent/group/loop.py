@@ -15,27 +15,27 @@ from dataclasses import dataclass, replace
 import structlog
 
 from agent.coordination.coordinator import Coordinator, Snapshot
-from agent.coordination.values import writing_heartbeat
+from agent.coordination.values import heartbeat_operation
 from agent.decision import order_rules, shutdown
-from agent.decision.command import FenceService, Finished, RejoinService, RenewLease, StartService
+from agent.decision.command import CommandResult, FenceService, RejoinService, RenewLease, StartService
 from agent.decision.decide import Decision
-from agent.decision.failsafe import promises_of, resumed, undecided_of
+from agent.decision.failsafe import guaranteed_fields, restored_attempts, restored_lease
 from agent.decision.group import GroupSpec
-from agent.decision.lease import LeaseState, Tenure, group_folder
+from agent.decision.lease import HeldLease, LeaseState, group_prefix
 from agent.decision.memory import Memory
 from agent.decision.quorum import FRESH_PERIODS
 from agent.decision.view import FenceView, Observation, ServiceState, View, VipView
 from agent.engines.contract import LeaderProbe, SupportsReplicaNames
 from agent.engines.rules import ENGINES, decide
 from agent.group import standby_site
-from agent.group.changes import what_matters
+from agent.group.changes import decision_inputs
 from agent.group.commands.executor import Executor
 from agent.group.commands.failsafe import announce_recovery
-from agent.group.commands.lease import hand_over
+from agent.group.commands.lease import arm_fences
 from agent.group.commands.orders import adopt_recovered_store
-from agent.group.failsafe_voter import forget_loss, settle_vote
+from agent.group.failsafe_voter import clear_lost_mark_if_safe, save_settled_vote
 from agent.group.last_error import after_command
-from agent.group.standing_fences import needs_no_deadline, standing_now
+from agent.group.standing_fences import armed_fences, should_release_watchdog
 from agent.group.tools import ExecutorContext
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, QuorateError, WatchdogError
@@ -46,118 +46,121 @@ from agent.toolkit.waiting import wait_for_event
 
 log = structlog.get_logger()
 
-SETTLE_S = 0.002
+DEBOUNCE_S = 0.002
 """The minimum delay between iterations, so that changes that arrive together lead to one decision."""
 
 
 @dataclass(slots=True)
-class Reports:
+class LoopCallbacks:
     """Callbacks for a group's decisions and finished commands. They must not block."""
 
-    decided: tuple[Callable[[View, Decision, Instant], None], ...]
-    finished: tuple[Callable[[Finished], None], ...]
+    on_decision: tuple[Callable[[View, Decision, Instant], None], ...]
+    on_finished: tuple[Callable[[CommandResult], None], ...]
 
 
 class GroupLoop:
     """The control loop of one group."""
 
-    def __init__(self, tools: ExecutorContext, probe: LeaderProbe, reports: Reports, watch: Watch | None = None) -> None:
-        self.tools = tools
-        self._knowledge = tools.knowledge
-        self._coordinator: Coordinator = tools.coordinator
-        self._clock: Clock = tools.clock
+    def __init__(self, context: ExecutorContext, probe: LeaderProbe, callbacks: LoopCallbacks, watch: Watch | None = None) -> None:
+        self.context = context
+        self._runtime_state = context.runtime_state
+        self._coordinator: Coordinator = context.coordinator
+        self._clock: Clock = context.clock
         self._probe = probe
-        self._reports = reports
+        self._callbacks = callbacks
         self._memory = Memory()
-        self._woken = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._publish_now = asyncio.Event()
         self._publish_now.set()
         self._publish_to_standby_site = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
         self._coordinator_tasks: list[asyncio.Task[None]] = []
-        self._connections = 0
-        self._doubts_session = asyncio.Event()
-        self._session_seen: Instant | None = None
+        self._connection_number = 0
+        self._check_session_now = asyncio.Event()
+        self._session_confirmed_at: Instant | None = None
         """When the session was last known to be alive, or None if it must be checked now."""
-        self._decided_upon: tuple[object, ...] = ()
+        self._last_decision_inputs: tuple[object, ...] = ()
         self._reading_lock = asyncio.Lock()
-        self._readings = 0
+        self._reading_count = 0
         self._service_lock = asyncio.Lock()
         self._watch = watch or ProcessWatch()
-        self._watched: tuple[int, int | None] | None = None
+        self._watched_process: tuple[int, int | None] | None = None
         self._stopping = False
-        self._place: str | None = self._place_now()  # the path that the watchdog guards, or None to register it again
-        self.executor = Executor(tools, self._clock, self._finished)
+        self._guarded_path: str | None = self._real_data_dir()  # the path that the watchdog guards, or None to register it again
+        self.executor = Executor(context, self._clock, self._on_command_finished)
         self.decision: Decision | None = None
         self.view: View | None = None
-        tools.refresh = self.refresh_service
-        tools.refresh_reading = self.refresh_reading
-        tools.reconnect = self._connect
+        context.refresh = self.refresh_service
+        context.refresh_reading = self.refresh_reading
+        context.reconnect = self._connect
 
     # ------------------------------------------------------------------ lifecycle
 
     async def start(self) -> None:
         """Poll every source once, then start the loops. An unavailable coordinator does not prevent the start."""
-        if self._knowledge.high.epoch == 0:
+        if self._runtime_state.highest_seen.epoch == 0:
             await self.refresh_service()
         await self._adopt_fences()
         await self._adopt_port()
         await self._poll_vips()
         await self.refresh_service()
-        self._resume_tenure()
-        if self._knowledge.tenure is None:
+        self._resume_lease_from_disk()
+        if self._runtime_state.held_lease is None:
             with contextlib.suppress(QuorateError):  # includes a full disk; the loops keep retrying
                 await self.refresh_reading()
         self._connect()
-        loops = [self._service_loop, self._probe_loop, self._turn_loop]
-        if self.tools.vips is not None:
+        loops = [self._service_loop, self._probe_loop, self._decision_loop]
+        if self.context.vips is not None:
             loops.append(self._vips_loop)
         self._tasks += [self._spawn(loop()) for loop in loops]
 
     def _spawn(self, loop: Coroutine[None, None, None]) -> asyncio.Task[None]:
-        return asyncio.create_task(loop, name=f"{self._knowledge.group.name} {getattr(loop, '__name__', '')}")
+        return asyncio.create_task(loop, name=f"{self._runtime_state.group.name} {getattr(loop, '__name__', '')}")
 
     def _connect(self) -> None:
         """Start the tasks that use the coordinators. After a move, the earlier ones may be waiting for a site that is lost."""
         for task in self._coordinator_tasks:
             task.cancel()
             self._tasks.remove(task)
-        self._connections = self._connections + 1
-        self._session_seen = None
-        self._announce()
+        self._connection_number = self._connection_number + 1
+        self._session_confirmed_at = None
+        self._publish_soon()
         loops = [self._coordination_loop(), self._session_loop(), self._publish_loop()]
-        if self._knowledge.standby_site is not None:
-            loops += [standby_site.follow(self.tools, self.wake), standby_site.publish(self.tools, self._publish_to_standby_site)]
+        if self._runtime_state.standby_site is not None:
+            loops += [
+                standby_site.read_loop(self.context, self.wake),
+                standby_site.publish_loop(self.context, self._publish_to_standby_site),
+            ]
         self._coordinator_tasks = [self._spawn(loop) for loop in loops]
         self._tasks += self._coordinator_tasks
 
-    def _announce(self) -> None:
+    def _publish_soon(self) -> None:
         """Request an immediate heartbeat."""
         self._publish_now.set()
         self._publish_to_standby_site.set()
 
-    async def stop(self, within_s: float) -> None:
+    async def stop(self, timeout_s: float) -> None:
         """Stop the loop. Running commands may finish within `timeout_s`, and are then cancelled, leaving their journal entries open."""
         self._stopping = True
-        await self.executor.finish(within_s)
+        await self.executor.finish(timeout_s)
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._watch.close()
-        if self.tools.vips is not None:
-            await self.tools.vips.close()
-        if self.tools.signposts is not None:
-            await self.tools.signposts.close()
-        if self.tools.kernel is not None:
-            await self.tools.kernel.hang_up()
-        if self.tools.service is not None:
-            await self.tools.service.close()
+        if self.context.vips is not None:
+            await self.context.vips.close()
+        if self.context.endpoints is not None:
+            await self.context.endpoints.close()
+        if self.context.kernel is not None:
+            await self.context.kernel.disconnect()
+        if self.context.service is not None:
+            await self.context.service.close()
 
     def begin_shutdown(self) -> None:
         """Leave the group. A start or a base backup is cancelled, because it may take hours."""
-        self._knowledge.shutdown_since = self._clock.now()
+        self._runtime_state.shutdown_since = self._clock.now()
         self.executor.cancel(StartService, RejoinService)
-        self._announce()
+        self._publish_soon()
         self.wake()
 
     @property
@@ -165,7 +168,7 @@ class GroupLoop:
         return self.decision is not None and shutdown.is_complete(self.decision.context)
 
     @property
-    def failed(self) -> BaseException | None:
+    def task_error(self) -> BaseException | None:
         """The exception that ended one of the tasks, or None. It indicates a bug; the agent then exits and its supervisor restarts it."""
         for task in self._tasks:
             if task.done() and not task.cancelled() and task.exception() is not None:
@@ -174,134 +177,138 @@ class GroupLoop:
 
     def wake(self) -> None:
         """Request an immediate decision."""
-        self._woken.set()
+        self._wakeup.set()
 
     def reconfigure(self, group: GroupSpec) -> None:
         """Apply a changed specification of the group from the next iteration on."""
-        self._knowledge.take_group(group)
+        self._runtime_state.set_group(group)
         self.wake()
 
     def fresh_view(self) -> View:
         """Return the current view, for display."""
-        return self._knowledge.view(self._clock.now())
+        return self._runtime_state.view(self._clock.now())
 
     # ------------------------------------------------------------------ iterations
 
-    async def _turn_loop(self) -> None:
+    async def _decision_loop(self) -> None:
         while not self._stopping:
-            self._woken.clear()
-            wake_up = self._turn()
-            pause_s = max(SETTLE_S, remaining_s(wake_up, self._clock.now()))
-            await wait_for_event(self._woken, pause_s)
+            self._wakeup.clear()
+            wake_at = self._iterate()
+            delay_s = max(DEBOUNCE_S, remaining_s(wake_at, self._clock.now()))
+            await wait_for_event(self._wakeup, delay_s)
 
-    def _turn(self) -> Instant:
+    def _iterate(self) -> Instant:
         """Build the view, decide, and start the resulting commands. Return when the next iteration is due."""
         now = self._clock.now()
         self._refresh_fences()
-        self._knowledge.is_news = False
-        view = self._knowledge.view(now)
+        self._runtime_state.has_changes = False
+        view = self._runtime_state.view(now)
         decision = decide(self._memory, view, now)
-        was_recovering = self.decision is not None and order_rules.takes_over_the_service(self.decision.context)
-        if order_rules.takes_over_the_service(decision.context) and not was_recovering:
+        was_recovering = self.decision is not None and order_rules.suspends_service_rules(self.decision.context)
+        if order_rules.suspends_service_rules(decision.context) and not was_recovering:
             self.executor.cancel(StartService, RejoinService)  # they may take hours, and the recovery waits for every node
         self._memory = decision.memory
-        self._decided_upon = self._state_here()
+        self._last_decision_inputs = self._local_decision_inputs()
         self.view = view
         self.decision = decision
-        self._knowledge.sync_wait = decision.sync_wait
-        loss = decision.context.loss
-        self._knowledge.loss = "" if loss is None or loss.may_pass else loss.sentence
-        if decision.context.diverged != self._knowledge.diverged:
-            self._knowledge.diverged = decision.context.diverged
-            self._announce()
-        for report in self._reports.decided:
-            report(view, decision, now)
+        self._runtime_state.sync_wait = decision.sync_wait
+        loss = decision.context.data_loss
+        self._runtime_state.loss = "" if loss is None or loss.is_inconclusive else loss.sentence
+        if decision.context.diverged != self._runtime_state.diverged:
+            self._runtime_state.diverged = decision.context.diverged
+            self._publish_soon()
+        for callback in self._callbacks.on_decision:
+            callback(view, decision, now)
         started = [command for command in decision.commands if not self._stopping and self.executor.start(command)]
         if any(isinstance(command, FenceService) for command in started):
-            log.warning("service.fencing", group=view.group.name, epoch=self._knowledge.high.epoch)
-        return decision.wake_up
+            log.warning("service.fencing", group=view.group.name, epoch=self._runtime_state.highest_seen.epoch)
+        return decision.wake_at
 
-    def _finished(self, finished: Finished) -> None:
-        self._knowledge.failure = after_command(self._knowledge.failure, finished, self._knowledge.service, self._clock.now())
-        for report in self._reports.finished:
-            report(finished)
+    def _on_command_finished(self, finished: CommandResult) -> None:
+        self._runtime_state.failure = after_command(self._runtime_state.failure, finished, self._runtime_state.service, self._clock.now())
+        for callback in self._callbacks.on_finished:
+            callback(finished)
         if not finished.ok:
-            self._session_seen = None
-            self._doubts_session.set()
+            self._session_confirmed_at = None
+            self._check_session_now.set()
         if not finished.ok or not isinstance(finished.command, RenewLease):  # a successful renewal does not change the heartbeat
-            self._announce()
+            self._publish_soon()
         self.wake()
 
     # ------------------------------------------------------------------ coordination
 
     async def _coordination_loop(self) -> None:
         """Watch the group's keys, and open a session if there is none. Reads never wait for the check of an existing session."""
-        trouble = RepeatedWarning("coordination.failed", self._knowledge.group.name, self._clock)
-        namesakes = RepeatedWarning("name.taken_twice", self._knowledge.group.name, self._clock)
+        warning = RepeatedWarning("coordination.failed", self._runtime_state.group.name, self._clock)
+        duplicate_warning = RepeatedWarning("name.taken_twice", self._runtime_state.group.name, self._clock)
         while True:
             try:
-                if self._knowledge.session is None:
+                if self._runtime_state.session is None:
                     await self._ensure_session()
                 await self._read(wait=True)
-                trouble.over()
-                self._knowledge.note_request("read")
-                for node, sentence in self._knowledge.namesakes(self._clock.now()).items():
-                    namesakes.tell(f"{node}: {sentence}")
+                warning.clear()
+                self._runtime_state.note_request("read")
+                for node, sentence in self._runtime_state.duplicate_names(self._clock.now()).items():
+                    duplicate_warning.warn(f"{node}: {sentence}")
             except (QuorateError, TimeoutError) as error:
-                trouble.tell(str(error))
-                self._knowledge.note_request("read", str(error))
+                warning.warn(str(error))
+                self._runtime_state.note_request("read", str(error))
                 self.wake()
-                await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))
+                await asyncio.sleep(min(0.2, self._runtime_state.group.renew_s))
 
     async def _session_loop(self) -> None:
         """Check that the session is alive. This has its own task, because Consul may take seconds to answer just after an election."""
-        trouble = RepeatedWarning("session.unknown", self._knowledge.group.name, self._clock)
+        warning = RepeatedWarning("session.unknown", self._runtime_state.group.name, self._clock)
         while True:
-            await wait_for_event(self._doubts_session, self._knowledge.group.renew_s)
-            self._doubts_session.clear()
-            if self._knowledge.session is None:
+            await wait_for_event(self._check_session_now, self._runtime_state.group.renew_s)
+            self._check_session_now.clear()
+            if self._runtime_state.session is None:
                 continue
             try:
                 await self._ensure_session()
-                trouble.over()
-                self._knowledge.note_request("session")
+                warning.clear()
+                self._runtime_state.note_request("session")
             except (QuorateError, TimeoutError) as error:
-                trouble.tell(str(error) or "timed out checking the coordinator session")
-                self._knowledge.note_request("session", str(error))
-                self._doubts_session.set()
-            await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))
+                warning.warn(str(error) or "timed out checking the coordinator session")
+                self._runtime_state.note_request("session", str(error))
+                self._check_session_now.set()
+            await asyncio.sleep(min(0.2, self._runtime_state.group.renew_s))
 
     async def _ensure_session(self) -> None:
         """Open a session unless a live one exists.
 
         An existing one is checked once per renewal period, or at once after a failed command.
         """
-        session = self._knowledge.session
-        asked = self._clock.now()
-        renew_s = self._knowledge.group.renew_s
-        if session is not None and self._session_seen is not None and observer_elapsed_s(self._session_seen, asked) < renew_s:
+        session = self._runtime_state.session
+        started_at = self._clock.now()
+        renew_s = self._runtime_state.group.renew_s
+        if (
+            session is not None
+            and self._session_confirmed_at is not None
+            and observer_elapsed_s(self._session_confirmed_at, started_at) < renew_s
+        ):
             return
-        self._session_seen = None
+        self._session_confirmed_at = None
         async with asyncio.timeout(2 * renew_s + 1):
             if session is None or not await self._coordinator.session_is_alive(session):
-                name = f"quorate-{self._knowledge.group.name}-{self._knowledge.node}"
-                await self._recognise_store()
-                self._knowledge.session = await self._coordinator.open_session(name)
-            elif self._knowledge.store is None:  # the group has moved back to a site in which this node still has its session
-                await self._recognise_store()
-        self._session_seen = asked
+                name = f"quorate-{self._runtime_state.group.name}-{self._runtime_state.node}"
+                await self._identify_store()
+                self._runtime_state.session = await self._coordinator.open_session(name)
+            elif self._runtime_state.store is None:  # the group has moved back to a site in which this node still has its session
+                await self._identify_store()
+        self._session_confirmed_at = started_at
 
-    async def _recognise_store(self) -> None:
+    async def _identify_store(self) -> None:
         """Compare the store's identity with the saved one. In a different store, no node resumes or takes over a lease.
 
         Such a store was rebuilt or is the wrong one, so its contents prove nothing.
         """
         identity = await self._coordinator.identity()
-        known = self.tools.remembered.state.coordinator
-        if known is None:
-            await self.tools.remembered.note_store(identity)
-        self._knowledge.store = identity
-        self._knowledge.foreign_store = known not in (None, identity)
+        saved_identity = self.context.persistent_state.state.coordinator
+        if saved_identity is None:
+            await self.context.persistent_state.note_store(identity)
+        self._runtime_state.store = identity
+        self._runtime_state.is_foreign_store = saved_identity not in (None, identity)
 
     async def refresh_reading(self) -> None:
         """Read the group's keys now."""
@@ -309,306 +316,314 @@ class GroupLoop:
 
     async def _read(self, *, wait: bool) -> None:
         """Read the group's keys once, and date the reading by the arrival of the response."""
-        knowledge = self._knowledge
-        asked_after = self._readings
-        connection = self._connections
-        folder = group_folder(knowledge.group.name)
-        floor = knowledge.committed_index
-        timeout_s = knowledge.group.renew_s
-        if wait and knowledge.reading is not None:
-            snapshot = await self._coordinator.wait(folder, knowledge.reading.index, timeout_s)
+        runtime_state = self._runtime_state
+        count_at_request = self._reading_count
+        connection_number = self._connection_number
+        key_prefix = group_prefix(runtime_state.group.name)
+        min_index = runtime_state.committed_index
+        timeout_s = runtime_state.group.renew_s
+        if wait and runtime_state.reading is not None:
+            snapshot = await self._coordinator.wait(key_prefix, runtime_state.reading.index, timeout_s)
         else:
-            snapshot = await self._coordinator.read(folder, 2 * timeout_s)
+            snapshot = await self._coordinator.read(key_prefix, 2 * timeout_s)
         async with self._reading_lock:
-            before = knowledge.tenure
-            own = knowledge.own_affairs
-            is_outdated = connection != self._connections or self._was_overtaken(snapshot, asked_after)
-            if is_outdated or not knowledge.take_snapshot(snapshot, floor, self._clock.now()):
+            previous_lease = runtime_state.held_lease
+            election_state = runtime_state.election_state
+            is_outdated = connection_number != self._connection_number or self._is_superseded(snapshot, count_at_request)
+            if is_outdated or not runtime_state.apply_snapshot(snapshot, min_index, self._clock.now()):
                 return
-            self._readings += 1
-            await self._after_reading(before)
-        was_unsure = self.view is None or self.view.coordination.lags or self.view.coordination.went_back
-        if self.view is not None and self.view.coordination.went_back != knowledge.went_back:
-            self._announce()
-        if knowledge.is_news or was_unsure or knowledge.own_affairs != own:
+            self._reading_count += 1
+            await self._after_reading(previous_lease)
+        was_untrusted = self.view is None or self.view.coordination.is_read_stale or self.view.coordination.went_back
+        if self.view is not None and self.view.coordination.went_back != runtime_state.went_back:
+            self._publish_soon()
+        if runtime_state.has_changes or was_untrusted or runtime_state.election_state != election_state:
             self.wake()
 
-    def _was_overtaken(self, snapshot: Snapshot, asked_after: int) -> bool:
+    def _is_superseded(self, snapshot: Snapshot, count_at_request: int) -> bool:
         """Return whether a newer reading was applied during this request. The snapshot is then merely old, and no sign of a restore."""
-        reading = self._knowledge.reading
-        return self._readings != asked_after and reading is not None and snapshot.index < reading.index
+        reading = self._runtime_state.reading
+        return self._reading_count != count_at_request and reading is not None and snapshot.index < reading.index
 
-    async def _after_reading(self, before: Tenure | None) -> None:
+    async def _after_reading(self, previous_lease: HeldLease | None) -> None:
         """Act on a new reading: adopt this node's lease after a restart, arm a newly confirmed deadline, and save the high-water mark."""
-        knowledge = self._knowledge
-        await adopt_recovered_store(self.tools)
-        self._adopt_tenure()
-        confirmed_by_reading = knowledge.tenure is not None and before is not None and knowledge.tenure.dated != before.dated
+        runtime_state = self._runtime_state
+        await adopt_recovered_store(self.context)
+        self._adopt_lease()
+        confirmed_by_reading = (
+            runtime_state.held_lease is not None
+            and previous_lease is not None
+            and runtime_state.held_lease.confirmed_sent_at != previous_lease.confirmed_sent_at
+        )
         if confirmed_by_reading:
-            await hand_over(self.tools)
-        record = knowledge.reading.lease.record if knowledge.reading is not None else None
-        if record is not None and not knowledge.went_back:
-            is_own = knowledge.tenure is not None  # the leader has every write anyway, and must not wait for a slow disk
-            await self.tools.remembered.note_seen(record.epoch, record.sequence, None if is_own else promises_of(record))
-            knowledge.joined_epoch = self.tools.remembered.state.joined_epoch or knowledge.joined_epoch
-        await settle_vote(knowledge, self.tools.remembered)
-        await forget_loss(knowledge, self.tools.remembered, self._clock.now())
+            await arm_fences(self.context)
+        record = runtime_state.reading.lease.record if runtime_state.reading is not None else None
+        if record is not None and not runtime_state.went_back:
+            is_leader = runtime_state.held_lease is not None  # the leader has every write anyway, and must not wait for a slow disk
+            await self.context.persistent_state.note_seen(record.epoch, record.sequence, None if is_leader else guaranteed_fields(record))
+            runtime_state.joined_epoch = self.context.persistent_state.state.joined_epoch or runtime_state.joined_epoch
+        await save_settled_vote(runtime_state, self.context.persistent_state)
+        await clear_lost_mark_if_safe(runtime_state, self.context.persistent_state, self._clock.now())
 
-    def _resume_tenure(self) -> None:
+    def _resume_lease_from_disk(self) -> None:
         """Resume the lease from disk after a restart, if the service is a primary and the watchdog's deadline has not passed.
 
         The agent can then use failsafe mode at once, without the coordinator. The lease in the coordinator applies as soon as it is read.
         """
-        knowledge = self._knowledge
-        remembered = self.tools.remembered
-        fences = self._knowledge.fences
+        runtime_state = self._runtime_state
+        persistent_state = self.context.persistent_state
+        fences = self._runtime_state.fences
         deadline = fences.armed_deadline
         now = self._clock.now()
-        if deadline is None or fences.suspended or has_passed(deadline, now) or not remembered.is_of_this_boot:
+        if deadline is None or fences.suspended or has_passed(deadline, now) or not persistent_state.is_from_this_boot:
             return
-        tenure = resumed(remembered.state.kept_records, knowledge.node, deadline, now)
-        is_it = tenure is not None and tenure.epoch == fences.armed_epoch == knowledge.high.epoch
-        if is_it and knowledge.group.failsafe and knowledge.service.state is ServiceState.PRIMARY:
-            knowledge.tenure = tenure
+        held_lease = restored_lease(persistent_state.state.kept_records, runtime_state.node, deadline, now)
+        is_current_epoch = held_lease is not None and held_lease.epoch == fences.armed_epoch == runtime_state.highest_seen.epoch
+        if is_current_epoch and runtime_state.group.failsafe and runtime_state.service.state is ServiceState.PRIMARY:
+            runtime_state.held_lease = held_lease
 
-    def _adopt_tenure(self) -> None:
+    def _adopt_lease(self) -> None:
         """Adopt this node's lease from the coordinator after a restart. Only the watchdog's deadline shows when it was last renewed."""
-        knowledge = self._knowledge
-        lease = self._knowledge.reading.lease if self._knowledge.reading else None
-        if lease is None or lease.record is None or lease.entry is None or knowledge.tenure is not None or knowledge.went_back:
+        runtime_state = self._runtime_state
+        lease = self._runtime_state.reading.lease if self._runtime_state.reading else None
+        if lease is None or lease.record is None or lease.entry is None or runtime_state.held_lease is not None or runtime_state.went_back:
             return
         record = lease.record
-        fences = knowledge.fences
-        mine = record.holder == knowledge.node and record.state is LeaseState.HELD and record.incarnation != knowledge.incarnation
-        if not mine or fences.armed_epoch != record.epoch or fences.armed_deadline is None:
+        fences = runtime_state.fences
+        is_from_previous_run = (
+            record.holder == runtime_state.node and record.state is LeaseState.HELD and record.incarnation != runtime_state.incarnation
+        )
+        if not is_from_previous_run or fences.armed_epoch != record.epoch or fences.armed_deadline is None:
             return
-        time_stands_still = record.paused and fences.suspended
-        if has_passed(fences.armed_deadline, self._clock.now()) and not time_stands_still:
+        is_suspended = record.paused and fences.suspended
+        if has_passed(fences.armed_deadline, self._clock.now()) and not is_suspended:
             return
-        knowledge.tenure = Tenure(
+        runtime_state.held_lease = HeldLease(
             record,
             lease.entry.index,
-            knowledge.session or "",
-            dated=None,
+            runtime_state.session or "",
+            confirmed_sent_at=None,
             adopted_deadline=fences.armed_deadline,
-            attempts=undecided_of(self.tools.remembered.state.kept_records, record, fences.armed_deadline),
-            began=self._clock.now(),
+            attempts=restored_attempts(self.context.persistent_state.state.kept_records, record, fences.armed_deadline),
+            acquired_at=self._clock.now(),
         )
-        log.info("lease.adopted", group=knowledge.group.name, epoch=record.epoch)
+        log.info("lease.adopted", group=runtime_state.group.name, epoch=record.epoch)
 
     # ------------------------------------------------------------------ the local service
 
     async def _service_loop(self) -> None:
         """Poll the service at a fixed rate. Its exit is detected immediately, by a separate process watch."""
         while True:
-            await asyncio.sleep(self._knowledge.group.renew_s / 2)
+            await asyncio.sleep(self._runtime_state.group.renew_s / 2)
             await self.refresh_service()
 
     async def refresh_service(self) -> None:
         """Poll the local service now."""
-        service = self.tools.service
+        service = self.context.service
         if service is None:
             return
         async with self._service_lock:
             if isinstance(service, SupportsReplicaNames):
-                service.set_replica_names(self._knowledge.streams, self._knowledge.trusted_record)
-            asked = self._clock.now()
-            seen = await service.read(timeout_s=max(0.5, self._knowledge.group.renew_s))
-            if seen.state is ServiceState.PRIMARY and self._knowledge.tenure is not None:
-                self._knowledge.note_active(self._knowledge.node, asked)
-            if self._knowledge.take_service(seen, self._clock.now()):
-                self._announce()
+                service.set_replica_names(self._runtime_state.replication_names, self._runtime_state.trusted_record)
+            started_at = self._clock.now()
+            observed = await service.read(timeout_s=max(0.5, self._runtime_state.group.renew_s))
+            if observed.state is ServiceState.PRIMARY and self._runtime_state.held_lease is not None:
+                self._runtime_state.note_active(self._runtime_state.node, started_at)
+            if self._runtime_state.apply_service_poll(observed, self._clock.now()):
+                self._publish_soon()
             self._watch_main_process()
-        if self._place_now() != self._place:
+        if self._real_data_dir() != self._guarded_path:
             await self._adopt_fences()
-        if needs_no_deadline(self._knowledge):
-            await self.tools.release_watchdog()
-        await self._settle_port()
-        if self._state_here() != self._decided_upon:
+        if should_release_watchdog(self._runtime_state):
+            await self.context.release_watchdog()
+        await self._update_port()
+        if self._local_decision_inputs() != self._last_decision_inputs:
             self.wake()
 
-    def _place_now(self) -> str:
+    def _real_data_dir(self) -> str:
         """Return the data directory with symlinks resolved. It changes when a container is recreated or another release is activated."""
-        place = None if self.tools.service is None else self.tools.service.data_dir
-        return "" if place is None else os.path.realpath(place)
+        data_dir = None if self.context.service is None else self.context.service.data_dir
+        return "" if data_dir is None else os.path.realpath(data_dir)
 
-    def _state_here(self) -> tuple[object, ...]:
+    def _local_decision_inputs(self) -> tuple[object, ...]:
         """Return the local state that requires a new decision if it has changed since the last iteration.
 
         An advancing position can wait for the next iteration. The time for which a standby has been unresponsive cannot.
         """
-        kernel = self.tools.kernel
-        port = None if kernel is None else (kernel.epoch, kernel.stands, kernel.problem)
-        return *what_matters(self._knowledge.service), self._knowledge.fences, port
+        kernel = self.context.kernel
+        port = None if kernel is None else (kernel.epoch, kernel.is_working, kernel.problem)
+        return *decision_inputs(self._runtime_state.service), self._runtime_state.fences, port
 
-    async def _settle_port(self) -> None:
+    async def _update_port(self) -> None:
         """Set the port of a node without the lease: open for a verified standby that serves reads, and closed otherwise.
 
         A stopped service thus gets no clients, even if something else starts it.
         """
-        kernel = self.tools.kernel
-        state = self._knowledge.service.state
-        has_readers = ENGINES[self._knowledge.group.engine].has_data
-        if kernel is not None and state is ServiceState.STANDBY and has_readers:
-            await kernel.stand(self._is_unleased)
+        kernel = self.context.kernel
+        state = self._runtime_state.service.state
+        serves_reads = ENGINES[self._runtime_state.group.engine].has_data
+        if kernel is not None and state is ServiceState.STANDBY and serves_reads:
+            await kernel.open_permanently(self._is_idle_without_lease)
         elif kernel is not None and state in (ServiceState.STANDBY, ServiceState.DOWN):
-            await kernel.close(self._is_unleased)
+            await kernel.close(self._is_idle_without_lease)
 
-    def _is_unleased(self) -> bool:
-        return self._knowledge.tenure is None and not self._knowledge.in_flight
+    def _is_idle_without_lease(self) -> bool:
+        return self._runtime_state.held_lease is None and not self._runtime_state.in_flight
 
     def _watch_main_process(self) -> None:
-        assert self.tools.service is not None
-        pid = self.tools.service.main_pid()
-        life = None if pid is None else (pid, process_start_time(pid))
-        if pid is not None and life != self._watched:
-            self._watched = life
-            self._watch.watch(pid, self.service_died, None if life is None else life[1])
+        assert self.context.service is not None
+        pid = self.context.service.main_pid()
+        process = None if pid is None else (pid, process_start_time(pid))
+        if pid is not None and process != self._watched_process:
+            self._watched_process = process
+            self._watch.watch(pid, self.on_service_exit, None if process is None else process[1])
 
-    def service_died(self) -> None:
+    def on_service_exit(self) -> None:
         """Handle the kernel's notification that the service has exited, without waiting for the next poll."""
-        self._watched = None
-        self.look_anew()
+        self._watched_process = None
+        self.poll_service_now()
 
-    def look_anew(self) -> None:
+    def poll_service_now(self) -> None:
         """Poll the service immediately, in a separate task."""
         self._tasks.append(asyncio.create_task(self.refresh_service(), name="read after death"))
-        self._tasks = [t for t in self._tasks if not t.done() or t.get_name() != "read after death"]
+        self._tasks = [task for task in self._tasks if not task.done() or task.get_name() != "read after death"]
 
     # ------------------------------------------------------------------ probing the leader
 
     async def _probe_loop(self) -> None:
         """Probe the leader's service from this node in every renewal period, and also former leaders with a pending fencing wait."""
         while True:
-            period_s = self._knowledge.group.renew_s
+            period_s = self._runtime_state.group.renew_s
             await asyncio.sleep(period_s)
-            said = self._knowledge.witnessed(self._clock.now())
-            looks: list[Awaitable[object]] = [self._look_at_holder(period_s), self._look_at_debtors(period_s)]
-            looks += [self._ask(node, period_s) for node in self._knowledge.suspects(self._clock.now())]
-            await asyncio.gather(*looks, announce_recovery(self.tools))
-            if self._knowledge.witnessed(self._clock.now()) != said:
-                self._announce()
+            primaries_seen = self._runtime_state.primaries_seen(self._clock.now())
+            probes: list[Awaitable[object]] = [self._probe_leader(period_s), self._probe_former_leaders(period_s)]
+            probes += [self._probe_node(node, period_s) for node in self._runtime_state.members_to_probe(self._clock.now())]
+            await asyncio.gather(*probes, announce_recovery(self.context))
+            if self._runtime_state.primaries_seen(self._clock.now()) != primaries_seen:
+                self._publish_soon()
 
-    async def _look_at_holder(self, period_s: float) -> None:
-        record = self._knowledge.reading.lease.record if self._knowledge.reading is not None else None
-        if record is None or record.holder == self._knowledge.node or record.state is not LeaseState.HELD:
-            self._knowledge.observation = None
+    async def _probe_leader(self, period_s: float) -> None:
+        record = self._runtime_state.reading.lease.record if self._runtime_state.reading is not None else None
+        if record is None or record.holder == self._runtime_state.node or record.state is not LeaseState.HELD:
+            self._runtime_state.observation = None
             return
-        asked = self._clock.now()
-        writable, sentence = await self._ask(record.holder, period_s)
+        started_at = self._clock.now()
+        writable, sentence = await self._probe_node(record.holder, period_s)
         if writable:
-            self._knowledge.note_active(record.holder, asked)
+            self._runtime_state.note_active(record.holder, started_at)
         self._note_observation(record.holder, record.epoch, writable, sentence)
 
-    async def _look_at_debtors(self, period_s: float) -> None:
+    async def _probe_former_leaders(self, period_s: float) -> None:
         """Probe the former leaders with a pending fencing wait. Reporting one that still accepts writes vetoes the promotion."""
 
-        async def look(node: str) -> None:
-            writable, sentence = await self._ask(node, period_s)
-            self._knowledge.note_debtor(node, writable, sentence, self._clock.now())
+        async def probe_node(node: str) -> None:
+            writable, sentence = await self._probe_node(node, period_s)
+            self._runtime_state.note_former_leader_probe(node, writable, sentence, self._clock.now())
             self.wake()
 
-        await asyncio.gather(*map(look, self._knowledge.debtors()))
+        await asyncio.gather(*map(probe_node, self._runtime_state.awaited_former_leaders()))
 
-    async def _ask(self, node: str, period_s: float) -> tuple[bool | None, str]:
-        writable, sentence = await self._probe.ask(node, max(0.2, period_s))
+    async def _probe_node(self, node: str, period_s: float) -> tuple[bool | None, str]:
+        writable, sentence = await self._probe.probe_writable(node, max(0.2, period_s))
         if writable:
-            self._knowledge.note_writing(node, self._clock.now())
+            self._runtime_state.note_writing(node, self._clock.now())
         return writable, sentence
 
     def _note_observation(self, node: str, epoch: int, writable: bool | None, sentence: str) -> None:
         """Record a probe of the leader. The grace period (`quorum.patience`) restarts when the epoch or the result changes."""
         now = self._clock.now()
-        before = self._knowledge.observation
-        same = before is not None and (before.node, before.epoch, before.writable) == (node, epoch, writable)
-        since = before.since if same and before is not None else now
-        self._knowledge.observation = Observation(node, epoch, writable, now, since, sentence)
-        was_fresh = before is not None and observer_elapsed_s(before.asked, now) <= FRESH_PERIODS * self._knowledge.group.renew_s
-        if not (same and was_fresh and writable):  # a leader that keeps accepting writes needs no new decision
+        previous = self._runtime_state.observation
+        is_unchanged = previous is not None and (previous.node, previous.epoch, previous.writable) == (node, epoch, writable)
+        since = previous.since if is_unchanged and previous is not None else now
+        self._runtime_state.observation = Observation(node, epoch, writable, now, since, sentence)
+        was_fresh = (
+            previous is not None and observer_elapsed_s(previous.probed_at, now) <= FRESH_PERIODS * self._runtime_state.group.renew_s
+        )
+        if not (is_unchanged and was_fresh and writable):  # a leader that keeps accepting writes needs no new decision
             self.wake()
 
     # ------------------------------------------------------------------ VIPs
 
-    def vips_changed(self, routes: tuple[VipView, ...]) -> None:
+    def on_vips_changed(self, vips: tuple[VipView, ...]) -> None:
         """Record the state of the VIPs on this node, and publish it immediately if it has changed."""
-        moved = [route.state for route in routes] != [route.state for route in self._knowledge.routes]
-        self._knowledge.routes = routes
-        if moved:
-            self._announce()
+        has_changed = [vip.state for vip in vips] != [vip.state for vip in self._runtime_state.vips]
+        self._runtime_state.vips = vips
+        if has_changed:
+            self._publish_soon()
             self.wake()
 
     async def _vips_loop(self) -> None:
         """Poll the VIPs in every renewal period, because they may have been changed manually."""
         while True:
-            await asyncio.sleep(self._knowledge.group.renew_s)
+            await asyncio.sleep(self._runtime_state.group.renew_s)
             await self._poll_vips()
 
     async def _poll_vips(self) -> None:
-        if self.tools.vips is not None:
-            await self.tools.vips.look()
+        if self.context.vips is not None:
+            await self.context.vips.poll()
 
     # ------------------------------------------------------------------ publishing
 
     async def _publish_loop(self) -> None:
         """Write this node's heartbeat in every renewal period, and immediately after an important change."""
-        trouble = RepeatedWarning("heartbeat.failed", self._knowledge.group.name, self._clock)
+        warning = RepeatedWarning("heartbeat.failed", self._runtime_state.group.name, self._clock)
         while True:
-            await wait_for_event(self._publish_now, self._knowledge.group.renew_s)
+            await wait_for_event(self._publish_now, self._runtime_state.group.renew_s)
             self._publish_now.clear()
             try:
                 await self._publish()
-                trouble.over()
-                self._knowledge.note_request("heartbeat")
+                warning.clear()
+                self._runtime_state.note_request("heartbeat")
             except CoordinationError as error:
-                trouble.tell(str(error))
-                self._knowledge.note_request("heartbeat", str(error))
-                await asyncio.sleep(min(0.2, self._knowledge.group.renew_s))
-            await asyncio.sleep(SETTLE_S)
+                warning.warn(str(error))
+                self._runtime_state.note_request("heartbeat", str(error))
+                await asyncio.sleep(min(0.2, self._runtime_state.group.renew_s))
+            await asyncio.sleep(DEBOUNCE_S)
 
     async def _publish(self) -> None:
         self._refresh_fences()
-        knowledge = self._knowledge
-        knowledge.beat += 1
-        write = writing_heartbeat(knowledge.group.name, knowledge.node, knowledge.member_value(self._clock.now()))
-        await self._coordinator.transact((write,), 2 * knowledge.group.renew_s)
+        runtime_state = self._runtime_state
+        runtime_state.beat += 1
+        write = heartbeat_operation(runtime_state.group.name, runtime_state.node, runtime_state.build_heartbeat(self._clock.now()))
+        await self._coordinator.transact((write,), 2 * runtime_state.group.renew_s)
 
     # ------------------------------------------------------------------ fences
 
     async def _adopt_fences(self) -> None:
         """Register the service's current path with the watchdog, and adopt the deadline that the watchdog holds."""
-        knowledge = self._knowledge
-        self._place = None if knowledge.ran_before else self._place_now()
+        runtime_state = self._runtime_state
+        self._guarded_path = None if runtime_state.is_unmanaged_primary else self._real_data_dir()
         try:
-            armed = await self.tools.guarded()
+            armed = await self.context.register_and_adopt()
         except WatchdogError as error:
-            knowledge.fences = replace(knowledge.fences, refused=str(error))
-            self._place = None
+            runtime_state.fences = replace(runtime_state.fences, watchdog_refusal=str(error))
+            self._guarded_path = None
             return
         if armed is not None:
-            knowledge.fences = replace(knowledge.fences, armed_epoch=armed.epoch, armed_deadline=armed.deadline)
-        knowledge.fences = replace(knowledge.fences, suspended=armed is not None and armed.paused)
+            runtime_state.fences = replace(runtime_state.fences, armed_epoch=armed.epoch, armed_deadline=armed.deadline)
+        runtime_state.fences = replace(runtime_state.fences, suspended=armed is not None and armed.paused)
 
     async def _adopt_port(self) -> None:
         """Make the kernel fence match the watchdog's state.
 
         That state may be from a previous run of the agent, or the kernel fence may be new to a service that is already running.
         """
-        kernel = self.tools.kernel
-        fences = self._knowledge.fences
+        kernel = self.context.kernel
+        fences = self._runtime_state.fences
         if kernel is None:
             return
-        if fences.suspended or (self._knowledge.ran_before and fences.armed_epoch is None):
-            await kernel.stand()
+        if fences.suspended or (self._runtime_state.is_unmanaged_primary and fences.armed_epoch is None):
+            await kernel.open_permanently()
         elif fences.armed_epoch is not None and fences.armed_deadline is not None:
             await kernel.arm(fences.armed_epoch, fences.armed_deadline)
         else:
-            await kernel.begin()
+            await kernel.install()
 
     def _refresh_fences(self) -> None:
-        self._knowledge.fences = standing_now(self.tools)
+        self._runtime_state.fences = armed_fences(self.context)
 
-    async def watchdog_came_back(self) -> None:
+    async def on_watchdog_restart(self) -> None:
         """Register with a restarted watchdog. The deadlines of the old one are void, but the new one remembers a pause."""
-        self._knowledge.fences = FenceView(frozenset(), suspended=self._knowledge.fences.suspended)
+        self._runtime_state.fences = FenceView(frozenset(), suspended=self._runtime_state.fences.suspended)
         await self._adopt_fences()
         self.wake()

@@ -10,22 +10,22 @@ from dataclasses import dataclass, field, replace
 
 from agent import __version__
 from agent.coordination.coordinator import Snapshot
-from agent.coordination.orders import closing
-from agent.coordination.reading import NOTHING, GroupReading, Sightings, published, read_group
+from agent.coordination.orders import close_operation
+from agent.coordination.reading import EMPTY_READING, GroupReading, ObservedTimes, heartbeat_value, read_group
 from agent.coordination.values import MemberValue
 from agent.decision import failsafe
 from agent.decision.command import Command, IntentOutcome, RunHooks
-from agent.decision.durability import SyncWait, refusal_of, with_signs_of_life
-from agent.decision.failsafe import Promise, Question
+from agent.decision.durability import SyncWait, with_signs_of_life, write_refusal
+from agent.decision.failsafe import Promise, PromiseRequest
 from agent.decision.group import FenceLayer, GroupSpec
-from agent.decision.high_water_mark import NOWHERE, HighWaterMark
-from agent.decision.lease import LeaseRecord, LeaseState, Position, Tenure, settle
-from agent.decision.order import Divergence, OpenOrder, Recollection
+from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark
+from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, Position, reconcile
+from agent.decision.order import Divergence, NodeEpochState, OpenOrder
 from agent.decision.quorum import FRESH_PERIODS, is_fresh
 from agent.decision.settings import for_heartbeat
 from agent.decision.sites import is_move
 from agent.decision.transaction import Operation
-from agent.decision.veto import subjects
+from agent.decision.veto import primaries_to_watch
 from agent.decision.view import (
     CoordinationView,
     EndpointView,
@@ -43,7 +43,7 @@ from agent.decision.view import (
     VipView,
 )
 from agent.engines.rules import ENGINES
-from agent.group.changes import is_told_at_once, tells_news
+from agent.group.changes import has_changes, urgent_heartbeat_fields
 from agent.group.disk.state_folder import SentVote
 from agent.group.last_error import Failure, after_poll, last_error
 from agent.group.site_reading import SiteReading
@@ -52,15 +52,15 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 @dataclass(frozen=True, slots=True)
-class LeaderWord:
+class LeaderPositionReport:
     """The write position that the leader of an epoch reported, and when the report arrived."""
 
     epoch: int
     wrote_to: Position
-    heard: Instant
+    received_at: Instant
 
 
-KEPT_TERMS = 3
+MAX_PREVIOUS_SETTINGS = 3
 """The number of previous shared settings that a node reports. An edit may need a second attempt before it reaches the leader."""
 
 
@@ -71,25 +71,25 @@ class GroupRuntimeState:
     node: str
     incarnation: str
     group: GroupSpec
-    high: HighWaterMark
+    highest_seen: HighWaterMark
     session: str | None = None
-    foreign_store: bool = False
+    is_foreign_store: bool = False
     """The coordinator is a different store from the one that this node used before."""
     went_back: bool = False
     reads_since: Instant | None = None
-    heard: HighWaterMark = NOWHERE
+    highest_reported: HighWaterMark = INITIAL_MARK
     """The highest mark that any live node has reported in its heartbeat."""
     reading: GroupReading | None = None
-    sightings: Sightings = field(default_factory=Sightings)
-    is_news: bool = True
+    observed_times: ObservedTimes = field(default_factory=ObservedTimes)
+    has_changes: bool = True
     """A reading since the last iteration showed more than routine progress."""
     committed_index: int = 0
     """The index of this agent's newest committed write. A reading below it that was requested earlier is stale, not a restore."""
-    shared_before: tuple[str, ...] = ()
+    previous_shared_settings: tuple[str, ...] = ()
     """The summaries of the shared settings before the last reloads that changed them, newest first."""
-    seen_debtors: dict[str, Observation] = field(default_factory=dict)
+    former_leader_probes: dict[str, Observation] = field(default_factory=dict)
     """The last probe of each former leader that has a pending fencing wait."""
-    tenure: Tenure | None = None
+    held_lease: HeldLease | None = None
     service: ServiceView = field(default_factory=lambda: ServiceView(ServiceState.UNKNOWN))
     stopped_for_epoch: int | None = None
     stopped_at: Position | None = None
@@ -105,13 +105,13 @@ class GroupRuntimeState:
     """The last vote that was sent, or is about to be. It is set before the disk write; failsafe_voter.py explains why."""
     promise: Promise | None = None
     """The promise that was given to a leader, or is about to be. It is set before the disk write, and may have expired."""
-    leader_word: LeaderWord | None = None
+    leader_report: LeaderPositionReport | None = None
     """The position that the leader reported in its last failsafe request."""
     lost_since: Instant | None = None
     """When this agent started without its saved state. Earlier votes, takeovers and promises may still count."""
-    is_loss_seen: bool = False
+    has_read_lease_since_loss: bool = False
     """The lease has been read since the state was lost. Any earlier takeover expects at most the index that was read then."""
-    called_unusable_since: Instant | None = None
+    voted_out_since: Instant | None = None
     """Since when a quorum has voted `down` against a leader that has no pending fencing wait."""
     own_timelines: tuple[tuple[int, int], ...] = ()
     took_writes: bool = False
@@ -119,12 +119,12 @@ class GroupRuntimeState:
     """The unresponsive standbys for which the local service's commits are waiting, as of the last iteration."""
     loss: str = ""
     """Why this leader's data rules out its promotion, as of the last iteration."""
-    restart_wanted: str = ""
+    restart_reason: str = ""
     """Why this standby's service must be restarted, or "" if no restart is requested."""
     shutdown_since: Instant | None = None
-    routes: tuple[VipView, ...] = ()
-    signposts: tuple[EndpointView, ...] = ()
-    told: LastHookRun | None = None
+    vips: tuple[VipView, ...] = ()
+    endpoints: tuple[EndpointView, ...] = ()
+    last_hook_run: LastHookRun | None = None
     beat: int = 0
     host: str = ""
     """The host and process of this agent, for display."""
@@ -150,28 +150,28 @@ class GroupRuntimeState:
 
     # ------------------------------------------------------------------ inputs
 
-    def take_snapshot(self, snapshot: Snapshot, floor: int, arrived: Instant) -> bool:
+    def apply_snapshot(self, snapshot: Snapshot, min_index: int, received_at: Instant) -> bool:
         """Apply a read of the group's keys. Return False, and ignore it, if it predates a write that this agent has since committed.
 
         `min_index` is the value of `committed_index` when the request was sent. A response below it means that the store has lost writes.
         """
-        floor = min(floor, self.committed_index)  # a recovery may have reset it since the request was sent
-        if floor <= snapshot.index < self.committed_index:
+        min_index = min(min_index, self.committed_index)  # a recovery may have reset it since the request was sent
+        if min_index <= snapshot.index < self.committed_index:
             return False
-        before = self.reading
-        answered = self.sightings.answered
-        self.reading, self.sightings = read_group(self.group.name, snapshot, self.sightings, arrived, before)
-        since = None if self._take_reopened_order(self.reading) else self.reads_since
-        self.reads_since = self._reads_since(since, before, answered, snapshot, arrived)
+        previous = self.reading
+        last_read_at = self.observed_times.last_read_at
+        self.reading, self.observed_times = read_group(self.group.name, snapshot, self.observed_times, received_at, previous)
+        since = None if self._detect_reopened_order(self.reading) else self.reads_since
+        self.reads_since = self._reads_since(since, previous, last_read_at, snapshot, received_at)
         # A decision may be waiting for their heartbeats.
-        hears_others = observer_elapsed_s(self.reads_since, arrived) < self.group.terms.takeover_wait_s
-        self.is_news = self.is_news or hears_others or tells_news(before, self.reading, self._gap_s)
-        self._hear_epochs(self.reading, arrived)
-        self._trust(self.reading.lease.record, is_behind=snapshot.index < floor)
-        self._end_consent()
-        self._settle(self.reading.lease)
+        is_awaiting_peers = observer_elapsed_s(self.reads_since, received_at) < self.group.terms.takeover_wait_s
+        self.has_changes = self.has_changes or is_awaiting_peers or has_changes(previous, self.reading, self._gap_s)
+        self._note_reported_epochs(self.reading, received_at)
+        self._update_trust(self.reading.lease.record, is_behind=snapshot.index < min_index)
+        self._expire_consent()
+        self._settle_attempts(self.reading.lease)
         self._settle_takeover(self.reading.lease)
-        self._settle_promise(self.reading, arrived)
+        self._settle_votes_and_promise(self.reading, received_at)
         return True
 
     @property
@@ -180,72 +180,76 @@ class GroupRuntimeState:
         return min(self.group.terms.ttl_s / 2, FRESH_PERIODS * self.group.renew_s)
 
     def _reads_since(
-        self, since: Instant | None, before: GroupReading | None, answered: Instant | None, snapshot: Snapshot, arrived: Instant
+        self, since: Instant | None, previous: GroupReading | None, last_read_at: Instant | None, snapshot: Snapshot, received_at: Instant
     ) -> Instant:
-        was_away = answered is None or observer_elapsed_s(answered, arrived) >= self._gap_s
-        is_earlier = before is not None and snapshot.index < before.index  # the store was restored, so values that look new are old
-        return arrived if was_away or is_earlier or since is None else since
+        had_gap = last_read_at is None or observer_elapsed_s(last_read_at, received_at) >= self._gap_s
+        is_earlier = previous is not None and snapshot.index < previous.index  # the store was restored, so values that look new are old
+        return received_at if had_gap or is_earlier or since is None else since
 
-    def _trust(self, record: LeaseRecord | None, *, is_behind: bool = False) -> None:
-        self.went_back = self.foreign_store or is_behind
+    def _update_trust(self, record: LeaseRecord | None, *, is_behind: bool = False) -> None:
+        self.went_back = self.is_foreign_store or is_behind
         if record is not None:
-            self.went_back = self.went_back or self.high > HighWaterMark(record.epoch, record.sequence)
+            self.went_back = self.went_back or self.highest_seen > HighWaterMark(record.epoch, record.sequence)
             if not self.went_back:
-                self.high = max(self.high, HighWaterMark(record.epoch, record.sequence))
+                self.highest_seen = max(self.highest_seen, HighWaterMark(record.epoch, record.sequence))
                 self.last_record = record
 
-    def _end_consent(self) -> None:
-        if self.consent and not any(each.order.identity == self.consent for each in self.orders):
+    def _expire_consent(self) -> None:
+        if self.consent and not any(pending.order.identity == self.consent for pending in self.orders):
             self.consent = ""
 
-    def _hear_epochs(self, reading: GroupReading, arrived: Instant) -> None:
+    def _note_reported_epochs(self, reading: GroupReading, received_at: Instant) -> None:
         """Remember the highest mark that a live node reports. A node that was offline has no other way to detect a restore."""
         for member in reading.members.values():
-            if is_fresh(member, self.group.renew_s, arrived):
-                self.heard = max(self.heard, HighWaterMark(member.highest_epoch, member.highest_sequence))
+            if is_fresh(member, self.group.renew_s, received_at):
+                self.highest_reported = max(self.highest_reported, HighWaterMark(member.highest_epoch, member.highest_sequence))
 
-    def _settle(self, lease: LeaseView) -> None:
+    def _settle_attempts(self, lease: LeaseView) -> None:
         """Resolve this node's lease writes against the reading. An unreadable or missing key resolves nothing; the deadline applies."""
-        if self.tenure is None or lease.record is None or lease.entry is None or self.went_back:
+        if self.held_lease is None or lease.record is None or lease.entry is None or self.went_back:
             return
-        self.tenure = settle(self.tenure, lease.record, lease.entry.index)
-        if self.tenure is not None and self.tenure.record.state is LeaseState.VACATED:
-            self.tenure = None
+        self.held_lease = reconcile(self.held_lease, lease.record, lease.entry.index)
+        if self.held_lease is not None and self.held_lease.record.state is LeaseState.VACATED:
+            self.held_lease = None
 
     def _settle_takeover(self, lease: LeaseView) -> None:
         """Clear a pending takeover once the lease has a newer index than it expected. It has then committed, or it never will."""
-        sent_over = self.undecided_takeover_index
-        if sent_over is not None and lease.entry is not None and lease.entry.index > sent_over and not self.went_back:
+        expected_index = self.undecided_takeover_index
+        if expected_index is not None and lease.entry is not None and lease.entry.index > expected_index and not self.went_back:
             self.undecided_takeover_index = None
 
-    def _settle_promise(self, reading: GroupReading, arrived: Instant) -> None:
+    def _settle_votes_and_promise(self, reading: GroupReading, received_at: Instant) -> None:
         """Update this node's vote, its promise, and whether a quorum votes against the leader, from the reading."""
         lease = reading.lease
-        read = reading.votes.get(self.node)
-        sent = self.own_vote
+        read_vote = reading.votes.get(self.node)
+        sent_vote = self.own_vote
         if self.went_back:
             return
-        if read is not None and (sent is None or read.index > sent.over_index):
+        if read_vote is not None and (sent_vote is None or read_vote.index > sent_vote.over_index):
             # A vote that expected an older index has failed. One sent before the state was lost may expect this index, and still commit.
-            self.own_vote = SentVote(read.epoch, read.down, read.index, settled=sent is not None or self.lost_since is None)
+            self.own_vote = SentVote(
+                read_vote.epoch, read_vote.down, read_vote.index, settled=sent_vote is not None or self.lost_since is None
+            )
         if lease.record is None or lease.entry is None:
             return
-        receipts = {name: written.receipt for name, written in reading.receipts.items()}
-        if self.promise is not None and failsafe.is_freed_by(self.promise, lease.record, self.node, receipts):
+        receipts = {name: receipt_view.receipt for name, receipt_view in reading.receipts.items()}
+        if self.promise is not None and failsafe.is_ended_by(self.promise, lease.record, self.node, receipts):
             self.promise = None
-        if self.lost_since is not None and not self.is_loss_seen:
-            self.is_loss_seen = True
+        if self.lost_since is not None and not self.has_read_lease_since_loss:
+            self.has_read_lease_since_loss = True
             self.undecided_takeover_index = lease.entry.index  # an earlier takeover may be outstanding, expecting at most this index
-        down = sum(v.down and v.epoch == lease.record.epoch and name in lease.record.voters for name, v in reading.votes.items())
-        is_called = not lease.record.debts and down >= lease.record.votes_needed
-        self.called_unusable_since = (self.called_unusable_since or arrived) if is_called else None
+        down_votes = sum(
+            vote.down and vote.epoch == lease.record.epoch and name in lease.record.voters for name, vote in reading.votes.items()
+        )
+        is_voted_out = not lease.record.debts and down_votes >= lease.record.votes_needed
+        self.voted_out_since = (self.voted_out_since or received_at) if is_voted_out else None
 
     @property
-    def own_affairs(self) -> tuple[object, ...]:
+    def election_state(self) -> tuple[object, ...]:
         """This node's lease, vote, promise, pending takeover and trust in the store, any of which a reading may change."""
-        return self.tenure, self.own_vote, self.promise, self.undecided_takeover_index, self.went_back
+        return self.held_lease, self.own_vote, self.promise, self.undecided_takeover_index, self.went_back
 
-    def vote_is_out(self, epoch: int) -> bool:
+    def is_vote_outstanding(self, epoch: int) -> bool:
         """Return whether this node has a vote against `epoch` that is stored or may still commit."""
         vote = self.own_vote
         return vote is not None and (not vote.settled or (vote.down and vote.epoch == epoch))
@@ -255,50 +259,55 @@ class GroupRuntimeState:
         """Whether this node's stored vote is unknown until another of its writes commits."""
         return self.lost_since is not None if self.own_vote is None else not self.own_vote.settled
 
-    def loss_is_over(self, now: Instant) -> bool:
+    def can_clear_lost_mark(self, now: Instant) -> bool:
         """Return whether no promise, vote or takeover from before the loss of the state directory can count any more."""
-        if self.lost_since is None or not self.is_loss_seen or self.undecided_takeover_index is not None or self.vote_is_uncertain:
+        if (
+            self.lost_since is None
+            or not self.has_read_lease_since_loss
+            or self.undecided_takeover_index is not None
+            or self.vote_is_uncertain
+        ):
             return False
         record = None if self.reading is None else self.reading.lease.record
         wait_s = 0.0 if record is None else record.longest_wait_s
         return observer_elapsed_s(self.lost_since, now) >= max(wait_s, self.group.terms.takeover_wait_s)
 
-    def take_signposts(self, signposts: tuple[EndpointView, ...]) -> None:
+    def set_endpoints(self, endpoints: tuple[EndpointView, ...]) -> None:
         """Record the state of the DNS records and proxies. This needs no new decision, and is published with the next heartbeat."""
-        self.signposts = signposts
+        self.endpoints = endpoints
 
-    def take_service(self, seen: ServiceView, now: Instant) -> bool:
+    def apply_service_poll(self, observed: ServiceView, now: Instant) -> bool:
         """Apply a poll of the local service. Return whether a change must be published immediately."""
-        before = self.service
-        if seen.state is not ServiceState.STANDBY or seen.receiving:
+        previous = self.service
+        if observed.state is not ServiceState.STANDBY or observed.receiving:
             self.stopped_for_epoch = None
-        self.is_stranded = self.is_stranded and not seen.receiving
-        if seen.state is ServiceState.DOWN:
-            self.restart_wanted = ""
-        since = before.since if seen.state is before.state else now
-        final = None if self.stopped_for_epoch is None else self.stopped_at
-        if final is not None and seen.position is not None and seen.position.timeline == final.timeline:
-            seen = replace(seen, position=final)
-        seen = with_signs_of_life(before, seen, now)
-        self.failure = after_poll(self.failure, before, seen, now, replicates=ENGINES[self.group.engine].has_data)
-        seen = replace(seen, must_restart=seen.must_restart or self.restart_wanted)
+        self.is_stranded = self.is_stranded and not observed.receiving
+        if observed.state is ServiceState.DOWN:
+            self.restart_reason = ""
+        since = previous.since if observed.state is previous.state else now
+        final_position = None if self.stopped_for_epoch is None else self.stopped_at
+        if final_position is not None and observed.position is not None and observed.position.timeline == final_position.timeline:
+            observed = replace(observed, position=final_position)
+        observed = with_signs_of_life(previous, observed, now)
+        self.failure = after_poll(self.failure, previous, observed, now, replicates=ENGINES[self.group.engine].has_data)
+        observed = replace(observed, restart_reason=observed.restart_reason or self.restart_reason)
         self.service = replace(
-            seen,
-            seen=now,
+            observed,
+            polled_at=now,
             since=since,
-            took_writes=self.took_writes,
+            was_primary_before_bootstrap=self.took_writes,
             stopped_for_epoch=self.stopped_for_epoch,
-            is_stranded=self.is_stranded,
-            own_timelines=self.own_timelines,
+            needs_removed_wal=self.is_stranded,
+            promoted_timelines=self.own_timelines,
         )
-        return is_told_at_once(before) != is_told_at_once(self.service)
+        return urgent_heartbeat_fields(previous) != urgent_heartbeat_fields(self.service)
 
     def note_outcome(self, command: Command, ok: bool, ended: Instant, sentence: str) -> None:
         """Record a command's outcome and count consecutive failures. For hooks, only failures of the same event are consecutive."""
         name = command.stored_as
-        before = self.outcomes.get(name)
-        in_a_row = before is not None and (not isinstance(command, RunHooks) or command == before.command)
-        failures = 0 if ok else 1 + (before.failures if before is not None and in_a_row else 0)
+        previous = self.outcomes.get(name)
+        is_consecutive = previous is not None and (not isinstance(command, RunHooks) or command == previous.command)
+        failures = 0 if ok else 1 + (previous.failures if previous is not None and is_consecutive else 0)
         self.outcomes[name] = Outcome(command, ok, ended, sentence, failures)
 
     def note_request(self, kind: str, error: str = "") -> None:
@@ -309,47 +318,47 @@ class GroupRuntimeState:
 
     # ------------------------------------------------------------------ two sites
 
-    def take_standby_snapshot(self, snapshot: Snapshot, arrived: Instant) -> GroupReading:
+    def apply_standby_snapshot(self, snapshot: Snapshot, received_at: Instant) -> GroupReading:
         site = self.standby_site
         assert site is not None
-        before = site.reading
-        answered = site.sightings.answered
-        site.reading, site.sightings = read_group(self.group.name, snapshot, site.sightings, arrived, before)
-        may_be_late = self._shows_closed_order(before)  # in this coordinator, a reading may be older than this node's own write
-        since = None if not may_be_late and self._take_reopened_order(site.reading) else site.reads_since
-        site.reads_since = self._reads_since(since, before, answered, snapshot, arrived)
-        site.date_contact()
-        self._end_consent()
+        previous = site.reading
+        last_read_at = site.observed_times.last_read_at
+        site.reading, site.observed_times = read_group(self.group.name, snapshot, site.observed_times, received_at, previous)
+        may_be_late = self._shows_closed_order(previous)  # in this coordinator, a reading may be older than this node's own write
+        since = None if not may_be_late and self._detect_reopened_order(site.reading) else site.reads_since
+        site.reads_since = self._reads_since(since, previous, last_read_at, snapshot, received_at)
+        site.update_contact_time()
+        self._expire_consent()
         return site.reading
 
-    def note_active(self, node: str, asked: Instant) -> None:
+    def note_active(self, node: str, probed_at: Instant) -> None:
         """Record that the leader `node` was the primary at some time after `probed_at`."""
         if self.standby_site is not None and node in self.group.voters:
-            self.active_at = asked
+            self.active_at = probed_at
 
     def move(self) -> None:
         """Exchange the roles of the two sites. No lease, vote or index of one coordinator means anything in the other."""
         site = self.standby_site
-        left = self.group.active_site
+        former_site = self.group.active_site
         assert site is not None
-        assert left is not None
-        self.standby_site = SiteReading(left, self.reading, self.sightings, self.reads_since, self.session)
+        assert former_site is not None
+        self.standby_site = SiteReading(former_site, self.reading, self.observed_times, self.reads_since, self.session)
         self.reading = site.reading
-        self.sightings = site.sightings
+        self.observed_times = site.observed_times
         self.reads_since = site.reads_since
         self.session = site.session
-        self.take_group(self.group, site.name)
-        self.tenure = None
+        self.set_group(self.group, site.name)
+        self.held_lease = None
         self.own_vote = None
         self.undecided_takeover_index = None
         self.observation = None
         self.active_at = None
         self.store = None
         self.committed_index = 0
-        self.foreign_store = False
-        self.is_loss_seen = False
+        self.is_foreign_store = False
+        self.has_read_lease_since_loss = False
         self.coordinator_errors = {}
-        self._trust(None if self.reading is None else self.reading.lease.record)
+        self._update_trust(None if self.reading is None else self.reading.lease.record)
 
     # ------------------------------------------------------------------ orders
 
@@ -357,54 +366,54 @@ class GroupRuntimeState:
     def orders(self) -> tuple[OpenOrder, ...]:
         orders = () if self.reading is None else self.reading.orders
         if self.standby_site is not None and self.standby_site.reading is not None:
-            orders += tuple(each for each in self.standby_site.reading.orders if is_move(self.group, each.order.request))
-        return orders and tuple(each for each in orders if each.order.identity != self.closed_order)
+            orders += tuple(pending for pending in self.standby_site.reading.orders if is_move(self.group, pending.order.request))
+        return orders and tuple(pending for pending in orders if pending.order.identity != self.closed_order)
 
     def _shows_closed_order(self, reading: GroupReading | None) -> bool:
-        return reading is not None and any(each.order.identity == self.closed_order for each in reading.orders)
+        return reading is not None and any(pending.order.identity == self.closed_order for pending in reading.orders)
 
-    def _take_reopened_order(self, reading: GroupReading) -> bool:
+    def _detect_reopened_order(self, reading: GroupReading) -> bool:
         """If a restore has brought back the order that this node closed, count it as open, so that it is closed again, and return True.
 
         The caller treats the restore as a gap in reading, which keeps the order from being carried out a second time.
         """
-        is_back = self._shows_closed_order(reading)
-        if is_back:
+        is_reopened = self._shows_closed_order(reading)
+        if is_reopened:
             self.closed_order = ""
-        return is_back
+        return is_reopened
 
     def open_order(self, identity: str) -> OpenOrder:
         """Return the open order with this ID. Raises `CoordinationRefused` if it was closed after the decision."""
-        found = next((each for each in self.orders if each.order.identity == identity), None)
-        if found is None:
+        pending = next((pending for pending in self.orders if pending.order.identity == identity), None)
+        if pending is None:
             raise CoordinationRefused("the order is no longer open")
-        return found
+        return pending
 
-    def closing(self, identity: str, outcome: IntentOutcome, sentence: str) -> Operation:
-        found = self.open_order(identity)
-        return closing(self.group.name, found.order, found.index, outcome, sentence)
+    def close_order_operation(self, identity: str, outcome: IntentOutcome, sentence: str) -> Operation:
+        pending = self.open_order(identity)
+        return close_operation(self.group.name, pending.order, pending.index, outcome, sentence)
 
     def _valid_consent(self) -> str:
         """Return this node's consent, or "" if it no longer holds. A late reply or a restarted watchdog may have restored its lease."""
-        if not self.consent or self.tenure is None:
+        if not self.consent or self.held_lease is None:
             return self.consent
-        return self.consent if any(each.order.keeps_primary for each in self.orders) else ""
+        return self.consent if any(pending.order.keeps_primary for pending in self.orders) else ""
 
-    def _recollection(self) -> Recollection:
+    def _epoch_state(self) -> NodeEpochState:
         service = self.service
         record = self.last_record
-        tenure = self.tenure
-        epoch = max(self.high.epoch, self.heard.epoch)
+        held_lease = self.held_lease
+        epoch = max(self.highest_seen.epoch, self.highest_reported.epoch)
         timelines = [service.archived_timeline, 0 if service.position is None else service.position.timeline]
         timelines += [timeline for _, timeline in self.own_timelines[-1:]]
         timelines += [] if record is None else [promotion.timeline for promotion in record.promotions]
-        return Recollection(
+        return NodeEpochState(
             epoch,
             max(timelines),
             self.group.nodes if record is None else tuple(sorted({*self.group.nodes, *record.voters})),
             wrote_to=record.wrote_to if record is not None and record.epoch == epoch else None,
             was_primary=bool(self.own_timelines) and self.own_timelines[-1][0] == epoch,
-            leads=tenure is not None and tenure.epoch == epoch and not tenure.record.paused,
+            leads=held_lease is not None and held_lease.epoch == epoch and not held_lease.record.paused,
             went_back=self.went_back,
             is_empty=not service.initialised and ENGINES[self.group.engine].has_data,
         )
@@ -413,7 +422,7 @@ class GroupRuntimeState:
         if node in self.group.members:
             self.seen_writing = {**self.seen_writing, node: now}
 
-    def suspects(self, now: Instant) -> tuple[str, ...]:
+    def members_to_probe(self, now: Instant) -> tuple[str, ...]:
         """Return the members whose agents are unreachable, if there is no trusted lease. Any of them could then be a primary."""
         if self.reading is None or self.trusted_record is not None:
             return ()
@@ -422,40 +431,47 @@ class GroupRuntimeState:
 
     # ------------------------------------------------------------------ outputs
 
-    def member_value(self, now: Instant) -> MemberValue:
+    def build_heartbeat(self, now: Instant) -> MemberValue:
         """Return the heartbeat that this node would publish now."""
-        return published(self._own_member(now), self.beat, tuple(sorted(layer.value for layer in self.fences.standing)), self.host)
+        return heartbeat_value(
+            self._own_member_view(now), self.beat, tuple(sorted(layer.value for layer in self.fences.available)), self.host
+        )
 
-    def _own_member(self, now: Instant) -> MemberView:
+    def _own_member_view(self, now: Instant) -> MemberView:
         """Return this node's view of itself, as the other nodes will see it."""
         service = self.service
-        namesakes = self.namesakes(now).get(self.node, "")
+        duplicate_warning = self.duplicate_names(now).get(self.node, "")
         record = self.reading.lease.record if self.reading is not None else None
-        cause, refusal = refusal_of(service, self.sync_wait)
+        cause, refusal = write_refusal(service, self.sync_wait)
         others = () if self.reading is None else (member for name, member in self.reading.members.items() if name != self.node)
-        shutdown = "" if self.shutdown_since is None else "shutting down"
+        shutdown_message = "" if self.shutdown_since is None else "shutting down"
         return MemberView(
             name=self.node,
-            moved=now,
+            heartbeat_at=now,
             incarnation=self.incarnation,
-            problem=namesakes or shutdown or service.pending_restore or self.loss or service.unwell or self._unfit(),
+            problem=duplicate_warning
+            or shutdown_message
+            or service.pending_restore
+            or self.loss
+            or service.unhealthy_reason
+            or self._fencing_problem(),
             paused_epoch=record.epoch if record is not None and record.paused else None,
-            routes=tuple(VipView(route.name, route.present, route.rival, sentence=route.sentence) for route in self.routes),
-            signposts=self.signposts,
-            witnessed=self._witnessed(now),
-            shared=(self.group.shared, *self.shared_before),
+            vips=tuple(VipView(vip.name, vip.present, vip.conflicting_mac, sentence=vip.sentence) for vip in self.vips),
+            endpoints=self.endpoints,
+            sightings=self._primary_sightings(now),
+            shared_settings=(self.group.shared_settings, *self.previous_shared_settings),
             promised_epoch=self._promised_epoch(now),
             leader_wrote_to=self._leader_wrote_to(),
-            highest_epoch=0 if self.foreign_store else self.high.epoch,  # marks from another store are meaningless here
-            highest_sequence=0 if self.foreign_store else self.high.sequence,
-            refuses_writes=refusal,
+            highest_epoch=0 if self.is_foreign_store else self.highest_seen.epoch,  # marks from another store are meaningless here
+            highest_sequence=0 if self.is_foreign_store else self.highest_seen.sequence,
+            write_refusal=refusal,
             refusal_cause=cause,
-            strangers=self._strangers(now),
-            is_double=bool(namesakes),
+            unknown_replicas=self._unknown_replicas(now),
+            has_duplicate_name=bool(duplicate_warning),
             version=__version__,
-            is_shutting_down=bool(shutdown),
+            is_shutting_down=bool(shutdown_message),
             max_lag_bytes=self.group.max_lag_bytes,
-            recollection=self._recollection(),
+            epoch_state=self._epoch_state(),
             consent=self._valid_consent(),
             diverged=self.diverged,
             last_error=last_error(self.failure, service, next(iter(self.coordinator_errors.values()), "")),
@@ -469,9 +485,9 @@ class GroupRuntimeState:
             stopped_for_epoch=service.stopped_for_epoch,
             is_reloaded=service.is_reloaded,
             is_append_only=service.is_append_only,
-            replays_late=service.replays_late,
-            caution=service.caution,
-            streams_as=service.streams_as,
+            is_delayed=service.is_delayed,
+            warning=service.warning,
+            replication_name=service.replication_name,
             replay_lag_bytes=service.replay_lag_bytes,
             pending_restore=service.pending_restore,
             archive_gap=service.archive_gap,
@@ -480,7 +496,7 @@ class GroupRuntimeState:
             rebuild=service.rebuild,
         )
 
-    def _strangers(self, now: Instant) -> tuple[str, ...]:
+    def _unknown_replicas(self, now: Instant) -> tuple[str, ...]:
         """Return the replicas that stream from this node but are not members.
 
         A member behind NAT also looks unknown. They are therefore reported only if they outnumber the members that report streaming from
@@ -488,35 +504,41 @@ class GroupRuntimeState:
         """
         members = {} if self.reading is None else self.reading.members
         receiving = {
-            name for name, m in members.items() if m.upstream == self.node and m.receiving and is_fresh(m, self.group.renew_s, now)
+            name
+            for name, member in members.items()
+            if member.upstream == self.node and member.receiving and is_fresh(member, self.group.renew_s, now)
         }
-        unseen = receiving - {replica.name for replica in self.service.replicas}
-        return self.service.strangers if len(self.service.strangers) > len(unseen) else ()
+        unmatched = receiving - {replica.name for replica in self.service.replicas}
+        return self.service.unknown_replicas if len(self.service.unknown_replicas) > len(unmatched) else ()
 
-    def namesakes(self, now: Instant) -> Mapping[str, str]:
+    def duplicate_names(self, now: Instant) -> Mapping[str, str]:
         """Return a warning for each node name that two agents are using."""
-        return {name: sentence for name, heard in sorted(self.sightings.moved.items()) if (sentence := heard.namesakes(now))}
+        return {
+            name: sentence
+            for name, heartbeat in sorted(self.observed_times.heartbeats.items())
+            if (sentence := heartbeat.duplicate_name_warning(now))
+        }
 
-    def _unfit(self) -> str:
+    def _fencing_problem(self) -> str:
         """Return a message if this member cannot lead because a required fence is unavailable, or "" otherwise."""
-        missing = sorted(layer.value for layer in self.group.required_fences - self.fences.standing if layer is not FenceLayer.SEAL)
+        missing = sorted(layer.value for layer in self.group.required_fences - self.fences.available if layer is not FenceLayer.SEAL)
         return f"required fencing is unavailable ({', '.join(missing)})" if missing and self.node in self.group.members else ""
 
     @property
-    def ran_before(self) -> bool:
+    def is_unmanaged_primary(self) -> bool:
         """Whether the service may accept writes although this node has never seen a lease. It belongs to the operator until the bootstrap.
 
         Sealed data does not count. It was promoted by a previous run of this agent, whose saved state has been lost.
         """
-        is_ours = self.service.sealed and ENGINES[self.group.engine].has_data
-        is_idle = self.service.seen is None or self.service.state in (ServiceState.DOWN, ServiceState.STANDBY)
-        return self.high.epoch == 0 and not is_idle and not is_ours
+        is_managed = self.service.sealed and ENGINES[self.group.engine].has_data
+        is_idle = self.service.polled_at is None or self.service.state in (ServiceState.DOWN, ServiceState.STANDBY)
+        return self.highest_seen.epoch == 0 and not is_idle and not is_managed
 
-    def witnessed(self, now: Instant) -> frozenset[tuple[str, int]]:
+    def primaries_seen(self, now: Instant) -> frozenset[tuple[str, int]]:
         """Return the nodes and epochs that this node reports as accepting writes. A change must be published immediately."""
-        return frozenset((witness.node, witness.epoch) for witness in self._witnessed(now))
+        return frozenset((sighting.node, sighting.epoch) for sighting in self._primary_sightings(now))
 
-    def _witnessed(self, now: Instant) -> tuple[PrimarySighting, ...]:
+    def _primary_sightings(self, now: Instant) -> tuple[PrimarySighting, ...]:
         """Return the recent sightings of writable services, among the leader and the former leaders with a pending fencing wait.
 
         Other nodes are seen by probes. The local service counts if it is a primary without a lease.
@@ -524,18 +546,18 @@ class GroupRuntimeState:
         record = self.reading.lease.record if self.reading is not None else None
         if record is None:
             return ()
-        seen = ((node, epoch, self._seen_writing(node)) for node, epoch in subjects(record))
+        seen = ((node, epoch, self._last_seen_writable(node)) for node, epoch in primaries_to_watch(record))
         aged = ((node, epoch, observer_elapsed_s(at, now)) for node, epoch, at in seen if at is not None)
         return tuple(
             PrimarySighting(node, epoch, max(0.0, age_s)) for node, epoch, age_s in aged if age_s <= FRESH_PERIODS * self.group.renew_s
         )
 
-    def _seen_writing(self, node: str) -> Instant | None:
+    def _last_seen_writable(self, node: str) -> Instant | None:
         """Return when this node last saw that node's service accept writes, or None if the last probe or poll did not show that."""
         if node == self.node:
-            return self.service.seen if self.tenure is None and self.service.state is ServiceState.PRIMARY else None
-        looks = (self.observation, self.seen_debtors.get(node))
-        return next((look.asked for look in looks if look is not None and look.node == node and look.writable is True), None)
+            return self.service.polled_at if self.held_lease is None and self.service.state is ServiceState.PRIMARY else None
+        probes = (self.observation, self.former_leader_probes.get(node))
+        return next((probe.probed_at for probe in probes if probe is not None and probe.node == node and probe.writable is True), None)
 
     def _promised_epoch(self, now: Instant) -> int | None:
         """Return the epoch of the promise that is in force, or None. One that may predate a state loss applies to the current epoch."""
@@ -544,19 +566,19 @@ class GroupRuntimeState:
             return None
         return record.epoch if self.promise.epoch is None and record is not None else self.promise.epoch
 
-    def hear_leader(self, question: Question, now: Instant) -> None:
+    def note_failsafe_request(self, request: PromiseRequest, now: Instant) -> None:
         """Record the leader's position from a failsafe request, to pass it on to the nodes that the leader cannot reach."""
-        self.note_writing(question.holder, now)
-        if question.epoch >= self.high.epoch and question.wrote_to is not None:
-            self.leader_word = LeaderWord(question.epoch, question.wrote_to, now)
+        self.note_writing(request.holder, now)
+        if request.epoch >= self.highest_seen.epoch and request.wrote_to is not None:
+            self.leader_report = LeaderPositionReport(request.epoch, request.wrote_to, now)
 
     def _leader_wrote_to(self) -> Position | None:
         """Return the position from the leader's last failsafe request, unless a renewal has recorded a newer one since."""
         lease = None if self.reading is None else self.reading.lease
-        word = self.leader_word
-        if word is None or lease is None or lease.record is None or lease.sight is None or lease.record.epoch != word.epoch:
+        report = self.leader_report
+        if report is None or lease is None or lease.record is None or lease.observed_lease is None or lease.record.epoch != report.epoch:
             return None
-        return word.wrote_to if observer_elapsed_s(lease.sight.since, word.heard) > 0 else None
+        return report.wrote_to if observer_elapsed_s(lease.observed_lease.since, report.received_at) > 0 else None
 
     @property
     def trusted_record(self) -> LeaseRecord | None:
@@ -564,13 +586,13 @@ class GroupRuntimeState:
         return None if self.reading is None or self.went_back else self.reading.lease.record
 
     @property
-    def streams(self) -> Mapping[str, str]:
+    def replication_names(self) -> Mapping[str, str]:
         """The replication name of each other node that has polled its service. It is "" if that agent is too old to report it."""
         members = {} if self.reading is None else self.reading.members
-        looked = (member for name, member in members.items() if name != self.node and member.state is not ServiceState.UNKNOWN)
-        return {member.name: member.streams_as for member in looked}
+        polled = (member for name, member in members.items() if name != self.node and member.state is not ServiceState.UNKNOWN)
+        return {member.name: member.replication_name for member in polled}
 
-    def standbys(self, now: Instant) -> frozenset[str]:
+    def live_standbys(self, now: Instant) -> frozenset[str]:
         """Return the standbys that may lead and have a fresh heartbeat."""
         members = {} if self.reading is None else self.reading.members
         return frozenset(
@@ -579,60 +601,62 @@ class GroupRuntimeState:
             if candidacy.may_lead and is_fresh(members.get(name), self.group.renew_s, now) and members[name].state is ServiceState.STANDBY
         )
 
-    def take_group(self, group: GroupSpec, active_site: str | None = None) -> None:
+    def set_group(self, group: GroupSpec, active_site: str | None = None) -> None:
         """Apply a changed specification of the group. The previous shared settings are still published alongside the new ones."""
         group = group.with_active_site(active_site or self.group.active_site)
-        if group.shared != self.group.shared:
-            self.shared_before = (self.group.shared, *self.shared_before)[:KEPT_TERMS]
+        if group.shared_settings != self.group.shared_settings:
+            self.previous_shared_settings = (self.group.shared_settings, *self.previous_shared_settings)[:MAX_PREVIOUS_SETTINGS]
         self.group = group
 
-    def note_debtor(self, node: str, writable: bool | None, sentence: str, asked: Instant) -> None:
+    def note_former_leader_probe(self, node: str, writable: bool | None, sentence: str, probed_at: Instant) -> None:
         """Record a probe of a former leader, and forget those that no longer have a pending fencing wait."""
         epoch = 0 if self.reading is None or self.reading.lease.record is None else self.reading.lease.record.epoch
-        self.seen_debtors[node] = Observation(node, epoch, writable, asked, asked, sentence)
-        self.seen_debtors = {name: look for name, look in self.seen_debtors.items() if name in self.debtors()}
+        self.former_leader_probes[node] = Observation(node, epoch, writable, probed_at, probed_at, sentence)
+        self.former_leader_probes = {
+            name: probe for name, probe in self.former_leader_probes.items() if name in self.awaited_former_leaders()
+        }
 
-    def debtors(self) -> tuple[str, ...]:
+    def awaited_former_leaders(self) -> tuple[str, ...]:
         """Return the other nodes for which the lease record has a pending fencing wait."""
         record = self.reading.lease.record if self.reading is not None else None
-        return () if record is None else tuple(sorted({d.node for d in record.debts} - {self.node}))
+        return () if record is None else tuple(sorted({debt.node for debt in record.debts} - {self.node}))
 
     def view(self, now: Instant) -> View:
         """Return an immutable snapshot for the decision core. It has this node's current state rather than its last heartbeat.
 
         A reading is never modified in place, so the view can share it.
         """
-        reading = self.reading or NOTHING
+        reading = self.reading or EMPTY_READING
         return View(
             coordination=CoordinationView(
-                answered=self.sightings.answered,
+                last_read_at=self.observed_times.last_read_at,
                 session=self.session,
-                lags=self.reading is not None and self.reading.index < self.committed_index,
+                is_read_stale=self.reading is not None and self.reading.index < self.committed_index,
                 went_back=self.went_back,
-                since=self.reads_since,
-                heard_epoch=self.heard.epoch,
-                heard_sequence=self.heard.sequence,
+                connected_since=self.reads_since,
+                highest_reported_epoch=self.highest_reported.epoch,
+                highest_reported_sequence=self.highest_reported.sequence,
             ),
-            members={**reading.members, self.node: self._own_member(now)},
+            members={**reading.members, self.node: self._own_member_view(now)},
             in_flight=tuple(self.in_flight.values()),
             outcomes=dict(self.outcomes),
-            highest_epoch=self.high.epoch,
+            highest_epoch=self.highest_seen.epoch,
             vote_is_uncertain=self.vote_is_uncertain,
-            forced=self.sightings.forced,
+            forced_epochs=self.observed_times.forced_epochs,
             standby_site=None if self.standby_site is None else self.standby_site.view(),
             node=self.node,
             incarnation=self.incarnation,
             group=self.group,
-            tenure=self.tenure,
+            held_lease=self.held_lease,
             service=self.service,
             fences=self.fences,
             observation=self.observation,
             undecided_takeover_index=self.undecided_takeover_index,
             promise=self.promise,
             shutdown_since=self.shutdown_since,
-            routes=self.routes,
-            signposts=self.signposts,
-            told=self.told,
+            vips=self.vips,
+            endpoints=self.endpoints,
+            last_hook_run=self.last_hook_run,
             joined_epoch=self.joined_epoch,
             seen_writing=self.seen_writing,
             active_at=self.active_at,
@@ -640,7 +664,7 @@ class GroupRuntimeState:
             orders=self.orders,
             lease=reading.lease,
             votes=reading.votes,
-            words=reading.words,
+            confirmations=reading.confirmations,
             intents=reading.intents,
             receipts=reading.receipts,
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from agent.coordination.reading import NOTHING, GroupReading, Sightings
+from agent.coordination.reading import EMPTY_READING, GroupReading, ObservedTimes
 from agent.decision.view import CoordinationView, StandbySite
 from agent.toolkit.instant import Instant
 
@@ -15,23 +15,23 @@ class SiteReading:
 
     name: str
     reading: GroupReading | None = None
-    sightings: Sightings = field(default_factory=Sightings)
+    observed_times: ObservedTimes = field(default_factory=ObservedTimes)
     reads_since: Instant | None = None
     session: str | None = None
     heartbeat: tuple[int, Instant] | None = None
     """The index of this node's last heartbeat there, and when it was sent."""
     contact: Instant | None = None
 
-    def note_heartbeat(self, index: int, sent: Instant) -> None:
-        self.heartbeat = (index, sent)
-        self.date_contact()
+    def note_heartbeat(self, index: int, sent_at: Instant) -> None:
+        self.heartbeat = (index, sent_at)
+        self.update_contact_time()
 
-    def date_contact(self) -> None:
+    def update_contact_time(self) -> None:
         """Date the contact by the last heartbeat once a reading includes it. Any order that is stored later then follows a sign of life."""
         if self.reading is not None and self.heartbeat is not None and self.reading.index >= self.heartbeat[0]:
             self.contact = self.heartbeat[1]
 
     def view(self) -> StandbySite:
-        reading = self.reading or NOTHING
-        coordination = CoordinationView(self.sightings.answered, since=self.reads_since)
+        reading = self.reading or EMPTY_READING
+        coordination = CoordinationView(self.observed_times.last_read_at, connected_since=self.reads_since)
         return StandbySite(self.name, coordination, reading.lease, reading.members, self.contact)

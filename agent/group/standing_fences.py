@@ -10,39 +10,39 @@ from agent.decision.view import FenceView, ServiceState
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
 
-LASTING = (StartService, FollowLeader, RejoinService, RunHooks)
+LONG_RUNNING_COMMANDS = (StartService, FollowLeader, RejoinService, RunHooks)
 """Commands that may outlast a lease, and never make this node the leader."""
 
 
-def standing_now(tools: ExecutorContext) -> FenceView:
+def armed_fences(context: ExecutorContext) -> FenceView:
     """Return the current state of the fences. It is the same object as before if nothing has changed."""
-    knowledge = tools.knowledge
-    watchdog = tools.watchdog
-    kernel = tools.kernel
-    alive = watchdog is not None and watchdog.alive
-    standing: set[FenceLayer] = set()
-    if alive or tools.service is None:
-        standing.add(FenceLayer.WATCHDOG)
-    if knowledge.service.state is not ServiceState.PRIMARY or knowledge.service.sealed:
-        standing.add(FenceLayer.SEAL)
-    if kernel is not None and kernel.stands:
-        standing.add(FenceLayer.KERNEL)
+    runtime_state = context.runtime_state
+    watchdog = context.watchdog
+    kernel = context.kernel
+    is_watchdog_alive = watchdog is not None and watchdog.alive
+    layers: set[FenceLayer] = set()
+    if is_watchdog_alive or context.service is None:
+        layers.add(FenceLayer.WATCHDOG)
+    if runtime_state.service.state is not ServiceState.PRIMARY or runtime_state.service.sealed:
+        layers.add(FenceLayer.SEAL)
+    if kernel is not None and kernel.is_working:
+        layers.add(FenceLayer.KERNEL)
     epoch = None if kernel is None else kernel.epoch
-    problem = tools.kernel_absence if kernel is None else kernel.problem
-    fences = knowledge.fences
-    stand = frozenset(standing)
-    if (fences.standing, fences.watchdog_alive, fences.kernel_epoch, fences.kernel_problem) == (stand, alive, epoch, problem):
+    problem = context.kernel_unavailable_reason if kernel is None else kernel.problem
+    fences = runtime_state.fences
+    armed = frozenset(layers)
+    if (fences.available, fences.watchdog_alive, fences.kernel_epoch, fences.kernel_problem) == (armed, is_watchdog_alive, epoch, problem):
         return fences
-    return replace(fences, standing=stand, watchdog_alive=alive, kernel_epoch=epoch, kernel_problem=problem)
+    return replace(fences, available=armed, watchdog_alive=is_watchdog_alive, kernel_epoch=epoch, kernel_problem=problem)
 
 
-def needs_no_deadline(knowledge: GroupRuntimeState) -> bool:
+def should_release_watchdog(runtime_state: GroupRuntimeState) -> bool:
     """Return whether the watchdog is still armed although this node has no lease. It would then kill the new standby.
 
     The last renewal may arm it after the service was stopped for another leader. The watchdog itself verifies that the service does not
     accept writes before it disarms.
     """
-    if knowledge.tenure is not None or knowledge.reading is None or knowledge.fences.armed_epoch is None:
+    if runtime_state.held_lease is not None or runtime_state.reading is None or runtime_state.fences.armed_epoch is None:
         return False
-    is_none_writable = knowledge.service.state in (ServiceState.DOWN, ServiceState.STARTING, ServiceState.STANDBY)
-    return is_none_writable and all(isinstance(flight.command, LASTING) for flight in knowledge.in_flight.values())
+    is_not_writable = runtime_state.service.state in (ServiceState.DOWN, ServiceState.STARTING, ServiceState.STANDBY)
+    return is_not_writable and all(isinstance(in_flight.command, LONG_RUNNING_COMMANDS) for in_flight in runtime_state.in_flight.values())

@@ -113,23 +113,23 @@ class JobContext(Protocol[R]):
     async def save(self) -> None:
         """Wait until the results are stored."""
 
-    async def confirmation(self, question: str) -> str:
+    async def wait_for_confirmation(self, question: str) -> str:
         """Wait until an operator confirms, and return their name. A job asks at most one question. The step's time limit applies."""
 
-    def offer(self, file: Path) -> None:
+    def offer_download(self, file: Path) -> None:
         """Let operators download this file from this node while the step runs. A download counts as progress."""
 
-    async def wait_until(self, condition: Callable[[], bool], what: str) -> None:
+    async def wait_until(self, condition: Callable[[], bool], description: str) -> None:
         """Poll the condition, showing the progress "waiting for DESCRIPTION". The step's time limit applies."""
 
-    async def scratch(self, parent: Path) -> Path:
+    async def scratch_dir(self, parent: Path) -> Path:
         """Return the path of this job's temporary directory in `parent`. The caller creates it, and it is deleted when the job ends."""
 
     async def adopt(self, pid: int) -> None:
         """Register a process, so that it and its process group are killed when the job ends or the agent stops or restarts."""
 
 
-class Kind(ABC, Generic[P, R]):
+class JobKind(ABC, Generic[P, R]):
     """A kind of job, for one job on one node. Each step is a method `async def NAME(self, context: JobContext[R]) -> None`.
 
     `P` validates the parameters of a request. `R` is a frozen dataclass that `agent.toolkit.codec` can store, with `may_grow`.

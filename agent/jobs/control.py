@@ -16,7 +16,7 @@ from pydantic import ValidationError
 from actions.base import ActionError
 from agent.decision.event_kind import EventKind
 from agent.jobs import rules
-from agent.jobs.contract import JobRefused, Kind, Plan
+from agent.jobs.contract import JobKind, JobRefused, Plan
 from agent.jobs.host import Host
 from agent.jobs.kinds import KINDS, TRAFFIC
 from agent.jobs.record import Job
@@ -29,21 +29,21 @@ from agent.toolkit.codec import to_json
 from agent.toolkit.errors import CoordinationError, QuorateError
 from agent.toolkit.words import clean
 
-PLAN_S = 6.0
+PLAN_TIMEOUT_S = 6.0
 WRITE_ATTEMPTS = 8
 OfferReader = Callable[[str, int, int], Awaitable[bytes | None]]
 
 
-async def kind_of(host: Host, subject: str, name: str, parameters: Mapping[str, object]) -> Kind[Any, Any]:
+async def load_kind(host: Host, subject: str, name: str, parameters: Mapping[str, object]) -> JobKind[Any, Any]:
     """Return the job kind with its validated parameters. Raise JobRefused if this agent does not know the kind or its parameters."""
-    if not host.has(subject):
+    if not host.has_subject(subject):
         raise JobRefused(f"{host.node} is neither a member nor a witness of {subject}")
     engine = TRAFFIC if subject in host.splits else host.configuration.groups[subject].engine
     module, _, attribute = KINDS.get((name, engine), "").partition(":")
     if not module:
-        whose = "a traffic split" if engine == TRAFFIC else f"a group with the engine {engine}"
-        raise JobRefused(f"{whose} has no job of the kind {name}")
-    kind: type[Kind[Any, Any]] = getattr(await asyncio.to_thread(import_module, module), attribute)
+        description = "a traffic split" if engine == TRAFFIC else f"a group with the engine {engine}"
+        raise JobRefused(f"{description} has no job of the kind {name}")
+    kind: type[JobKind[Any, Any]] = getattr(await asyncio.to_thread(import_module, module), attribute)
     try:
         return kind(host, subject, kind.parameters_type.model_validate(dict(parameters)))
     except ValidationError as error:
@@ -51,7 +51,7 @@ async def kind_of(host: Host, subject: str, name: str, parameters: Mapping[str, 
         raise JobRefused(clean(f"{'.'.join(map(str, ('parameters', *first['loc'])))}: {first['msg']}")) from None
 
 
-def note_end(audit: EventLog, report: Job) -> None:
+def log_job_end(audit: EventLog, report: Job) -> None:
     assert report.outcome is not None
     sentence = f"{report.kind} {report.identity} {report.outcome.value}: {report.sentence}".removesuffix(": ")
     audit.note(EventKind.JOB_ENDED, report.subject, None, sentence, job=report.identity, outcome=report.outcome.value)
@@ -62,10 +62,10 @@ def note_end(audit: EventLog, report: Job) -> None:
 class JobControl:
     """Implements web.source.JobSource. `on_change` makes this node's runner read the open jobs again."""
 
-    def __init__(self, host: Host, stores: JobStores, changed: Callable[[], None], read_offered: OfferReader) -> None:
+    def __init__(self, host: Host, stores: JobStores, on_change: Callable[[], None], read_offered: OfferReader) -> None:
         self._host = host
         self._stores = stores
-        self._changed = changed
+        self._on_change = on_change
         self._read_offered = read_offered
         self.next_times: Mapping[tuple[str, str], float] = {}
         """The next scheduled time, by subject and kind."""
@@ -77,31 +77,31 @@ class JobControl:
             return JobPlanStatus(subject, kind, refusal.lines, str(refusal))
         return JobPlanStatus(subject, kind, plan.lines or tuple(step.title for step in plan.steps))
 
-    async def _plan(self, request: JobRequest, slot: Slot | None) -> tuple[Kind[Any, Any], Plan[Any]]:
-        kind = await kind_of(self._host, request.subject, request.kind, request.parameters)
+    async def _plan(self, request: JobRequest, slot: Slot | None) -> tuple[JobKind[Any, Any], Plan[Any]]:
+        kind = await load_kind(self._host, request.subject, request.kind, request.parameters)
         others = await self._stores.open_jobs()
         if others:
-            self._changed()
-        _refuse_beside(job for job in others if job.subject == request.subject)
+            self._on_change()
+        _refuse_if_any_open(job for job in others if job.subject == request.subject)
         try:
-            async with asyncio.timeout(PLAN_S):
+            async with asyncio.timeout(PLAN_TIMEOUT_S):
                 plan = await kind.plan(is_scheduled=slot is not None)
         except (JobRefused, CoordinationError):
             raise
         except (QuorateError, ActionError, OSError) as error:
-            raise JobRefused(str(error) or f"planning took more than {PLAN_S:.0f} s") from error
+            raise JobRefused(str(error) or f"planning took more than {PLAN_TIMEOUT_S:.0f} s") from error
         assert all(step.name in kind.step_names for step in (*plan.steps, *plan.undo)), f"{request.kind} plans a step that it does not list"
-        _refuse_beside(job for job in others if plan.turn and job.turn == plan.turn)
+        _refuse_if_any_open(job for job in others if plan.turn and job.turn == plan.turn)
         return kind, plan
 
     async def start(self, request: JobRequest, slot: Slot | None = None) -> JobStatus:
-        store = self._stores.of(request.subject) if slot is None else slot.store
+        store = self._stores.for_subject(request.subject) if slot is None else slot.store
         loop = self._host.loops.get(request.subject)
-        epoch = 0 if loop is None else loop.tools.knowledge.high.epoch
-        if (known := await _same_request(store, request)) is not None:
-            return job_status(known)
+        epoch = 0 if loop is None else loop.context.runtime_state.highest_seen.epoch
+        if (existing := await _find_same_request(store, request)) is not None:
+            return job_status(existing)
         kind, plan = await self._plan(request, slot)
-        if store is not self._stores.of(request.subject):
+        if store is not self._stores.for_subject(request.subject):
             raise JobRefused(f"{request.subject} has just moved to the other site. Try again")
         job = Job(
             *(request.identity, request.subject, request.kind, request.who, request.why, self._host.clock.wall_s()),
@@ -119,8 +119,8 @@ class JobControl:
         try:
             is_stored = await store.open(job, slot)
         finally:
-            self._changed()
-        if not is_stored and await _same_request(store, request) is None:
+            self._on_change()
+        if not is_stored and await _find_same_request(store, request) is None:
             raise JobRefused("another job has just started. See: quorate job list")
         sentence = f"{job.kind} {job.identity} started by {job.who}{f': {job.why}' if job.why else ''}"
         self._host.audit.note(EventKind.JOB_STARTED, job.subject, None, sentence, job=job.identity)
@@ -144,16 +144,16 @@ class JobControl:
 
     async def _change(self, identity: str, change: Callable[[Job], Job]) -> JobStatus | None:
         """Apply `change` to an open job, retrying on a write conflict. Return the new status, or None if the job is unknown."""
-        if (known := await self._stores.find(identity)) is None:
+        if (existing := await self._stores.find(identity)) is None:
             return None
-        store, _ = known
+        store, _ = existing
         for _attempt in range(WRITE_ATTEMPTS):
-            found = next((each for each in (await store.open_jobs()).values() if each.job.identity == identity), None)
-            if found is None:
+            stored = next((entry for entry in (await store.open_jobs()).values() if entry.job.identity == identity), None)
+            if stored is None:
                 raise JobRefused(f"job {identity} has already ended")
-            changed = change(found.job)
-            if changed == found.job or await store.write(changed, found.index) is not None:
-                self._changed()
+            changed = change(stored.job)
+            if changed == stored.job or await store.write(changed, stored.index) is not None:
+                self._on_change()
                 return job_status(changed)
         raise JobRefused("the job was changed concurrently. Try again")
 
@@ -161,21 +161,21 @@ class JobControl:
         found = await self._stores.find(identity)
         return None if found is None else job_status(found[1])
 
-    async def read_file(self, identity: str, offset: int, most_bytes: int) -> bytes | None:
-        return await self._read_offered(identity, offset, most_bytes)
+    async def read_file(self, identity: str, offset: int, max_bytes: int) -> bytes | None:
+        return await self._read_offered(identity, offset, max_bytes)
 
-    async def listing(self, subject: str, kind: str, limit: int) -> JobList:
+    async def list_jobs(self, subject: str, kind: str, limit: int) -> JobList:
         """List the open jobs and recent reports. An empty `subject` or `kind` selects all, and the kind `drill` selects all drills."""
 
-        def is_selected(of_subject: str, of_kind: str) -> bool:
-            return subject in ("", of_subject) and (kind in ("", of_kind) or (kind == "drill" and of_kind.endswith("-drill")))
+        def is_selected(job_subject: str, job_kind: str) -> bool:
+            return subject in ("", job_subject) and (kind in ("", job_kind) or (kind == "drill" and job_kind.endswith("-drill")))
 
         async def reports_in(store: JobStore) -> list[Job]:
             return [job for key in (summaries if limit else ()) for job in await store.reports(*key)]
 
         open_jobs = await self._stores.open_jobs()
         summaries = {key: summary for key, summary in (await self._stores.summaries()).items() if is_selected(*key)}
-        reports = [job for found in await self._stores.read(reports_in) for job in found]
+        reports = [job for site_reports in await self._stores.read(reports_in) for job in site_reports]
         reports.sort(key=lambda job: -(job.ended_wall_s or 0))
         return JobList(
             tuple(job_status(job) for job in open_jobs if is_selected(job.subject, job.kind)),
@@ -184,14 +184,14 @@ class JobControl:
         )
 
 
-async def _same_request(store: JobStore, request: JobRequest) -> Job | None:
-    known = await store.find(request.identity)
-    if known is not None and (known.subject, known.kind) != (request.subject, request.kind):
+async def _find_same_request(store: JobStore, request: JobRequest) -> Job | None:
+    existing = await store.find(request.identity)
+    if existing is not None and (existing.subject, existing.kind) != (request.subject, request.kind):
         raise JobRefused(f"another job has the ID {request.identity}")
-    return known
+    return existing
 
 
-def _refuse_beside(others: Iterable[Job]) -> None:
+def _refuse_if_any_open(others: Iterable[Job]) -> None:
     for job in others:
         state = "is waiting for confirmation" if job.question else "is still running"
         raise JobRefused(f"the {job.kind} {job.identity} of {job.subject} {state}. See: quorate job show {job.identity}")

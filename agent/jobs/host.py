@@ -41,13 +41,13 @@ class Host:
     """Returns one group's status more cheaply than `status`, or None if the group is unknown or has not been evaluated yet."""
     splits: Mapping[str, TrafficSplit] = field(default_factory=dict)
 
-    def has(self, subject: str) -> bool:
+    def has_subject(self, subject: str) -> bool:
         """Return whether this node takes part in the jobs of this group or traffic split."""
-        return self.groups.has(subject) or subject in self.splits
+        return self.groups.has_group(subject) or subject in self.splits
 
     def repositories(self, group: str) -> list[RepositoryStatus]:
         """Return the group's repositories, as its backup check last reported them."""
-        return [each for status in self.status().backups if status.group == group for each in status.repositories]
+        return [repository for status in self.status().backups if status.group == group for repository in status.repositories]
 
-    def knows(self, subject: str) -> bool:
+    def is_configured(self, subject: str) -> bool:
         return subject in self.configuration.groups or subject in self.configuration.traffic

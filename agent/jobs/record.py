@@ -19,7 +19,7 @@ KeySegment = Annotated[str, re.compile(r"[a-z0-9_-]*")]
 """Restricted, because it becomes part of a key, and so of a request to the coordinator."""
 
 
-class Place(StrEnum):
+class Placement(StrEnum):
     """Where a step runs. No value is a valid node name."""
 
     LEADER = "<leader>"
@@ -105,7 +105,7 @@ class Job:
     has_undo_failed: bool = False
 
     @property
-    def current(self) -> Step | None:
+    def current_step(self) -> Step | None:
         """Return the current step, or None if no step is left and the job only has to be closed."""
         steps = self.steps if self.outcome is None else self.undo
         return steps[self.step] if self.step < len(steps) and self.ended_wall_s is None else None
@@ -116,9 +116,9 @@ class Job:
         return bool(self.aborted_by) and self.outcome is None
 
     @property
-    def is_past_return(self) -> bool:
-        begun = self.step + (self.attempt > 0)
-        return self.outcome is None and any(step.no_return for step in self.steps[:begun])
+    def is_past_point_of_no_return(self) -> bool:
+        started_steps = self.step + (self.attempt > 0)
+        return self.outcome is None and any(step.no_return for step in self.steps[:started_steps])
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,15 +10,15 @@ from typing import ClassVar
 from agent.configuration.section import Name, Section
 from agent.decision.command import IntentOutcome
 from agent.decision.view import IntentKind
-from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.record import KeySegment, Step
 from agent.reporting.group_status import is_streaming
-from agent.reporting.status import GroupStatus, lasting
+from agent.reporting.status import GroupStatus, format_elapsed
 
 POLL_S = 0.1
-WAIT_S = 600.0
+WAIT_TIMEOUT_S = 600.0
 """How long to wait for a state change. A standby may have much WAL to replay before it streams again."""
-LIMIT_S = WAIT_S + 10
+STEP_TIMEOUT_S = WAIT_TIMEOUT_S + 10
 AGENT_WAIT_S = 60.0
 
 
@@ -38,7 +38,7 @@ class RestartResults:
     intent: KeySegment = ""
 
 
-class Restart(Kind[RestartParameters, RestartResults]):
+class Restart(JobKind[RestartParameters, RestartResults]):
     """Restart a member's service as a standby."""
 
     parameters_type = RestartParameters
@@ -55,10 +55,10 @@ class Restart(Kind[RestartParameters, RestartResults]):
         if group.leader == name and not self.parameters.switchover:
             raise JobRefused(f"{name} is the leader of {self.subject}. Switch over to another member first")
         steps = (
-            *([Step("switch_over", f"switch over from {name}", name, LIMIT_S)] if group.leader == name else []),
-            Step("await_streaming", f"wait until {name} is a streaming standby", name, LIMIT_S),
-            Step("restart", f"restart the service on {name}", name, LIMIT_S, once=True),
-            Step("await_return", f"wait until {name} streams again", name, LIMIT_S, wait_s=AGENT_WAIT_S),
+            *([Step("switch_over", f"switch over from {name}", name, STEP_TIMEOUT_S)] if group.leader == name else []),
+            Step("await_streaming", f"wait until {name} is a streaming standby", name, STEP_TIMEOUT_S),
+            Step("restart", f"restart the service on {name}", name, STEP_TIMEOUT_S, once=True),
+            Step("await_return", f"wait until {name} streams again", name, STEP_TIMEOUT_S, wait_s=AGENT_WAIT_S),
         )
         return Plan(steps, RestartResults(), is_disruptive=True)
 
@@ -71,7 +71,7 @@ class Restart(Kind[RestartParameters, RestartResults]):
             await context.ensure_owner()
             why = job.why or f"restart of {self.host.node}"
             context.record(RestartResults(await groups.submit(IntentKind.SWITCHOVER, self.subject, None, job.who, why)))
-        intent = await groups.outcome_of(self.subject, context.results.intent, lambda: context.progress(self._group().sentence))
+        intent = await groups.wait_for_intent(self.subject, context.results.intent, lambda: context.progress(self._group().sentence))
         if intent.outcome is not IntentOutcome.DONE:
             raise JobFailed(f"the switchover failed, so nothing was restarted: {intent.sentence}")
         if problem := await groups.verify_clients(self.subject, self.host.node):
@@ -92,14 +92,14 @@ class Restart(Kind[RestartParameters, RestartResults]):
     async def _wait(self, context: JobContext[RestartResults], condition: Callable[[GroupStatus], bool]) -> None:
         state = "the group has not been evaluated yet"
         try:
-            async with asyncio.timeout(WAIT_S):
+            async with asyncio.timeout(WAIT_TIMEOUT_S):
                 while (group := self.host.group(self.subject)) is None or not condition(group):
-                    for member in () if group is None else (each for each in group.members if each.name == self.host.node):
+                    for member in () if group is None else (entry for entry in group.members if entry.name == self.host.node):
                         state = member.last_error or member.problem or f"it is in the state {member.state.value}"
                     context.progress(state)
                     await asyncio.sleep(POLL_S)
         except TimeoutError:
-            raise JobUndecided(f"timed out after {lasting(WAIT_S)}: {state}. See: quorate status {self.subject}") from None
+            raise JobUndecided(f"timed out after {format_elapsed(WAIT_TIMEOUT_S)}: {state}. See: quorate status {self.subject}") from None
 
     def _group(self) -> GroupStatus:
         group = self.host.group(self.subject)

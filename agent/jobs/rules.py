@@ -8,23 +8,23 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from agent.jobs.record import Job, Place, Runner, Step, Summary
+from agent.jobs.record import Job, Placement, Runner, Step, Summary
 from agent.reporting.job_status import JobEvent, JobOutcome
 from agent.toolkit.words import clean
 
-BEAT_S = 2.0
+HEARTBEAT_INTERVAL_S = 2.0
 """Interval at which a runner rewrites the record."""
-OWNED_S = 6.0
+OWNERSHIP_VALID_S = 6.0
 """A runner starts no side effect if its last confirmed write was sent longer ago than this."""
-LOST_S = 10.0
+RUNNER_LOST_AFTER_S = 10.0
 """A runner counts as lost once the record has been unchanged for this long while the coordinator was reachable."""
-ORPHANED_S = 60.0
+ORPHANED_AFTER_S = 60.0
 MAX_ATTEMPTS = 3
 MAX_EVENTS = 40
-MAX_SENTENCE = 600
-KEPT_SLOTS = 20
-KEPT_SCHEDULES = 16
-KEPT_REPORTS = 100
+MAX_MESSAGE_LENGTH = 600
+MAX_SLOTS = 20
+MAX_SCHEDULES = 16
+MAX_REPORTS = 100
 NOT_RUN = frozenset({JobOutcome.REFUSED, JobOutcome.SKIPPED})
 
 
@@ -42,44 +42,48 @@ class Observer:
     knows_subject: bool = True
 
     def can_run(self, step: Step) -> bool:
-        allowed = {Place.ANY: True, Place.MEMBER: self.is_member, Place.LEADER: self.is_leader, self.runner.node: True}
+        allowed = {Placement.ANY: True, Placement.MEMBER: self.is_member, Placement.LEADER: self.is_leader, self.runner.node: True}
         return self.knows_step and allowed.get(step.place, False)
 
 
 def next_record(job: Job, observer: Observer) -> Job | None:
     """Return the record that this agent should write, if any. If the record names this agent as the runner, it must run the step."""
-    step = job.current
+    step = job.current_step
     node = observer.runner.node
     wall_s = observer.wall_s
     if step is None:
         return ended(job, wall_s)
     if not observer.knows_subject:
         orphaned = replace(job, outcome=JobOutcome.ABORTED, sentence=f"{job.subject} is no longer in the configuration")
-        return ended(orphaned, wall_s) if observer.unchanged_s >= ORPHANED_S else None
+        return ended(orphaned, wall_s) if observer.unchanged_s >= ORPHANED_AFTER_S else None
     if job.runner is not None:
         if job.runner.node == node:
             return interrupted(job, f"the agent on {node} was restarted", node, wall_s)
         return (
-            interrupted(job, f"the agent on {job.runner.node} stopped responding", node, wall_s) if observer.unchanged_s >= LOST_S else None
+            interrupted(job, f"the agent on {job.runner.node} stopped responding", node, wall_s)
+            if observer.unchanged_s >= RUNNER_LOST_AFTER_S
+            else None
         )
     if job.is_aborting:
         return aborted(job, node, wall_s)
     if observer.can_run(step):
         return with_event(replace(job, runner=observer.runner, attempt=job.attempt + 1), step.title, node, wall_s)
     if observer.unchanged_s >= step.wait_s:
-        return failed(job, step.if_unclaimed, f"cannot {step.title}: waited {step.wait_s:.0f} s for {awaited(step)}", node, wall_s)
+        return failed(
+            job, step.if_unclaimed, f"cannot {step.title}: waited {step.wait_s:.0f} s for {awaited_runner_text(step)}", node, wall_s
+        )
     return None
 
 
-def awaited(step: Step) -> str:
+def awaited_runner_text(step: Step) -> str:
     """Describe what an unclaimed step is waiting for."""
-    places = {Place.ANY: "an agent", Place.MEMBER: "the agent of a member", Place.LEADER: "the group to have a primary"}
-    return next((text for place, text in places.items() if place == step.place), f"the agent on {step.place}")
+    descriptions = {Placement.ANY: "an agent", Placement.MEMBER: "the agent of a member", Placement.LEADER: "the group to have a primary"}
+    return next((text for placement, text in descriptions.items() if placement == step.place), f"the agent on {step.place}")
 
 
 def with_event(job: Job, sentence: str, node: str, wall_s: float) -> Job:
     number = job.events[-1].number + 1 if job.events else 1
-    return replace(job, events=(*job.events[1 - MAX_EVENTS :], JobEvent(number, wall_s, node, clean(sentence, MAX_SENTENCE // 2))))
+    return replace(job, events=(*job.events[1 - MAX_EVENTS :], JobEvent(number, wall_s, node, clean(sentence, MAX_MESSAGE_LENGTH // 2))))
 
 
 def advanced(job: Job) -> Job:
@@ -93,7 +97,7 @@ def _at_step(job: Job, step: int) -> Job:
 
 def interrupted(job: Job, cause: str, node: str, wall_s: float) -> Job:
     """Return the record after the current step was stopped at an unknown point. The step can be claimed again if that is safe."""
-    step = job.current
+    step = job.current_step
     assert step is not None
     if step.once:
         return failed(job, JobOutcome.UNDECIDED, f'{cause} during the step "{step.title}", which is not repeated', node, wall_s)
@@ -108,15 +112,15 @@ def aborted(job: Job, node: str, wall_s: float) -> Job:
 
 def failed(job: Job, outcome: JobOutcome, sentence: str, node: str, wall_s: float) -> Job:
     """Set the outcome and begin to undo. If an undo step fails, the others still run and the first outcome is kept."""
-    step = job.current
+    step = job.current_step
     way_back = (step and step.way_back) or job.way_back
     if job.outcome is not None:
-        both = clean(f"{job.sentence}. It was not fully undone: {sentence}", 2 * MAX_SENTENCE)
-        return with_event(replace(advanced(job), sentence=both, way_back=way_back, has_undo_failed=True), sentence, node, wall_s)
+        combined = clean(f"{job.sentence}. It was not fully undone: {sentence}", 2 * MAX_MESSAGE_LENGTH)
+        return with_event(replace(advanced(job), sentence=combined, way_back=way_back, has_undo_failed=True), sentence, node, wall_s)
     if outcome is JobOutcome.REFUSED and job.schedule:
         outcome = JobOutcome.SKIPPED
-    undo = () if job.is_past_return or (job.step, job.attempt) == (0, 0) else job.undo
-    return replace(_at_step(job, 0), outcome=outcome, sentence=clean(sentence, MAX_SENTENCE), undo=undo, way_back=way_back)
+    undo = () if job.is_past_point_of_no_return or (job.step, job.attempt) == (0, 0) else job.undo
+    return replace(_at_step(job, 0), outcome=outcome, sentence=clean(sentence, MAX_MESSAGE_LENGTH), undo=undo, way_back=way_back)
 
 
 def ended(job: Job, wall_s: float) -> Job:
@@ -126,9 +130,9 @@ def ended(job: Job, wall_s: float) -> Job:
 
 def abort_refusal(job: Job, *, is_forced: bool) -> str:
     """Return why the job cannot be aborted, or an empty string if it can."""
-    if job.outcome is not None or job.current is None:
+    if job.outcome is not None or job.current_step is None:
         return f"job {job.identity} is already ending"
-    if job.is_past_return and not is_forced:
+    if job.is_past_point_of_no_return and not is_forced:
         return f"job {job.identity} is past its point of no return. With --force it stops where it is, and nothing is undone"
     return ""
 
@@ -142,8 +146,8 @@ def after_move(job: Job, site: str) -> Job:
 
 def with_slot(summary: Summary, schedule: str, slot: int) -> Summary:
     """Mark a scheduled time as used."""
-    others = [(name, slots) for name, slots in summary.slots.items() if name != schedule][1 - KEPT_SCHEDULES :]
-    return replace(summary, slots={**dict(others), schedule: (*summary.slots.get(schedule, ()), slot)[-KEPT_SLOTS:]})
+    others = [(name, slots) for name, slots in summary.slots.items() if name != schedule][1 - MAX_SCHEDULES :]
+    return replace(summary, slots={**dict(others), schedule: (*summary.slots.get(schedule, ()), slot)[-MAX_SLOTS:]})
 
 
 def with_report(summary: Summary, report: Job) -> tuple[Summary, tuple[str, ...]]:
@@ -154,27 +158,31 @@ def with_report(summary: Summary, report: Job) -> tuple[Summary, tuple[str, ...]
         has_failed = summary.has_failed or report.outcome is JobOutcome.FAILED
         summary = replace(summary, missed=summary.missed + bool(report.schedule), has_failed=has_failed)
     reports = (*summary.reports, report.identity)
-    surplus = tuple(identity for identity in reports[:-KEPT_REPORTS] if identity != summary.success_identity)
+    expired_ids = tuple(identity for identity in reports[:-MAX_REPORTS] if identity != summary.success_identity)
     last = summary.last if report.outcome in NOT_RUN else replace(report, events=())
-    return replace(summary, last=last, reports=tuple(identity for identity in reports if identity not in surplus)), surplus
+    return replace(summary, last=last, reports=tuple(identity for identity in reports if identity not in expired_ids)), expired_ids
 
 
 def merged_summaries(by_store: Sequence[Mapping[tuple[str, str], Summary]]) -> Mapping[tuple[str, str], Summary]:
     """Merge the summaries from the coordinators of two sites into one for each subject and kind. The result must not be stored."""
-    return {key: merged([each[key] for each in by_store if key in each]) for summaries in by_store for key in summaries}
+    return {
+        key: merge_summaries([store_summaries[key] for store_summaries in by_store if key in store_summaries])
+        for summaries in by_store
+        for key in summaries
+    }
 
 
-def merged(summaries: Sequence[Summary]) -> Summary:
+def merge_summaries(summaries: Sequence[Summary]) -> Summary:
     """Merge the summaries of one subject and kind. A success in one site clears the earlier failures and missed times of the other."""
     best, *others = sorted(summaries, key=lambda summary: -(summary.success_wall_s or 0))
     success_wall_s = best.success_wall_s or 0
     for other in others:
-        later = sum(slot > success_wall_s for slots in other.slots.values() for slot in slots)
+        later_slots = sum(slot > success_wall_s for slots in other.slots.values() for slot in slots)
         best = replace(
             best,
             last=max(best.last, other.last, key=_ended_wall_s),
             has_failed=best.has_failed or (other.has_failed and _ended_wall_s(other.last) > success_wall_s),
-            missed=best.missed + min(other.missed, later),
+            missed=best.missed + min(other.missed, later_slots),
             reports=(*best.reports, *other.reports),
             slots={name: (*best.slots.get(name, ()), *other.slots.get(name, ())) for name in {*best.slots, *other.slots}},
         )

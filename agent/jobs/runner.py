@@ -14,16 +14,16 @@ import structlog
 
 from agent.coordination.coordinator import Snapshot
 from agent.jobs import rules
-from agent.jobs.contract import JobRefused, Kind
-from agent.jobs.control import JobControl, kind_of, note_end
+from agent.jobs.contract import JobKind, JobRefused
+from agent.jobs.control import JobControl, load_kind, log_job_end
 from agent.jobs.execution import Execution
 from agent.jobs.host import Host
 from agent.jobs.record import Job, Runner, Summary
 from agent.jobs.scheduler import JobScheduler
 from agent.jobs.status import job_status, kind_statuses
-from agent.jobs.store import OPEN, TIMEOUT_S, JobStore, OpenJob, open_jobs_in
+from agent.jobs.store import OPEN_PREFIX, TIMEOUT_S, JobStore, OpenJob, open_jobs_in
 from agent.jobs.stores import JobStores
-from agent.jobs.workspace import Workspace, earlier_workspaces
+from agent.jobs.workspace import Workspace, recover_workspaces
 from agent.reporting.job_status import JobsStatus
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -32,16 +32,16 @@ from agent.toolkit.waiting import wait_for_event
 
 log = structlog.get_logger()
 
-WATCH_S = 1.0
+WATCH_TIMEOUT_S = 1.0
 """The longest wait for a change while a job is open."""
-REFRESH_S = 60.0
+REFRESH_INTERVAL_S = 60.0
 SENTINEL_POLL_S = 3.0
 """The poll interval with a Sentinel group. It has no keys that the agents read anyway, so no marker announces its drills."""
-STOP_S = 1.0
+STOP_TIMEOUT_S = 1.0
 
 
 @dataclass(slots=True)
-class _Sighting:
+class _JobObservation:
     index: int
     unchanged_s: float = 0.0
 
@@ -51,12 +51,12 @@ class _Watch:
     """The state that was last read from one job store."""
 
     store: JobStore
-    bell: asyncio.Event = field(default_factory=asyncio.Event)
+    wakeup: asyncio.Event = field(default_factory=asyncio.Event)
     open: dict[str, OpenJob] = field(default_factory=dict)
     summaries: Mapping[tuple[str, str], Summary] = field(default_factory=dict)
-    sightings: dict[str, _Sighting] = field(default_factory=dict)
-    answered: Instant | None = None
-    is_read: bool = False
+    observations: dict[str, _JobObservation] = field(default_factory=dict)
+    last_read_at: Instant | None = None
+    has_been_read: bool = False
     """Until the first read, a workspace of the previous agent process may belong to a job that is open in this store."""
 
 
@@ -67,29 +67,29 @@ class JobRunner:
         self._host = host
         self._stores = JobStores(host)
         self._watches = tuple(_Watch(store) for store in self._stores.all)
-        self._schedules_bell = asyncio.Event()
+        self._schedules_wakeup = asyncio.Event()
         self.control = JobControl(host, self._stores, self.wake, self._read_offered)
         self._scheduler = JobScheduler(host, self._stores, self.control)
         self._executions: dict[str, tuple[Execution, asyncio.Task[None]]] = {}
         self._workspaces: dict[str, Workspace] = {}
-        self._perhaps_closed: dict[str, Job] = {}
+        self._pending_reports: dict[str, Job] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._spawn(self._start())
 
     def wake(self) -> None:
         for watch in self._watches:
-            watch.bell.set()
+            watch.wakeup.set()
 
     def reconfigure(self) -> None:
         self.wake()
-        self._schedules_bell.set()
+        self._schedules_wakeup.set()
 
     def status(self) -> JobsStatus:
         summaries = rules.merged_summaries([watch.summaries for watch in self._watches])
-        mine = {key: summary for key, summary in summaries.items() if self._host.has(key[0])}
-        jobs = sorted((each.job for watch in self._watches for each in watch.open.values()), key=lambda job: job.subject)
-        open_jobs = tuple(job_status(job) for job in jobs if self._host.has(job.subject))
-        return JobsStatus(open_jobs, kind_statuses(mine, self.control.next_times))
+        local_summaries = {key: summary for key, summary in summaries.items() if self._host.has_subject(key[0])}
+        jobs = sorted((entry.job for watch in self._watches for entry in watch.open.values()), key=lambda job: job.subject)
+        open_jobs = tuple(job_status(job) for job in jobs if self._host.has_subject(job.subject))
+        return JobsStatus(open_jobs, kind_statuses(local_summaries, self.control.next_times))
 
     async def stop(self) -> None:
         """Stop running jobs on this node. The records are left unchanged, so the next agent process or another node continues them."""
@@ -97,91 +97,106 @@ class JobRunner:
         for task in tasks:
             task.cancel()
         if tasks:
-            await asyncio.wait(tasks, timeout=STOP_S)
-        await asyncio.gather(*(workspace.stop(STOP_S) for workspace in self._workspaces.values()))
+            await asyncio.wait(tasks, timeout=STOP_TIMEOUT_S)
+        await asyncio.gather(*(workspace.stop(STOP_TIMEOUT_S) for workspace in self._workspaces.values()))
 
-    async def _read_offered(self, identity: str, offset: int, most_bytes: int) -> bytes | None:
+    async def _read_offered(self, identity: str, offset: int, max_bytes: int) -> bytes | None:
         execution, _ = self._executions.get(identity, (None, None))
-        return None if execution is None else await execution.read_offered(offset, most_bytes)
+        return None if execution is None else await execution.read_offered(offset, max_bytes)
 
     def _spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
-        def done(task: asyncio.Task[None]) -> None:
+        def on_done(task: asyncio.Task[None]) -> None:
             self._tasks.discard(task)
             if not task.cancelled() and task.exception() is not None:
                 log.error("jobs.internal_error", exc_info=task.exception())
 
         task = asyncio.create_task(work, name="jobs")
         self._tasks.add(task)
-        task.add_done_callback(done)
+        task.add_done_callback(on_done)
         return task
 
     async def _start(self) -> None:
-        self._workspaces = await asyncio.to_thread(earlier_workspaces, self._host.directory / "jobs")
-        loops: list[Callable[[], Coroutine[None, None, None]]] = [*(partial(self._watch, watch) for watch in self._watches), self._schedule]
-        await asyncio.gather(*(keep_running(loop, REFRESH_S, "jobs.internal_error") for loop in loops))
+        self._workspaces = await asyncio.to_thread(recover_workspaces, self._host.directory / "jobs")
+        loops: list[Callable[[], Coroutine[None, None, None]]] = [
+            *(partial(self._watch_loop, watch) for watch in self._watches),
+            self._schedule_loop,
+        ]
+        await asyncio.gather(*(keep_running(loop, REFRESH_INTERVAL_S, "jobs.internal_error") for loop in loops))
 
-    async def _schedule(self) -> None:
+    async def _schedule_loop(self) -> None:
         while True:
-            await wait_for_event(self._schedules_bell, min(REFRESH_S, max(0.05, await self._scheduler.start_due())))
-            self._schedules_bell.clear()
+            await wait_for_event(self._schedules_wakeup, min(REFRESH_INTERVAL_S, max(0.05, await self._scheduler.start_due())))
+            self._schedules_wakeup.clear()
             if self.control.next_times:  # another agent may have skipped a scheduled time
                 self.wake()
 
-    async def _watch(self, watch: _Watch) -> None:
+    async def _watch_loop(self, watch: _Watch) -> None:
         coordinator = watch.store.coordinator
         index = 0
         while True:
-            watch.bell.clear()
+            watch.wakeup.clear()
             try:
-                snapshot = await (coordinator.wait(OPEN, index, WATCH_S) if watch.open else coordinator.read(OPEN, TIMEOUT_S))
+                snapshot = await (
+                    coordinator.wait(OPEN_PREFIX, index, WATCH_TIMEOUT_S) if watch.open else coordinator.read(OPEN_PREFIX, TIMEOUT_S)
+                )
                 index = snapshot.index
-                await self._take(watch, snapshot)
+                await self._apply_snapshot(watch, snapshot)
             except CoordinationError:
-                watch.sightings.clear()
-                self._give_up_left_jobs(watch)
-                await asyncio.sleep(WATCH_S)
+                watch.observations.clear()
+                self._abandon_jobs_in_former_site(watch)
+                await asyncio.sleep(WATCH_TIMEOUT_S)
                 continue
             if not watch.open:
-                await (wait_for_event(watch.bell, SENTINEL_POLL_S) if self._has_sentinel_drills() else watch.bell.wait())
+                await (wait_for_event(watch.wakeup, SENTINEL_POLL_S) if self._has_sentinel_drills() else watch.wakeup.wait())
 
-    def _give_up_left_jobs(self, watch: _Watch) -> None:
+    def _abandon_jobs_in_former_site(self, watch: _Watch) -> None:
         """Clean up after jobs in the unreachable store of a site that their group has left.
 
         That store may never respond again. If it does, the jobs are ended there.
         """
-        if watch.answered is not None and observer_elapsed_s(watch.answered, self._host.clock.now()) >= rules.ORPHANED_S:
-            left = (s for s, each in watch.open.items() if self._stores.left_for(each.job, watch.store) and not each.job.is_past_return)
-            for subject in tuple(left):
+        if watch.last_read_at is not None and observer_elapsed_s(watch.last_read_at, self._host.clock.now()) >= rules.ORPHANED_AFTER_S:
+            abandoned = (
+                job_subject
+                for job_subject, entry in watch.open.items()
+                if self._stores.moved_to_site(entry.job, watch.store) and not entry.job.is_past_point_of_no_return
+            )
+            for subject in tuple(abandoned):
                 self._clean_up(watch.open.pop(subject).job.identity)
 
     def _has_sentinel_drills(self) -> bool:
         groups = self._host.configuration.groups.items()
-        return any(group.is_led_elsewhere and group.drills is not None and self._host.groups.has(name) for name, group in groups)
+        return any(group.has_external_failover and group.drills is not None and self._host.groups.has_group(name) for name, group in groups)
 
-    async def _take(self, watch: _Watch, snapshot: Snapshot) -> None:
+    async def _apply_snapshot(self, watch: _Watch, snapshot: Snapshot) -> None:
         host = self._host
         now = self._host.clock.now()
         # A long gap between two reads may be a pause of this process or of the coordinator, during which no runner could write.
-        elapsed_s = min(2 * WATCH_S, math.inf if watch.answered is None else observer_elapsed_s(watch.answered, now))
-        found = {s: each for s, each in open_jobs_in(snapshot).items() if host.has(s) or not host.knows(s)}
-        identities = {each.job.identity for each in found.values()}
-        sightings = {}
-        for each in found.values():
-            seen = watch.sightings.get(each.job.identity)
-            is_unchanged = seen is not None and seen.index == each.index
-            sightings[each.job.identity] = _Sighting(each.index, seen.unchanged_s + elapsed_s if seen and is_unchanged else 0.0)
-        watch.sightings = sightings
-        watch.answered = now
-        if not found or identities != {each.job.identity for each in watch.open.values()}:
+        elapsed_s = min(2 * WATCH_TIMEOUT_S, math.inf if watch.last_read_at is None else observer_elapsed_s(watch.last_read_at, now))
+        open_jobs = {
+            subject: entry
+            for subject, entry in open_jobs_in(snapshot).items()
+            if host.has_subject(subject) or not host.is_configured(subject)
+        }
+        identities = {entry.job.identity for entry in open_jobs.values()}
+        observations = {}
+        for entry in open_jobs.values():
+            previous = watch.observations.get(entry.job.identity)
+            is_unchanged = previous is not None and previous.index == entry.index
+            observations[entry.job.identity] = _JobObservation(
+                entry.index, previous.unchanged_s + elapsed_s if previous and is_unchanged else 0.0
+            )
+        watch.observations = observations
+        watch.last_read_at = now
+        if not open_jobs or identities != {entry.job.identity for entry in watch.open.values()}:
             watch.summaries = await watch.store.summaries()
-        watch.open = found
-        watch.is_read = True
-        if all(each.is_read for each in self._watches if each.store in self._stores.reachable()):
-            still_open = {each.job.identity for other in self._watches for each in other.open.values()}
-            for identity in (self._workspaces.keys() | self._perhaps_closed.keys()) - still_open:
+        watch.open = open_jobs
+        watch.has_been_read = True
+        if all(entry.has_been_read for entry in self._watches if entry.store in self._stores.reachable()):
+            still_open = {entry.job.identity for other in self._watches for entry in other.open.values()}
+            for identity in (self._workspaces.keys() | self._pending_reports.keys()) - still_open:
                 self._clean_up(identity)
-        for each in found.values():
-            await self._look_at(watch, each)
+        for entry in open_jobs.values():
+            await self._advance_job(watch, entry)
 
     def _clean_up(self, identity: str) -> None:
         async def remove(task: asyncio.Task[None] | None, workspace: Workspace) -> None:
@@ -189,24 +204,26 @@ class JobRunner:
                 await asyncio.wait({task})
             await workspace.remove()
 
-        if (report := self._perhaps_closed.pop(identity, None)) is not None:
-            note_end(self._host.audit, report)
+        if (report := self._pending_reports.pop(identity, None)) is not None:
+            log_job_end(self._host.audit, report)
         _, task = self._executions.pop(identity, (None, None))
         if (workspace := self._workspaces.pop(identity, None)) is not None:
             self._spawn(remove(task, workspace))
 
-    async def _look_at(self, watch: _Watch, found: OpenJob) -> None:
-        job = found.job
+    async def _advance_job(self, watch: _Watch, open_job: OpenJob) -> None:
+        job = open_job.job
         host = self._host
-        if (moved := rules.after_move(job, self._stores.left_for(job, watch.store))) != job:
-            await watch.store.write(moved, found.index)
+        if (moved := rules.after_move(job, self._stores.moved_to_site(job, watch.store))) != job:
+            await watch.store.write(moved, open_job.index)
             return
         execution, task = self._executions.get(job.identity, (None, None))
         if execution is not None and task is not None and not task.done():
-            execution.hear(job)
-            if job.runner is not None or job.current is None:
+            execution.merge_operator_input(job)
+            if job.runner is not None or job.current_step is None:
                 return
-            await asyncio.wait({task}, timeout=WATCH_S / 10)  # its last write may be visible here before it has received the response
+            await asyncio.wait(
+                {task}, timeout=WATCH_TIMEOUT_S / 10
+            )  # its last write may be visible here before it has received the response
             if not task.done():
                 return
         kind = await self._kind_for(job)
@@ -214,35 +231,35 @@ class JobRunner:
         observer = rules.Observer(
             Runner(host.node, host.incarnation),
             host.clock.wall_s(),
-            watch.sightings[job.identity].unchanged_s,
+            watch.observations[job.identity].unchanged_s,
             is_member=group is not None and host.node in group.members,
             is_leader=host.groups.is_primary_here(job.subject),
             knows_step=kind is not None,
-            knows_subject=host.knows(job.subject),
+            knows_subject=host.is_configured(job.subject),
         )
         changed = rules.next_record(job, observer)
         if changed is None:
             return
         if changed.ended_wall_s is not None:
-            self._perhaps_closed[job.identity] = changed
-            if not await watch.store.close(changed, found.index):
-                del self._perhaps_closed[job.identity]
+            self._pending_reports[job.identity] = changed
+            if not await watch.store.close(changed, open_job.index):
+                del self._pending_reports[job.identity]
         elif kind is not None and changed.runner == observer.runner:
             workspace = self._workspaces.setdefault(job.identity, Workspace(host.directory / "jobs" / f"{job.identity}.json"))
-            execution = Execution(kind, watch.store, workspace, changed, found.index)
+            execution = Execution(kind, watch.store, workspace, changed, open_job.index)
             self._executions[job.identity] = execution, self._spawn(execution.run())
         else:
-            await watch.store.write(changed, found.index)
+            await watch.store.write(changed, open_job.index)
 
-    async def _kind_for(self, job: Job) -> Kind[Any, Any] | None:
+    async def _kind_for(self, job: Job) -> JobKind[Any, Any] | None:
         """Return the job's kind, or None unless the current step is unclaimed and this agent knows it.
 
         A node that cannot run the step does not import the kind's module.
         """
-        step = job.current
+        step = job.current_step
         if step is None or job.runner is not None or (step.place in self._host.configuration.nodes and step.place != self._host.node):
             return None
         with contextlib.suppress(JobRefused):
-            kind = await kind_of(self._host, job.subject, job.kind, job.parameters)
+            kind = await load_kind(self._host, job.subject, job.kind, job.parameters)
             return kind if step.name in kind.step_names else None
         return None

@@ -9,10 +9,10 @@ import contextlib
 from dataclasses import dataclass
 
 from agent.jobs.contract import JobRefused
-from agent.jobs.control import JobControl, note_end
+from agent.jobs.control import JobControl, log_job_end
 from agent.jobs.host import Host
 from agent.jobs.record import Job, Summary
-from agent.jobs.rules import merged
+from agent.jobs.rules import merge_summaries
 from agent.jobs.schedules import Schedule, schedules_of
 from agent.jobs.store import Slot
 from agent.jobs.stores import JobStores
@@ -20,7 +20,7 @@ from agent.reporting.job_status import JobOutcome, JobRequest
 from agent.toolkit.errors import CoordinationError
 
 RETRY_S = 5.0
-WHO = "the schedule"
+REQUESTER = "the schedule"
 
 
 @dataclass(slots=True)
@@ -29,7 +29,7 @@ class _Period:
 
     slot: int
     next_wall_s: float
-    is_settled: bool = False
+    is_slot_used: bool = False
     reason: str = "no agent could start it"
 
 
@@ -45,49 +45,51 @@ class JobScheduler:
     async def start_due(self) -> float:
         """Start the jobs that are due, and return the number of seconds until the next call."""
         host = self._host
-        wanted = [each for name, group in host.configuration.groups.items() if host.groups.has(name) for each in schedules_of(name, group)]
-        self._periods = {each: self._periods.get(each) or _Period(*each.around(host.clock.wall_s())) for each in wanted}
-        for schedule in wanted:
+        schedules = [
+            entry for name, group in host.configuration.groups.items() if host.groups.has_group(name) for entry in schedules_of(name, group)
+        ]
+        self._periods = {entry: self._periods.get(entry) or _Period(*entry.surrounding_times(host.clock.wall_s())) for entry in schedules}
+        for schedule in schedules:
             with contextlib.suppress(CoordinationError):
                 await self._advance(schedule)
         latest_first = sorted(self._periods.items(), key=lambda pair: -pair[1].next_wall_s)
         self._control.next_times = {(schedule.subject, schedule.kind): period.next_wall_s for schedule, period in latest_first}
         wall_s = host.clock.wall_s()
-        return min((period.next_wall_s - wall_s if period.is_settled else RETRY_S for period in self._periods.values()), default=60.0)
+        return min((period.next_wall_s - wall_s if period.is_slot_used else RETRY_S for period in self._periods.values()), default=60.0)
 
     async def _advance(self, schedule: Schedule) -> None:
         period = self._periods[schedule]
         wall_s = self._host.clock.wall_s()
         if not period.slot <= wall_s < period.next_wall_s:
-            if not period.is_settled and wall_s >= period.next_wall_s:
-                await self._settle(schedule, period, is_late=True)
-            period = self._periods[schedule] = _Period(*schedule.around(wall_s))
-        if not period.is_settled:
-            period.is_settled = await self._settle(schedule, period, is_late=wall_s - period.slot > schedule.within_s)
+            if not period.is_slot_used and wall_s >= period.next_wall_s:
+                await self._use_slot(schedule, period, is_late=True)
+            period = self._periods[schedule] = _Period(*schedule.surrounding_times(wall_s))
+        if not period.is_slot_used:
+            period.is_slot_used = await self._use_slot(schedule, period, is_late=wall_s - period.slot > schedule.start_window_s)
 
-    async def _settle(self, schedule: Schedule, period: _Period, *, is_late: bool) -> bool:
+    async def _use_slot(self, schedule: Schedule, period: _Period, *, is_late: bool) -> bool:
         """Start or skip the job for the period's scheduled time. Return whether any agent in either site has now used that time."""
-        store = self._stores.of(schedule.subject)
+        store = self._stores.for_subject(schedule.subject)
         slot = Slot(store, await store.summary(schedule.subject, schedule.kind), schedule.name, period.slot)
-        elsewhere = [await other.summary(schedule.subject, schedule.kind) for other in self._stores.reachable() if other is not store]
-        summary = merged([slot.stored.summary, *(each.summary for each in elsewhere)])
+        other_summaries = [await other.summary(schedule.subject, schedule.kind) for other in self._stores.reachable() if other is not store]
+        summary = merge_summaries([slot.stored.summary, *(entry.summary for entry in other_summaries)])
         used = summary.slots.get(schedule.name)
         if used is None:  # a new schedule first runs at its next time
-            return await store.pass_over(slot, None)
+            return await store.skip_slot(slot, None)
         if period.slot in used:
             return True
         if is_late:
             return await self._skip(schedule, slot, period.reason)
         try:
-            self._refuse_unfit(schedule, summary)
-            request = JobRequest(self._host.clock.nonce()[:8], schedule.subject, schedule.kind, schedule.parameters, WHO)
+            self._check_can_start(schedule, summary)
+            request = JobRequest(self._host.clock.nonce()[:8], schedule.subject, schedule.kind, schedule.parameters, REQUESTER)
             await self._control.start(request, slot)
         except JobRefused as refusal:
             period.reason = str(refusal)
             return False
         return True
 
-    def _refuse_unfit(self, schedule: Schedule, summary: Summary) -> None:
+    def _check_can_start(self, schedule: Schedule, summary: Summary) -> None:
         group = self._host.group(schedule.subject)
         if group is not None and group.paused and not schedule.runs_while_paused:
             raise JobRefused(f"{schedule.subject} is paused")
@@ -97,12 +99,12 @@ class JobScheduler:
     async def _skip(self, schedule: Schedule, slot: Slot, reason: str) -> bool:
         clock = self._host.clock
         report = Job(
-            *(clock.nonce()[:8], schedule.subject, schedule.kind, WHO, "", float(slot.wall_s), schedule.parameters, schedule.name),
+            *(clock.nonce()[:8], schedule.subject, schedule.kind, REQUESTER, "", float(slot.wall_s), schedule.parameters, schedule.name),
             outcome=JobOutcome.SKIPPED,
             sentence=reason,
             ended_wall_s=clock.wall_s(),
         )
-        is_stored = await slot.store.pass_over(slot, report)
+        is_stored = await slot.store.skip_slot(slot, report)
         if is_stored:
-            note_end(self._host.audit, report)
+            log_job_end(self._host.audit, report)
         return is_stored

@@ -10,10 +10,10 @@ from datetime import datetime
 from cronsim import CronSim
 
 from agent.configuration.model import Group
-from agent.configuration.schedules import zone_named
+from agent.configuration.schedules import time_zone_named
 
-DRILL_WITHIN_S = 3600.0
-LONGEST_CLOCK_CHANGE_S = 7200
+DRILL_START_WINDOW_S = 3600.0
+MAX_CLOCK_CHANGE_S = 7200
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +25,7 @@ class Schedule:
     cron: str
     timezone: str
     parameters: Mapping[str, str] = field(default_factory=dict, hash=False)
-    within_s: float = math.inf
+    start_window_s: float = math.inf
     runs_while_paused: bool = True
     stops_after_failure: bool = False
 
@@ -34,11 +34,11 @@ class Schedule:
         """Return a name that changes whenever the schedule does, so that an edit does not make a past time due."""
         return " ".join((*self.parameters.values(), self.cron, self.timezone))
 
-    def around(self, wall_s: float) -> tuple[int, float]:
+    def surrounding_times(self, wall_s: float) -> tuple[int, float]:
         """Return the latest scheduled time up to `wall_s` (0 if there is none), and the first one after it."""
-        zone = zone_named(self.timezone)
+        zone = time_zone_named(self.timezone)
         now_s = math.floor(wall_s)
-        earlier = CronSim(self.cron, datetime.fromtimestamp(now_s + LONGEST_CLOCK_CHANGE_S + 1, zone), reverse=True)
+        earlier = CronSim(self.cron, datetime.fromtimestamp(now_s + MAX_CLOCK_CHANGE_S + 1, zone), reverse=True)
         later = CronSim(self.cron, datetime.fromtimestamp(now_s, zone))
         # In the hour that repeats when daylight saving time ends, a search that starts there skips times, or gives one on the wrong side.
         latest = next((int(time.timestamp()) for time in earlier if time.timestamp() <= now_s), 0)
@@ -53,5 +53,5 @@ def schedules_of(name: str, group: Group) -> Iterator[Schedule]:
         return
     for kind, drill in (("switchover", group.drills.switchover), ("kill", group.drills.kill), ("restore", group.drills.restore)):
         if drill.schedule is not None:
-            where = (name, f"{kind}-drill", drill.schedule, drill.timezone)
-            yield Schedule(*where, within_s=DRILL_WITHIN_S, runs_while_paused=False, stops_after_failure=kind != "restore")
+            fields = (name, f"{kind}-drill", drill.schedule, drill.timezone)
+            yield Schedule(*fields, start_window_s=DRILL_START_WINDOW_S, runs_while_paused=False, stops_after_failure=kind != "restore")

@@ -28,10 +28,10 @@ class Jobs:
         self._announced: set[str] = set()
         self._backup_checks: dict[str, BackupCheck] = {}
 
-    async def take(self, configuration: Configuration) -> None:
+    async def reconfigure(self, configuration: Configuration) -> None:
         """Use this configuration from now on."""
         self.host.configuration = configuration
-        groups = [group for name, group in configuration.groups.items() if self.host.groups.has(name)]
+        groups = [group for name, group in configuration.groups.items() if self.host.groups.has_group(name)]
         if self._runner is not None:
             self._runner.reconfigure()
         elif (
@@ -40,9 +40,9 @@ class Jobs:
             or await asyncio.to_thread(self._has_leftovers)
         ):
             self._load()
-        await self._take_backup_checks([name for name in self.host.loops if configuration.groups[name].backups is not None])
+        await self._sync_backup_checks([name for name in self.host.loops if configuration.groups[name].backups is not None])
 
-    async def _take_backup_checks(self, groups: list[str]) -> None:
+    async def _sync_backup_checks(self, groups: list[str]) -> None:
         for name in self._backup_checks.keys() - groups:
             await self._backup_checks.pop(name).stop()
         for name in groups:
@@ -55,7 +55,7 @@ class Jobs:
         directory = self.host.directory / "jobs"
         return os.access(directory, os.R_OK) and any(directory.glob("*.json"))
 
-    def look(self) -> None:
+    def poll_markers(self) -> None:
         """Wake the runner if the job markers that the groups and traffic splits have read have changed."""
         markers = (self.host.groups.open_job(name) for name in self.host.loops)
         announced = {marker.identity for marker in markers if marker is not None}
@@ -89,7 +89,7 @@ class Jobs:
         return tuple(check.status for _, check in sorted(self._backup_checks.items()))
 
     async def stop(self) -> None:
-        await self._take_backup_checks([])
+        await self._sync_backup_checks([])
         if self._loading is not None:
             self._loading.cancel()
         if self._runner is not None:

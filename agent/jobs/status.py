@@ -10,7 +10,7 @@ from agent.jobs import rules
 from agent.jobs.record import Job, Summary
 from agent.reporting.job_status import JobKindStatus, JobStatus
 
-OVERDUE_AFTER = 2
+OVERDUE_AFTER_MISSED = 2
 
 
 def job_status(job: Job) -> JobStatus:
@@ -36,7 +36,7 @@ def job_status(job: Job) -> JobStatus:
     )
     if job.ended_wall_s is not None:
         return status
-    step = job.current
+    step = job.current_step
     steps = job.steps if job.outcome is None else job.undo
     return replace(
         status,
@@ -56,17 +56,17 @@ def job_status(job: Job) -> JobStatus:
 def _is_working(job: Job) -> bool:
     """Return whether a step is running, rather than waiting for a node or an operator."""
     awaits_confirmation = bool(job.question) and not job.confirmed_by
-    return job.current is not None and job.runner is not None and not job.is_aborting and not awaits_confirmation
+    return job.current_step is not None and job.runner is not None and not job.is_aborting and not awaits_confirmation
 
 
 def _activity(job: Job) -> str:
-    step = job.current
+    step = job.current_step
     if step is None:
         return "finishing"
     if job.is_aborting:
         return "aborting"
     if job.runner is None:
-        return f"{step.title}: waiting for {rules.awaited(step)}"
+        return f"{step.title}: waiting for {rules.awaited_runner_text(step)}"
     if job.question and not job.confirmed_by:
         return "waiting for confirmation"
     return f"{step.title}: {job.progress}" if job.progress else step.title
@@ -74,7 +74,7 @@ def _activity(job: Job) -> str:
 
 def kind_statuses(summaries: Mapping[tuple[str, str], Summary], next_times: Mapping[tuple[str, str], float]) -> tuple[JobKindStatus, ...]:
     """Return a status for each kind of job that has run or is scheduled."""
-    found = []
+    statuses = []
     for key in sorted({*next_times, *(key for key, summary in summaries.items() if summary.last is not None)}):
         summary = summaries.get(key, Summary())
         next_wall_s = next_times.get(key, math.inf)
@@ -83,8 +83,8 @@ def kind_statuses(summaries: Mapping[tuple[str, str], Summary], next_times: Mapp
             last=None if summary.last is None else job_status(summary.last),
             last_success_wall_s=summary.success_wall_s,
             next_wall_s=next_wall_s if math.isfinite(next_wall_s) else None,
-            is_overdue=key in next_times and summary.missed >= OVERDUE_AFTER,
+            is_overdue=key in next_times and summary.missed >= OVERDUE_AFTER_MISSED,
             has_failed=summary.has_failed,
         )
-        found.append(status)
-    return tuple(found)
+        statuses.append(status)
+    return tuple(statuses)

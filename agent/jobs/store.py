@@ -19,10 +19,10 @@ from agent.toolkit.codec import CodecError, dumps, loads
 
 T = TypeVar("T")
 
-OPEN = "_jobs/open/"
-SUMMARIES = "_jobs/summaries/"
-REPORTS = "_jobs/reports/"
-TURNS = "_jobs/turns/"
+OPEN_PREFIX = "_jobs/open/"
+SUMMARIES_PREFIX = "_jobs/summaries/"
+REPORTS_PREFIX = "_jobs/reports/"
+MUTEX_PREFIX = "_jobs/turns/"
 TIMEOUT_S = 3.0
 MAX_REPORT_BYTES = 16 << 10
 
@@ -44,8 +44,8 @@ class StoredSummary:
     summary: Summary
     index: int
 
-    def writing(self, summary: Summary) -> Operation:
-        return Operation(Verb.CAS, f"{SUMMARIES}{self.subject}/{self.kind}", index=self.index, value=dumps(summary))
+    def write_operation(self, summary: Summary) -> Operation:
+        return Operation(Verb.CAS, f"{SUMMARIES_PREFIX}{self.subject}/{self.kind}", index=self.index, value=dumps(summary))
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ class Slot:
     wall_s: int
 
     @property
-    def used(self) -> Summary:
+    def updated_summary(self) -> Summary:
         return with_slot(self.stored.summary, self.schedule, self.wall_s)
 
 
@@ -75,14 +75,14 @@ def open_jobs_in(snapshot: Snapshot) -> dict[str, OpenJob]:
     return {job.subject: OpenJob(job, index) for job, index in decoded if job is not None}
 
 
-def _writing_report(report: Job) -> Operation:
+def _report_write_operation(report: Job) -> Operation:
     while len(value := dumps(report)) > MAX_REPORT_BYTES and report.events:
         report = replace(report, events=report.events[1:])
     return Operation(Verb.SET, _report_key(report.subject, report.kind, report.identity), value=value)
 
 
 def _report_key(subject: str, kind: str, identity: str) -> str:
-    return f"{REPORTS}{subject}/{kind}/{identity}"
+    return f"{REPORTS_PREFIX}{subject}/{kind}/{identity}"
 
 
 class JobStore:
@@ -92,25 +92,25 @@ class JobStore:
         self.coordinator = coordinator
 
     async def open_jobs(self) -> dict[str, OpenJob]:
-        return open_jobs_in(await self.coordinator.read(OPEN, TIMEOUT_S))
+        return open_jobs_in(await self.coordinator.read(OPEN_PREFIX, TIMEOUT_S))
 
     async def summary(self, subject: str, kind: str) -> StoredSummary:
-        entry = await self._entry(f"{SUMMARIES}{subject}/{kind}")
+        entry = await self._entry(f"{SUMMARIES_PREFIX}{subject}/{kind}")
         return StoredSummary(subject, kind, _decode(Summary, entry) or Summary(), 0 if entry is None else entry.index)
 
     async def summaries(self) -> Mapping[tuple[str, str], Summary]:
         """Return all summaries, by subject and kind."""
-        found = {}
-        for key, entry in (await self.coordinator.read(SUMMARIES, TIMEOUT_S)).entries.items():
-            subject, _, kind = key.removeprefix(SUMMARIES).partition("/")
-            found[subject, kind] = _decode(Summary, entry) or Summary()
-        return found
+        summaries = {}
+        for key, entry in (await self.coordinator.read(SUMMARIES_PREFIX, TIMEOUT_S)).entries.items():
+            subject, _, kind = key.removeprefix(SUMMARIES_PREFIX).partition("/")
+            summaries[subject, kind] = _decode(Summary, entry) or Summary()
+        return summaries
 
     async def find(self, identity: str) -> Job | None:
         """Return the open job or the report with this ID, if any. Open jobs are read first, so a job that ends meanwhile is still found."""
-        for each in (await self.open_jobs()).values():
-            if each.job.identity == identity:
-                return each.job
+        for open_job in (await self.open_jobs()).values():
+            if open_job.job.identity == identity:
+                return open_job.job
         for (subject, kind), summary in (await self.summaries()).items():
             if identity in summary.reports:
                 return _decode(Job, await self._entry(_report_key(subject, kind, identity)))
@@ -123,37 +123,43 @@ class JobStore:
     async def open(self, job: Job, slot: Slot | None) -> bool:
         """Store a new job, acquire its mutual exclusion key, and mark its scheduled time as used. Return whether that succeeded."""
         operations = [
-            Operation(Verb.CAS, f"{OPEN}{job.subject}", index=0, value=dumps(job)),
+            Operation(Verb.CAS, f"{OPEN_PREFIX}{job.subject}", index=0, value=dumps(job)),
             Operation(Verb.SET, marker_key(job.subject, job.kind), value=dumps(JobMarker(job.identity, job.kind, job.is_disruptive))),
         ]
-        operations += [Operation(Verb.CAS, f"{TURNS}{job.turn}", index=0, value=dumps(job.identity))] if job.turn else []
-        operations += [] if slot is None else [slot.stored.writing(slot.used)]
+        operations += [Operation(Verb.CAS, f"{MUTEX_PREFIX}{job.turn}", index=0, value=dumps(job.identity))] if job.turn else []
+        operations += [] if slot is None else [slot.stored.write_operation(slot.updated_summary)]
         return await self._commit(*operations) is not None
 
     async def write(self, job: Job, index: int) -> int | None:
         """Replace an open job's record, and return its new index."""
-        return await self._commit(Operation(Verb.CAS, f"{OPEN}{job.subject}", index=index, value=dumps(job)))
+        return await self._commit(Operation(Verb.CAS, f"{OPEN_PREFIX}{job.subject}", index=index, value=dumps(job)))
 
     async def close(self, report: Job, index: int) -> bool:
         """Replace an open job with its report."""
         stored = await self.summary(report.subject, report.kind)
-        deletions = await self._deleting(marker_key(report.subject, report.kind), *([f"{TURNS}{report.turn}"] if report.turn else []))
-        deletions.append(Operation(Verb.DELETE_CAS, f"{OPEN}{report.subject}", index=index))
+        deletions = await self._delete_operations(
+            marker_key(report.subject, report.kind), *([f"{MUTEX_PREFIX}{report.turn}"] if report.turn else [])
+        )
+        deletions.append(Operation(Verb.DELETE_CAS, f"{OPEN_PREFIX}{report.subject}", index=index))
         # Deleting a key that no longer exists succeeds, so the check is needed.
-        unchanged = Operation(Verb.CHECK_INDEX, f"{OPEN}{report.subject}", index=index)
-        return await self._commit(unchanged, *deletions, *await self._filing(stored, stored.summary, report)) is not None
+        index_check = Operation(Verb.CHECK_INDEX, f"{OPEN_PREFIX}{report.subject}", index=index)
+        return await self._commit(index_check, *deletions, *await self._report_operations(stored, stored.summary, report)) is not None
 
-    async def pass_over(self, slot: Slot, report: Job | None) -> bool:
+    async def skip_slot(self, slot: Slot, report: Job | None) -> bool:
         """Mark a scheduled time as used without starting a job."""
-        operations = [slot.stored.writing(slot.used)] if report is None else await self._filing(slot.stored, slot.used, report)
+        operations = (
+            [slot.stored.write_operation(slot.updated_summary)]
+            if report is None
+            else await self._report_operations(slot.stored, slot.updated_summary, report)
+        )
         return await self._commit(*operations) is not None
 
-    async def _filing(self, stored: StoredSummary, summary: Summary, report: Job) -> list[Operation]:
-        summary, surplus = with_report(summary, report)
-        deletions = await self._deleting(*(_report_key(report.subject, report.kind, identity) for identity in surplus))
-        return [stored.writing(summary), _writing_report(report), *deletions]
+    async def _report_operations(self, stored: StoredSummary, summary: Summary, report: Job) -> list[Operation]:
+        summary, expired_ids = with_report(summary, report)
+        deletions = await self._delete_operations(*(_report_key(report.subject, report.kind, identity) for identity in expired_ids))
+        return [stored.write_operation(summary), _report_write_operation(report), *deletions]
 
-    async def _deleting(self, *keys: str) -> list[Operation]:
+    async def _delete_operations(self, *keys: str) -> list[Operation]:
         return [Operation(Verb.DELETE_CAS, key, index=entry.index) for key in keys if (entry := await self._entry(key)) is not None]
 
     async def _entry(self, key: str) -> Entry | None:

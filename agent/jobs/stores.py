@@ -24,37 +24,37 @@ class JobStores:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._moving = {name: host.loops[name] for name in host.loops if host.groups.active_site(name) is not None}
-        by_site = next((loop.tools.two_sites.by_site for loop in self._moving.values()), {})
+        self._two_site_loops = {name: host.loops[name] for name in host.loops if host.groups.active_site(name) is not None}
+        by_site = next((loop.context.two_sites.by_site for loop in self._two_site_loops.values()), {})
         self._by_site = {site: JobStore(coordinator) for site, coordinator in by_site.items()}
         self.all = tuple(self._by_site.values()) or (JobStore(host.coordinator),)
-        self._own = next(store for store in self.all if store.coordinator is host.coordinator)
+        self._local_store = next(store for store in self.all if store.coordinator is host.coordinator)
 
-    def of(self, subject: str) -> JobStore:
+    def for_subject(self, subject: str) -> JobStore:
         """Return the store in which the subject's jobs now begin."""
         site = self._host.groups.active_site(subject)
-        return self._own if site is None else self._by_site[site]
+        return self._local_store if site is None else self._by_site[site]
 
-    def left_for(self, job: Job, store: JobStore) -> str:
+    def moved_to_site(self, job: Job, store: JobStore) -> str:
         """Return the site to which the job's group has moved since the job began, or an empty string.
 
         The epoch distinguishes such a move from an earlier one that this node has not seen yet.
         """
-        loop = self._moving.get(job.subject)
-        if loop is None or self.of(job.subject) is store or loop.tools.knowledge.high.epoch <= job.epoch:
+        loop = self._two_site_loops.get(job.subject)
+        if loop is None or self.for_subject(job.subject) is store or loop.context.runtime_state.highest_seen.epoch <= job.epoch:
             return ""
         return self._host.groups.active_site(job.subject) or ""
 
     def reachable(self) -> tuple[JobStore, ...]:
         """Return the stores of the reachable sites, or all stores if none is reachable. A request to another store would only time out."""
         now = self._host.clock.now()
-        answering = set()
-        for view in (loop.view for loop in self._moving.values() if loop.view is not None):
-            if sites.has_answered(view.coordination, view.group, now):
-                answering.add(view.group.active_site)
-            if view.standby_site is not None and sites.is_reachable(view, now):
-                answering.add(view.standby_site.name)
-        return tuple(store for site, store in self._by_site.items() if site in answering) or self.all
+        reachable_sites = set()
+        for view in (loop.view for loop in self._two_site_loops.values() if loop.view is not None):
+            if sites.has_recent_read(view.coordination, view.group, now):
+                reachable_sites.add(view.group.active_site)
+            if view.standby_site is not None and sites.is_standby_site_reachable(view, now):
+                reachable_sites.add(view.standby_site.name)
+        return tuple(store for site, store in self._by_site.items() if site in reachable_sites) or self.all
 
     async def read(self, request: Callable[[JobStore], Awaitable[T]]) -> list[T]:
         """Send the request to each reachable store and return the results. Raise CoordinationError if no store responds."""
@@ -67,14 +67,14 @@ class JobStores:
                 errors.append(error)
                 return []
 
-        answers = [answer for found in await asyncio.gather(*map(attempt, self.reachable())) for answer in found]
-        if not answers:
+        results = [result for store_results in await asyncio.gather(*map(attempt, self.reachable())) for result in store_results]
+        if not results:
             raise errors[0]
-        return answers
+        return results
 
     async def open_jobs(self) -> list[Job]:
-        found = (each.job for jobs in await self.read(JobStore.open_jobs) for each in jobs.values())
-        return sorted(found, key=lambda job: job.subject)
+        all_jobs = (open_job.job for jobs in await self.read(JobStore.open_jobs) for open_job in jobs.values())
+        return sorted(all_jobs, key=lambda job: job.subject)
 
     async def summaries(self) -> Mapping[tuple[str, str], Summary]:
         return merged_summaries(await self.read(JobStore.summaries))

@@ -17,14 +17,14 @@ from typing import ClassVar
 import structlog
 
 from agent.toolkit.codec import CodecError, dumps, loads
-from agent.toolkit.files import private_folder, replace_file
-from agent.toolkit.processes import Life, is_over, life_of, own_life
+from agent.toolkit.files import make_private_dir, replace_file
+from agent.toolkit.processes import ProcessIdentity, current_process, has_exited, process_identity
 
 log = structlog.get_logger()
 
 NICENESS = 10
 """The nice value of a job's processes. Linux also derives their I/O priority from it."""
-CLOSE_S = 30.0
+CLOSE_TIMEOUT_S = 30.0
 DELETE_ATTEMPTS = 5
 
 
@@ -33,7 +33,7 @@ class Leftovers:
     """The content of the workspace file: the processes and directories to clean up."""
 
     may_grow: ClassVar[bool] = True
-    processes: tuple[Life, ...] = ()
+    processes: tuple[ProcessIdentity, ...] = ()
     directories: tuple[str, ...] = ()
 
 
@@ -45,9 +45,9 @@ class Workspace:
         self.local: dict[str, object] = {}
         self._path = path
         self._leftovers = leftovers or Leftovers()
-        self._saving = asyncio.Lock()
+        self._save_lock = asyncio.Lock()
 
-    async def scratch(self, parent: Path) -> Path:
+    async def scratch_dir(self, parent: Path) -> Path:
         directory = parent / f"quorate-job-{self._path.stem}"
         if str(directory) not in self._leftovers.directories:
             await self._save(replace(self._leftovers, directories=(*self._leftovers.directories, str(directory))))
@@ -55,33 +55,37 @@ class Workspace:
 
     async def adopt(self, pid: int) -> None:
         try:
-            life = life_of(pid)
+            process = process_identity(pid)
         except OSError:
             return
         with contextlib.suppress(OSError):
             os.setpriority(os.PRIO_PGRP, pid, NICENESS)
-        await self._save(replace(self._leftovers, processes=(*self._running(), life)))
+        await self._save(replace(self._leftovers, processes=(*self._running_processes(), process)))
 
     async def _save(self, leftovers: Leftovers) -> None:
         def write() -> None:
-            private_folder(self._path.parent)
+            make_private_dir(self._path.parent)
             replace_file(self._path, dumps(self._leftovers), durable=bool(self._leftovers.directories))
 
         self._leftovers = leftovers
-        async with self._saving:
+        async with self._save_lock:
             await asyncio.to_thread(write)
 
-    def _running(self) -> list[Life]:
-        here = own_life()
-        return [life for life in self._leftovers.processes if life.namespace == here.namespace and not is_over(life, here)]
+    def _running_processes(self) -> list[ProcessIdentity]:
+        own_process = current_process()
+        return [
+            process
+            for process in self._leftovers.processes
+            if process.namespace == own_process.namespace and not has_exited(process, own_process)
+        ]
 
     def kill_processes(self) -> None:
-        for life in self._running():
+        for process in self._running_processes():
             for kill in (os.killpg, os.kill):
                 with contextlib.suppress(OSError):
-                    kill(life.pid, signal.SIGKILL)
+                    kill(process.pid, signal.SIGKILL)
 
-    async def stop(self, timeout_s: float = CLOSE_S) -> None:
+    async def stop(self, timeout_s: float = CLOSE_TIMEOUT_S) -> None:
         """Close the resources and kill the processes. The directories stay, for a job that continues."""
         try:
             async with asyncio.timeout(timeout_s):
@@ -106,14 +110,14 @@ class Workspace:
             await asyncio.to_thread(self._path.unlink)
 
 
-def earlier_workspaces(directory: Path) -> dict[str, Workspace]:
+def recover_workspaces(directory: Path) -> dict[str, Workspace]:
     """Return the workspaces of a previous agent process by job ID, after killing their processes. This function blocks."""
-    found = {}
+    workspaces = {}
     for path in directory.glob("*.json"):
         try:
             leftovers = loads(Leftovers, path.read_bytes())
         except (OSError, CodecError):
             leftovers = Leftovers()
-        found[path.stem] = Workspace(path, leftovers)
-        found[path.stem].kill_processes()
-    return found
+        workspaces[path.stem] = Workspace(path, leftovers)
+        workspaces[path.stem].kill_processes()
+    return workspaces

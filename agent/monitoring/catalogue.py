@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from agent.configuration.check_kinds import build_check, loaded_kind, options_of
+from agent.configuration.check_kinds import build_check, load_kind_cached, options_of
 from agent.configuration.engine_section import instance_of
 from agent.configuration.model import CheckEntry, Configuration
 from agent.decision.severity import Severity
@@ -19,7 +19,7 @@ from checks.state_file import StateFile, StatefulOptions
 if TYPE_CHECKING:
     from agent.monitoring.worker.pool import WorkerPool
 
-BATCH_FROM_S = 5.0
+MIN_BATCHED_INTERVAL_S = 5.0
 """Checks with a shorter interval run exactly on time."""
 
 
@@ -37,12 +37,12 @@ def catalogue_of(
     state directory.
     """
     groups = [group for group in configuration.groups.values() if node in group.members]
-    health = frozenset(name for group in groups for name in instance_of(group, node).judged_by)
+    health = frozenset(name for group in groups for name in instance_of(group, node).health_checks)
     catalogue = []
     for name, configured in sorted(configuration.checks.items()):
         if (configured.on is None or node in configured.on) and (only is None or name in only):
             entry = _with_state_file(configured, StateFile(configuration.state_dir / node / "checks" / f"{name}.json", is_read_only))
-            check = build_check(entry) if pool is None else _in_worker(pool, name, entry, health, configuration.defaults.every)
+            check = build_check(entry) if pool is None else _worker_check(pool, name, entry, health, configuration.defaults.every)
             catalogue.append(_scheduled(name, entry, configuration, check))
     return tuple(catalogue)
 
@@ -51,20 +51,25 @@ def _with_state_file(entry: CheckEntry, file: StateFile) -> CheckEntry:
     if not isinstance(entry.options, StatefulOptions):
         return entry
     copy = entry.model_copy()
-    copy.keep_options(entry.options.with_state_file(file))
+    copy.cache_options(entry.options.with_state_file(file))
     return copy
 
 
-def _in_worker(pool: WorkerPool, name: str, entry: CheckEntry, health: frozenset[str], default_every_s: float) -> WorkerCheck:
-    known = (pool, name, entry.type, entry.level)
+def _worker_check(pool: WorkerPool, name: str, entry: CheckEntry, health: frozenset[str], default_every_s: float) -> WorkerCheck:
+    identity = (pool, name, entry.type, entry.level)
     is_health = name in health
-    is_batched = not is_health and (entry.every or default_every_s) >= BATCH_FROM_S
+    is_batched = not is_health and (entry.every or default_every_s) >= MIN_BATCHED_INTERVAL_S
     if not is_plugin(entry.type):
-        kind = loaded_kind(entry.type)
+        kind = load_kind_cached(entry.type)
         options = options_of(entry)
-        return WorkerCheck(*known, options, partial(kind, entry.level, options), kind.part, is_health=is_health, is_batched=is_batched)
+        return WorkerCheck(*identity, options, partial(kind, entry.level, options), kind.part, is_health=is_health, is_batched=is_batched)
     check = WorkerCheck(
-        *known, (entry.others, entry.severity), partial(build_check, entry), is_plugin=True, is_health=is_health, is_batched=is_batched
+        *identity,
+        (entry.extra_values, entry.severity),
+        partial(build_check, entry),
+        is_plugin=True,
+        is_health=is_health,
+        is_batched=is_batched,
     )
     # Restarting the worker of a health check would delay a failover, so other plugins are kept out of it.
     return replace(check, worker="plugins") if health and not is_health else check

@@ -70,7 +70,7 @@ class CheckHistory:
     def __init__(self) -> None:
         self._rings: dict[str, bytearray] = {}
 
-    def keep(self, names: Iterable[str], stored: Mapping[bytes, bytes]) -> None:
+    def track(self, names: Iterable[str], stored: Mapping[bytes, bytes]) -> None:
         """Keep a history for these checks and discard all others. A new check continues its ring in `stored`, if it has one."""
         self._rings = {name: self._rings.get(name) or bytearray(stored.get(_key(name), _RING_BYTES)) for name in names}
 

@@ -54,7 +54,7 @@ def check_report(check: CheckStatus, state: CheckState, day: Day | None = None) 
 
 def descriptions_of(states: Iterable[CheckState]) -> tuple[Description, ...]:
     """Return the descriptions of these checks' current measurements, without duplicates."""
-    return tuple({each.metric: each for state in states for each in state.measured.descriptions}.values())
+    return tuple({description.metric: description for state in states for description in state.measured.descriptions}.values())
 
 
 def count_run(metrics: Metrics, history: CheckHistory, state: CheckState) -> None:
@@ -67,13 +67,13 @@ def count_run(metrics: Metrics, history: CheckHistory, state: CheckState) -> Non
         logger.debug("check.ran", check=state.name, status=last.status, latency_s=last.latency_s, sentence=last.sentence, steps=last.log)
 
 
-def judge(hear: Callable[[str, Status, str], bool], look_anew: Callable[[], None], state: CheckState) -> None:
+def notify_service(report_status: Callable[[str, Status, str], bool], poll_service_now: Callable[[], None], state: CheckState) -> None:
     """Pass a check's status to a group's service, and trigger a poll if the service's health depends on that check."""
-    if hear(state.name, state.action_status, "" if state.last is None else state.last.sentence):
-        look_anew()
+    if report_status(state.name, state.action_status, "" if state.last is None else state.last.sentence):
+        poll_service_now()
 
 
 def note_change(audit: EventLog, state: CheckState) -> None:
     """Record a change of status as an event. A change to any status but healthy is logged as a warning."""
-    note = audit.note if state.status is Status.HEALTHY or state.last is None else audit.warn
-    note(EventKind.CHECK_CHANGED, None, None, f"{state.name} is {state.status.value}: {state.sentence}", check=state.name)
+    record = audit.note if state.status is Status.HEALTHY or state.last is None else audit.warn
+    record(EventKind.CHECK_CHANGED, None, None, f"{state.name} is {state.status.value}: {state.sentence}", check=state.name)

@@ -9,7 +9,7 @@ from agent.coordination.health_report import ReportedCloudspace, ReportedPool
 from agent.reporting.status import CloudspaceStatus
 from checks.base import Facts
 
-TERMS: Mapping[str, str] = {
+COMPARED_SETTINGS: Mapping[str, str] = {
     "min_nodes": "min",
     "max_nodes": "max",
     "server class": "server_class",
@@ -18,7 +18,7 @@ TERMS: Mapping[str, str] = {
 """The pool settings that should match between two interchangeable cloudspaces, each with the optional pool field that holds it."""
 
 
-MOST_POOLS = 50
+MAX_POOLS = 50
 """Limit for one cloudspace, because the agents publish the pools to each other."""
 
 
@@ -41,18 +41,18 @@ class Cloudspace(Protocol):
     """Its node pools, the main one first."""
 
 
-def cloudspace_of(facts: Facts | None, *, is_new: bool) -> ReportedCloudspace | None:
+def cloudspace_of(facts: Facts | None, *, is_fresh: bool) -> ReportedCloudspace | None:
     """Return the cloudspace that the facts describe, or None. Stale facts still give its name, region and pools, but no node count."""
     if not isinstance(facts, Cloudspace):
         return None
-    available = getattr(facts, "available_nodes", None) if is_new else None
-    pools = tuple(ReportedPool(pool.name, _terms(pool)) for pool in facts.pools[:MOST_POOLS])
+    available = getattr(facts, "available_nodes", None) if is_fresh else None
+    pools = tuple(ReportedPool(pool.name, _compared_settings(pool)) for pool in facts.pools[:MAX_POOLS])
     return ReportedCloudspace(facts.name, facts.region, available, pools)
 
 
-def _terms(pool: NodePool) -> dict[str, str]:
-    said = {name: getattr(pool, field, None) for name, field in TERMS.items()}
-    return {name: str(value) for name, value in said.items() if value not in (None, "")}
+def _compared_settings(pool: NodePool) -> dict[str, str]:
+    values = {name: getattr(pool, field, None) for name, field in COMPARED_SETTINGS.items()}
+    return {name: str(value) for name, value in values.items() if value not in (None, "")}
 
 
 def cloudspace_status(last: Facts | None, newest: Facts | None) -> CloudspaceStatus | None:
@@ -74,12 +74,12 @@ def _below_min(pools: Iterable[NodePool]) -> int | None:
 
     A pool without min_nodes has a fixed size, which counts as its minimum.
     """
-    lack = 0
+    shortfall = 0
     for pool in pools:
         ready = getattr(pool, "ready", None)
-        least = getattr(pool, "min", None)
-        least = getattr(pool, "wanted", None) if least is None else least
-        if ready is None or least is None:
+        minimum = getattr(pool, "min", None)
+        minimum = getattr(pool, "wanted", None) if minimum is None else minimum
+        if ready is None or minimum is None:
             return None
-        lack += max(0, least - ready)
-    return lack
+        shortfall += max(0, minimum - ready)
+    return shortfall

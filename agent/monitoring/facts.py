@@ -34,19 +34,21 @@ def flatten(facts: Facts) -> Mapping[str, str]:
         tree = to_jsonable_python(facts, inf_nan_mode="strings", serialize_unknown=True)
     except ValueError as error:  # a cycle, or text that is not Unicode; the check's result is still valid
         return {"error": f"the measurements cannot be displayed ({type(error).__name__})"}
-    return {path[:MAX_TEXT]: text[:MAX_TEXT].encode("utf-8", "replace").decode() for path, text in islice(_flat("", tree), MAX_FACTS)}
+    return {
+        path[:MAX_TEXT]: text[:MAX_TEXT].encode("utf-8", "replace").decode() for path, text in islice(_leaf_values("", tree), MAX_FACTS)
+    }
 
 
-def _flat(path: str, value: object) -> Iterator[tuple[str, str]]:
+def _leaf_values(path: str, value: object) -> Iterator[tuple[str, str]]:
     if isinstance(value, dict):
         for name, item in value.items():
-            yield from _flat(f"{path}.{name}" if path else str(name), item)
+            yield from _leaf_values(f"{path}.{name}" if path else str(name), item)
     elif isinstance(value, list):
         if value and all(isinstance(item, str) for item in value):
             yield path, ", ".join(value)
             return
         for number, item in enumerate(value, start=1):
-            yield from _flat(f"{path}.{number}", item)
+            yield from _leaf_values(f"{path}.{number}", item)
     elif isinstance(value, bool):
         yield path, "yes" if value else "no"
     elif value is not None and value != "":

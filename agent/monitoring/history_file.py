@@ -13,7 +13,7 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.files import StorageError, open_regular, replace_file
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.restarting import start_loop
-from agent.toolkit.threads import LateAnswer, Worker
+from agent.toolkit.threads import JobTimeout, Worker
 
 log = structlog.get_logger()
 
@@ -26,25 +26,25 @@ MAX_FILE_BYTES = 32 << 20
 class HistoryFile:
     """Loads `history` once, and saves it every minute and when the agent stops."""
 
-    def __init__(self, folder: Path, clock: Clock) -> None:
+    def __init__(self, directory: Path, clock: Clock) -> None:
         self.history = CheckHistory()
-        self._path = folder / FILE_NAME
+        self._path = directory / FILE_NAME
         self._thread = Worker("check history")
         self._warning = RepeatedWarning("checks.history_not_saved", "", clock)
-        self._saving: asyncio.Task[None] | None = None
+        self._save_task: asyncio.Task[None] | None = None
 
-    async def keep(self, names: Iterable[str]) -> None:
+    async def track(self, names: Iterable[str]) -> None:
         """Keep a history for these checks from now on. The file is loaded on the first call that names any."""
         names = tuple(names)
-        if self._saving is not None:
-            self.history.keep(names, {})
+        if self._save_task is not None:
+            self.history.track(names, {})
         elif names:
-            self.history.keep(names, await self._load())
-            self._saving = start_loop(self._save_regularly, "save check history")
+            self.history.track(names, await self._load())
+            self._save_task = start_loop(self._save_regularly, "save check history")
 
     async def close(self) -> None:
-        if self._saving is not None:
-            self._saving.cancel()
+        if self._save_task is not None:
+            self._save_task.cancel()
             await self._save()
         self._thread.stop()
 
@@ -54,7 +54,7 @@ class HistoryFile:
             reason = "the file is damaged, or a newer version wrote it"
         except FileNotFoundError:
             return {}
-        except (OSError, LateAnswer) as error:
+        except (OSError, JobTimeout) as error:
             stored = None
             reason = _reason(error)
         if stored is None:
@@ -74,10 +74,10 @@ class HistoryFile:
         content = self.history.encode()
         try:
             await self._thread.run(lambda _: replace_file(self._path, content, durable=False), DISK_TIMEOUT_S)
-            self._warning.over()
-        except (StorageError, LateAnswer) as error:
-            self._warning.tell(_reason(error))
+            self._warning.clear()
+        except (StorageError, JobTimeout) as error:
+            self._warning.warn(_reason(error))
 
 
 def _reason(error: Exception) -> str:
-    return "the disk did not respond in time" if isinstance(error, LateAnswer) else str(error)
+    return "the disk did not respond in time" if isinstance(error, JobTimeout) else str(error)

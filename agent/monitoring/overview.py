@@ -61,14 +61,14 @@ class Overview:
 
 def node_overview(node: str, wall_s: float, records: Iterable[CheckRecord], descriptions: Iterable[Description]) -> NodeOverview:
     """Build the overview of this node's checks."""
-    keys = {each.metric: each for each in descriptions if each.is_key}
+    key_descriptions = {description.metric: description for description in descriptions if description.is_key}
     checks = []
     for check, runs, ring in records:
         day = day_of(ring, wall_s)
-        samples = tuple(sample for sample in check.measurements if sample.metric in keys)
-        short = replace(check, sentence=check.sentence[:MAX_SENTENCE], measurements=samples[:MAX_KEY_SAMPLES])
-        checks.append(CheckOverview(short, tuple(float(f"{run.latency_s:.2g}") for run in runs), day.availability_ratio, day.states))
-    return NodeOverview(node, wall_s, tuple(checks), tuple(keys.values()), is_current=True)
+        samples = tuple(sample for sample in check.measurements if sample.metric in key_descriptions)
+        summary = replace(check, sentence=check.sentence[:MAX_SENTENCE], measurements=samples[:MAX_KEY_SAMPLES])
+        checks.append(CheckOverview(summary, tuple(float(f"{run.latency_s:.2g}") for run in runs), day.availability_ratio, day.states))
+    return NodeOverview(node, wall_s, tuple(checks), tuple(key_descriptions.values()), is_current=True)
 
 
 @cache
@@ -78,7 +78,7 @@ def _adapter() -> TypeAdapter[NodeOverview]:
 
 def pack(overview: NodeOverview) -> bytes:
     """Encode the overview as compressed JSON in base64, omitting checks until it fits into MAX_STORED_BYTES."""
-    checks = sorted(overview.checks, key=lambda each: each.check.status == Status.HEALTHY)
+    checks = sorted(overview.checks, key=lambda entry: entry.check.status == Status.HEALTHY)
     while True:
         text = _adapter().dump_json(replace(overview, checks=tuple(checks), omitted=len(overview.checks) - len(checks)))
         value = base64.b64encode(zlib.compress(text))

@@ -19,8 +19,8 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.repeated_warning import RepeatedWarning
 from agent.toolkit.waiting import wait_for_event
 
-FOLDER = "_overviews/"
-WANTED_FOR_S = 60.0
+KEY_PREFIX = "_overviews/"
+REQUEST_TTL_S = 60.0
 PUBLISH_EVERY_S = 10.0
 MIN_INTERVAL_S = 2.0
 TIMEOUT_S = 2.0
@@ -29,7 +29,7 @@ TIMEOUT_S = 2.0
 class OverviewExchange:
     """Publishes this node's overview and reads those of the others. Call `serve_requests` whenever health reports have arrived."""
 
-    own: Callable[[], Awaitable[NodeOverview]]
+    build_local_overview: Callable[[], Awaitable[NodeOverview]]
     """Builds this node's overview. It is set before the first health report is read."""
 
     def __init__(self, node: str, clock: Clock, coordinator: Coordinator, reports: HealthReportExchange) -> None:
@@ -37,15 +37,15 @@ class OverviewExchange:
         self._clock = clock
         self._coordinator = coordinator
         self._reports = reports
-        self._requested: Instant | None = None
+        self._requested_at: Instant | None = None
         self._changed = asyncio.Event()
-        self._publishing: asyncio.Task[None] | None = None
+        self._publish_task: asyncio.Task[None] | None = None
         self.is_published = False
 
     @property
     def is_wanted(self) -> bool:
         """Whether a client has recently requested the overview from this node."""
-        return self._requested is not None and observer_elapsed_s(self._requested, self._clock.now()) < WANTED_FOR_S
+        return self._requested_at is not None and observer_elapsed_s(self._requested_at, self._clock.now()) < REQUEST_TTL_S
 
     async def read(self, others: Iterable[str]) -> Overview:
         """Return the overview of this node and of `others`.
@@ -53,52 +53,54 @@ class OverviewExchange:
         The first call only requests the other nodes' overviews, and returns what they published last.
         """
         was_wanted = self.is_wanted
-        self._requested = self._clock.now()
+        self._requested_at = self._clock.now()
         if not was_wanted:
-            self._reports.tell_soon()
+            self._reports.publish_soon()
         names = tuple(others)
         current = {node for node, report in self._current_reports().items() if report.publishes_overview}
-        own = await self.own()
+        local_overview = await self.build_local_overview()
         try:
-            entries = (await self._coordinator.read(FOLDER, TIMEOUT_S)).entries if names else {}
+            entries = (await self._coordinator.read(KEY_PREFIX, TIMEOUT_S)).entries if names else {}
         except CoordinationError as error:
-            return Overview((own, *map(NodeOverview, names)), f"cannot read the checks of the other nodes: {error}")
-        values = {name: entry.value if (entry := entries.get(FOLDER + name)) else b"" for name in names}
-        return Overview((own, *await asyncio.to_thread(lambda: [unpack(name, values[name], is_current=name in current) for name in names])))
+            return Overview((local_overview, *map(NodeOverview, names)), f"cannot read the checks of the other nodes: {error}")
+        values = {name: entry.value if (entry := entries.get(KEY_PREFIX + name)) else b"" for name in names}
+        return Overview(
+            (local_overview, *await asyncio.to_thread(lambda: [unpack(name, values[name], is_current=name in current) for name in names]))
+        )
 
     def _current_reports(self) -> dict[str, NodeHealthReport]:
         now = self._clock.now()
-        heard = self._reports.heard().items()
-        return {node: each.bulletin for node, each in heard if is_current(each, now)}
+        received = self._reports.peer_reports().items()
+        return {node: entry.report for node, entry in received if is_current(entry, now)}
 
     def _is_requested(self) -> bool:
         return any(report.wants_overviews for report in self._current_reports().values())
 
     def serve_requests(self) -> None:
-        if (self._publishing is None or self._publishing.done()) and self._is_requested():
-            self._publishing = asyncio.create_task(self._publish(), name="publish the overview")
+        if (self._publish_task is None or self._publish_task.done()) and self._is_requested():
+            self._publish_task = asyncio.create_task(self._publish(), name="publish the overview")
 
     def publish_soon(self) -> None:
         """Publish again without waiting for the full interval, because a check has changed its status."""
         self._changed.set()
 
     async def stop(self) -> None:
-        if self._publishing is not None:
-            self._publishing.cancel()
-            await asyncio.wait({self._publishing}, timeout=TIMEOUT_S)
+        if self._publish_task is not None:
+            self._publish_task.cancel()
+            await asyncio.wait({self._publish_task}, timeout=TIMEOUT_S)
 
     async def _publish(self) -> None:
         warning = RepeatedWarning("checks.overview_not_published", "", self._clock)
         try:
             while self._is_requested():
                 self._changed.clear()
-                value = await asyncio.to_thread(pack, await self.own())
+                value = await asyncio.to_thread(pack, await self.build_local_overview())
                 try:
-                    await self._coordinator.transact((Operation(Verb.SET, FOLDER + self._node, value=value),), TIMEOUT_S)
-                    warning.over()
+                    await self._coordinator.transact((Operation(Verb.SET, KEY_PREFIX + self._node, value=value),), TIMEOUT_S)
+                    warning.clear()
                     self._announce(is_published=True)
                 except CoordinationError as error:
-                    warning.tell(str(error))
+                    warning.warn(str(error))
                     self._announce(is_published=False)
                 await asyncio.sleep(MIN_INTERVAL_S)
                 await wait_for_event(self._changed, PUBLISH_EVERY_S - MIN_INTERVAL_S)
@@ -108,4 +110,4 @@ class OverviewExchange:
     def _announce(self, *, is_published: bool) -> None:
         if is_published is not self.is_published:
             self.is_published = is_published
-            self._reports.tell_soon()
+            self._reports.publish_soon()

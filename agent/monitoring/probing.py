@@ -60,22 +60,22 @@ class Prober:
                 probe.cancel()
                 self._stuck = probe
                 self.abandoned += 1
-                probe.add_done_callback(self._forget)
+                probe.add_done_callback(self._on_stuck_probe_done)
         if not probe.done() or probe.cancelled():
             result = Result(
                 Status.UNHEALTHY, f"no response within {timeout_s:g} s", timeout_s, log=tuple(run_log.lines), causes=(Cause.TIMEOUT.value,)
             )
             return Outcome(result, timed_out=True)
         if (error := probe.exception()) is not None:
-            return failed(error, tuple(run_log.lines))
+            return error_outcome(error, tuple(run_log.lines))
         result = probe.result()
         if (causes := causes_of(result)) != result.causes or not result.log:
             result = replace(result, log=result.log or tuple(run_log.lines), causes=causes)
         try:
             measured = measure(type(self.check), result.facts)
         except Exception as bug:  # noqa: BLE001 - plugin code; the error is logged, and the check's status remains valid
-            return replace(failed(bug), result=result)
-        return Outcome(result, measured=measured) if run_log.error is None else replace(failed(run_log.error), result=result)
+            return replace(error_outcome(bug), result=result)
+        return Outcome(result, measured=measured) if run_log.error is None else replace(error_outcome(run_log.error), result=result)
 
     def cancel(self) -> None:
         """Cancel an abandoned probe again."""
@@ -88,13 +88,13 @@ class Prober:
             raise TypeError(f"probe returned {type(result).__name__}, expected Result")
         return result
 
-    def _forget(self, probe: asyncio.Task[Result]) -> None:
+    def _on_stuck_probe_done(self, probe: asyncio.Task[Result]) -> None:
         self._stuck = None
         if not probe.cancelled():
             probe.exception()
 
 
-def failed(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:
+def error_outcome(error: BaseException, log: tuple[str, ...] = ()) -> Outcome:
     """Return the outcome of a run that raised `error`. The message omits the exception's text, which can contain a secret."""
     result = Result(
         Status.UNKNOWN, f"the check failed with an internal error ({type(error).__name__})", log=log, causes=(Cause.INTERNAL_ERROR.value,)

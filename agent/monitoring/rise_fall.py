@@ -22,43 +22,43 @@ class RiseFall:
     fall: int
     status: Status = Status.UNKNOWN
     is_down: bool | None = None
-    good: int = 0
+    passes: int = 0
     """Consecutive passing results (healthy or degraded)."""
-    bad: int = 0
+    failures: int = 0
     """Consecutive unhealthy results."""
-    last_good: Status = Status.UNKNOWN
+    last_passing_status: Status = Status.UNKNOWN
     """The status that is shown while there are fewer than `fall` failures."""
 
     @property
     def pending(self) -> str:
         """A description of the progress towards a change of status, or "" if the latest results agree with the current one."""
-        if self.is_down and self.good:
-            return f"recovering, {self.good} of {self.rise} required passes"
-        return f"{self.bad} of {self.fall} consecutive failures before it is unhealthy" if self.bad and not self.is_down else ""
+        if self.is_down and self.passes:
+            return f"recovering, {self.passes} of {self.rise} required passes"
+        return f"{self.failures} of {self.fall} consecutive failures before it is unhealthy" if self.failures and not self.is_down else ""
 
     def step(self, result: Result) -> RiseFall:
         """Return the state after one more result."""
         if result.status is Status.UNKNOWN:
-            return replace(self, status=Status.UNKNOWN, good=0, bad=0)
+            return replace(self, status=Status.UNKNOWN, passes=0, failures=0)
         if result.status is Status.UNHEALTHY:
-            return self._worse()
-        return self._better(result.status)
+            return self._after_failure()
+        return self._after_pass(result.status)
 
-    def _worse(self) -> RiseFall:
-        bad = min(self.bad + 1, self.fall)
-        if self.is_down or bad >= self.fall:
-            return replace(self, status=Status.UNHEALTHY, is_down=True, good=0, bad=bad)
-        return replace(self, status=self.last_good, good=0, bad=bad)
+    def _after_failure(self) -> RiseFall:
+        failures = min(self.failures + 1, self.fall)
+        if self.is_down or failures >= self.fall:
+            return replace(self, status=Status.UNHEALTHY, is_down=True, passes=0, failures=failures)
+        return replace(self, status=self.last_passing_status, passes=0, failures=failures)
 
-    def _better(self, status: Status) -> RiseFall:
-        good = min(self.good + 1, self.rise)
-        if self.is_down and good < self.rise:
-            return replace(self, status=Status.UNHEALTHY, good=good, bad=0)
-        return RiseFall(self.rise, self.fall, status, is_down=False, good=good, bad=0, last_good=status)
+    def _after_pass(self, status: Status) -> RiseFall:
+        passes = min(self.passes + 1, self.rise)
+        if self.is_down and passes < self.rise:
+            return replace(self, status=Status.UNHEALTHY, passes=passes, failures=0)
+        return RiseFall(self.rise, self.fall, status, is_down=False, passes=passes, failures=0, last_passing_status=status)
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class ComponentState:
     """The state of one component. `since` is when its status last changed; `missed` counts consecutive runs without facts."""
 
     verdict: RiseFall
@@ -70,7 +70,7 @@ class Part:
         return self.verdict.status
 
 
-def step_parts(before: Mapping[str, Part], result: Result, rise: int, fall: int, now: Instant) -> Mapping[str, Part]:
+def step_parts(before: Mapping[str, ComponentState], result: Result, rise: int, fall: int, now: Instant) -> Mapping[str, ComponentState]:
     """Return the components' states after one more run. A component that the new facts do not list is dropped.
 
     A run without facts gives no information about the components. Like the check itself, they keep their status until that has happened
@@ -79,24 +79,24 @@ def step_parts(before: Mapping[str, Part], result: Result, rise: int, fall: int,
     if result.facts is not None:
         if not result.facts.parts:
             return {}
-        new = Part(RiseFall(rise, fall), now)
-        return {name: _step(before.get(name, new), status, now) for name, status in result.facts.parts.items()}
-    is_lost = _status_for_actions(result) is Status.UNKNOWN
+        initial = ComponentState(RiseFall(rise, fall), now)
+        return {name: _step(before.get(name, initial), status, now) for name, status in result.facts.parts.items()}
+    is_unknown = _status_for_actions(result) is Status.UNKNOWN
     return {
-        name: _step(part, Status.UNKNOWN, now) if is_lost or part.missed + 1 >= fall else replace(part, missed=part.missed + 1)
+        name: _step(part, Status.UNKNOWN, now) if is_unknown or part.missed + 1 >= fall else replace(part, missed=part.missed + 1)
         for name, part in before.items()
     }
 
 
-def step_for_actions(before: Part | None, result: Result, rise: int, fall: int, now: Instant) -> Part:
+def step_for_actions(before: ComponentState | None, result: Result, rise: int, fall: int, now: Instant) -> ComponentState:
     """Return the check's state after one more run, as automatic actions see it. An alert-only result does not count towards `fall`."""
-    return _step(before or Part(RiseFall(rise, fall), now), _status_for_actions(result), now)
+    return _step(before or ComponentState(RiseFall(rise, fall), now), _status_for_actions(result), now)
 
 
 def _status_for_actions(result: Result) -> Status:
     return Status.UNKNOWN if result.is_alert_only else result.status
 
 
-def _step(before: Part, status: Status, now: Instant) -> Part:
+def _step(before: ComponentState, status: Status, now: Instant) -> ComponentState:
     verdict = before.verdict.step(Result(status, ""))
-    return Part(verdict, before.since if verdict.status is before.status else now)
+    return ComponentState(verdict, before.since if verdict.status is before.status else now)

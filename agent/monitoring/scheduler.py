@@ -18,7 +18,7 @@ import structlog
 
 from agent.decision.severity import SKIPPED, Severity
 from agent.monitoring.probing import Bug, Outcome, Prober
-from agent.monitoring.rise_fall import Part, RiseFall, step_for_actions, step_parts
+from agent.monitoring.rise_fall import ComponentState, RiseFall, step_for_actions, step_parts
 from agent.monitoring.timetable import Timetable
 from agent.monitoring.worker.handle import PARALLEL, WorkerCheck
 from agent.toolkit.clock import Clock
@@ -27,11 +27,11 @@ from agent.toolkit.restarting import start_loop
 from checks.base import AnyCheck, Facts, Result, Status
 from checks.measuring import NOTHING_MEASURED, Measured
 
-MAX_BUGS = 10
+MAX_LOGGED_BUGS = 10
 """Distinct tracebacks that are logged for one check."""
 CLOSE_TIMEOUT_S = 2.0
-PIECE = 50
-RECENT = 30
+YIELD_EVERY = 50
+MAX_RECENT_RUNS = 30
 """The number of runs of each check that are kept for display."""
 
 T = TypeVar("T")
@@ -52,7 +52,7 @@ class ScheduledCheck:
     requires: tuple[str, ...] = ()
     severity: Severity = Severity.CRITICAL
 
-    def is_same(self, other: ScheduledCheck) -> bool:
+    def is_equivalent(self, other: ScheduledCheck) -> bool:
         """Return whether `other` has the same type, level, options and schedule."""
         return (
             type(self.check) is type(other.check)
@@ -89,7 +89,7 @@ class CheckState:
     """The number of ticks that were skipped because the previous run had not finished."""
     abandoned: int = 0
     """The number of probes that ignored their cancellation."""
-    parts: Mapping[str, Part] = field(default_factory=dict)
+    parts: Mapping[str, ComponentState] = field(default_factory=dict)
     """The states of the check's components, which gates can refer to as CHECK/PART."""
     facts: Facts | None = None
     """The most recent facts of any run. `last` may have none."""
@@ -100,7 +100,7 @@ class CheckState:
     """The measurements of the last run. Empty if it returned no facts."""
     causes: tuple[str, ...] = ()
     """Why `status` is not healthy: the causes of the last run with that status."""
-    for_actions: Part | None = None
+    for_actions: ComponentState | None = None
     """The state in which alert-only results count as unknown. None before the first run."""
 
     @property
@@ -172,26 +172,26 @@ class Scheduler:
 
     async def reload(self, catalogue: Iterable[ScheduledCheck]) -> None:
         """Replace the set of checks. An unchanged check keeps its state, its schedule and its open connections."""
-        wanted = {scheduled.name: scheduled for scheduled in catalogue}
-        superfluous: list[AnyCheck | WorkerCheck] = []
+        new_checks = {scheduled.name: scheduled for scheduled in catalogue}
+        to_close: list[AnyCheck | WorkerCheck] = []
         before: dict[str, CheckState] = {}
-        async for name in _in_pieces(tuple(self._entries)):
-            if name in wanted and self._entries[name].state.scheduled.is_same(wanted[name]):
-                superfluous.append(wanted.pop(name).check)
+        async for name in _iterate_cooperatively(tuple(self._entries)):
+            if name in new_checks and self._entries[name].state.scheduled.is_equivalent(new_checks[name]):
+                to_close.append(new_checks.pop(name).check)
             else:
                 before[name] = self._entries[name].state
-                superfluous.append(self._remove(name))
+                to_close.append(self._remove(name))
         now = self._clock.now()
-        async for name, scheduled in _in_pieces(tuple(wanted.items())):
+        async for name, scheduled in _iterate_cooperatively(tuple(new_checks.items())):
             runner = scheduled.check if isinstance(scheduled.check, WorkerCheck) else Prober(scheduled.check)
             self._entries[name] = _Entry(CheckState(scheduled, RiseFall(scheduled.rise, scheduled.fall)), runner)
             is_batched = isinstance(runner, WorkerCheck) and runner.is_batched
-            self._timetable.enter(name, scheduled.every_s, now, self._clock.fraction(), is_batched=is_batched)
+            self._timetable.add(name, scheduled.every_s, now, self._clock.fraction(), is_batched=is_batched)
         self._changed.set()
         for name, old in before.items():  # the results of a changed or removed check no longer apply
-            now_stands = self._entries[name].state if name in self._entries else CheckState(old.scheduled, RiseFall(1, 1))
-            self._notify(old, now_stands)
-        await _close_all(superfluous)
+            current = self._entries[name].state if name in self._entries else CheckState(old.scheduled, RiseFall(1, 1))
+            self._notify(old, current)
+        await _close_all(to_close)
 
     async def close(self) -> None:
         """Cancel all runs and close all checks. This takes at most a few seconds, even if a check hangs."""
@@ -207,7 +207,7 @@ class Scheduler:
     async def _loop(self) -> None:
         while True:
             now = self._clock.now()
-            for name in self._timetable.take_due(now, self._clock.fraction()):
+            for name in self._timetable.pop_due(now, self._clock.fraction()):
                 self._tick(self._entries[name])
             self._changed.clear()
             wait_s = self._timetable.wait_s(now)
@@ -234,16 +234,16 @@ class Scheduler:
 
     async def _run(self, entry: _Entry) -> Result:
         try:
-            skipped = self._not_asked(entry)
+            skipped = self._skip_result(entry)
             outcome = await self._probe(entry) if skipped is None else Outcome(skipped)
             if outcome.bug is not None:
                 _log_once(entry, outcome.bug)
-            self._take(entry, outcome.result, outcome.measured)
+            self._record_result(entry, outcome.result, outcome.measured)
             return outcome.result
         finally:
             entry.run = None
 
-    def _not_asked(self, entry: _Entry) -> Result | None:
+    def _skip_result(self, entry: _Entry) -> Result | None:
         """Return the result for a run that is skipped because a required check is unhealthy, or None if it can proceed.
 
         A required check that has no verdict yet does not block the run.
@@ -251,8 +251,8 @@ class Scheduler:
         for name in entry.state.scheduled.requires:
             required = self._entries.get(name)
             if required is not None and required.state.status is Status.UNHEALTHY:
-                said = required.state.last.sentence if required.state.last is not None else ""
-                return Result(Status.UNKNOWN, f"skipped because the required check {name} is unhealthy: {said}", causes=(SKIPPED,))
+                message = required.state.last.sentence if required.state.last is not None else ""
+                return Result(Status.UNKNOWN, f"skipped because the required check {name} is unhealthy: {message}", causes=(SKIPPED,))
         return None
 
     async def _probe(self, entry: _Entry) -> Outcome:
@@ -264,7 +264,7 @@ class Scheduler:
         entry.state = replace(entry.state, abandoned=entry.runner.abandoned)
         return outcome
 
-    def _take(self, entry: _Entry, result: Result, measured: Measured) -> None:
+    def _record_result(self, entry: _Entry, result: Result, measured: Measured) -> None:
         """Update the check's state with the result of a run, and notify the listeners."""
         before = entry.state
         now = self._clock.now()
@@ -290,24 +290,24 @@ class Scheduler:
             for_actions=step_for_actions(before.for_actions, result, before.scheduled.rise, before.scheduled.fall, now),
             facts=result.facts or before.facts,
             facts_wall_s=before.facts_wall_s if result.facts is None else wall_s,
-            recent=(*before.recent[1 - RECENT :], RunStatus(result.status, result.latency_s)),
+            recent=(*before.recent[1 - MAX_RECENT_RUNS :], RunStatus(result.status, result.latency_s)),
             measured=measured,
             causes=causes,
         )
         if self._on_run is not None:
-            _tell(self._on_run, entry.state)
+            _call_listener(self._on_run, entry.state)
         self._notify(before, entry.state)
 
     def _notify(self, before: CheckState, after: CheckState) -> None:
         if after.action_status is not before.action_status:
             for listener in self._action_listeners:
-                _tell(listener, after)
+                _call_listener(listener, after)
         if after.status is not before.status:
             for listener in tuple(self._listeners):
-                _tell(listener, after)
+                _call_listener(listener, after)
 
 
-def _tell(listener: Listener, state: CheckState) -> None:
+def _call_listener(listener: Listener, state: CheckState) -> None:
     try:
         listener(state)
     except Exception:
@@ -315,22 +315,22 @@ def _tell(listener: Listener, state: CheckState) -> None:
 
 
 def _log_once(entry: _Entry, bug: Bug) -> None:
-    if bug.origin not in entry.logged_bugs and len(entry.logged_bugs) < MAX_BUGS:
+    if bug.origin not in entry.logged_bugs and len(entry.logged_bugs) < MAX_LOGGED_BUGS:
         entry.logged_bugs.add(bug.origin)
         logger.error("check.raised", check=entry.state.name, exception=bug.traceback)
 
 
-async def _in_pieces(items: Sequence[T]) -> AsyncIterator[T]:
+async def _iterate_cooperatively(items: Sequence[T]) -> AsyncIterator[T]:
     """Yield the items, and let the event loop run at intervals, because there may be thousands of checks."""
     for number, item in enumerate(items):
-        if number % PIECE == PIECE - 1:
+        if number % YIELD_EVERY == YIELD_EVERY - 1:
             await asyncio.sleep(0)
         yield item
 
 
 async def _close_all(checks: Iterable[AnyCheck | WorkerCheck]) -> None:
     """Close the checks concurrently. One that hangs or fails is abandoned."""
-    tasks = [asyncio.create_task(check.close(), name=f"close check {check.kind}") async for check in _in_pieces(tuple(checks))]
+    tasks = [asyncio.create_task(check.close(), name=f"close check {check.kind}") async for check in _iterate_cooperatively(tuple(checks))]
     if not tasks:
         return
     done, hung = await asyncio.wait(tasks, timeout=CLOSE_TIMEOUT_S)

@@ -10,14 +10,14 @@ from dataclasses import dataclass
 
 from agent.toolkit.instant import NANOSECONDS, Instant
 
-FIRST_WITHIN_S = 1.0
+MAX_FIRST_DELAY_S = 1.0
 """The first run happens within this time, or within one interval if that is shorter."""
 JITTER = 0.05
 """Each tick is delayed from its position on the grid by up to this fraction of the interval."""
 
 
 @dataclass(slots=True)
-class _Row:
+class _Schedule:
     every_s: float
     anchor_ns: int
     """Tick 0 of the grid."""
@@ -29,44 +29,44 @@ class Timetable:
     """The schedule of all checks, by name."""
 
     def __init__(self) -> None:
-        self._rows: dict[str, _Row] = {}
+        self._schedules: dict[str, _Schedule] = {}
 
-    def enter(self, name: str, every_s: float, now: Instant, spread: float, *, is_batched: bool = False) -> None:
+    def add(self, name: str, every_s: float, now: Instant, spread: float, *, is_batched: bool = False) -> None:
         """Schedule `name`, replacing any earlier schedule. `spread` is a random number in [0, 1) that offsets its first run and its grid.
 
         The ticks of batched names are rounded up to whole seconds, so that they coincide.
         """
-        first_ns = now.boot_ns + _ns(min(every_s, FIRST_WITHIN_S) * spread)
+        first_ns = now.boot_ns + _ns(min(every_s, MAX_FIRST_DELAY_S) * spread)
         # The grid starts at least half an interval after the first run, so that the two never coincide.
-        self._rows[name] = _Row(every_s, first_ns + _ns(every_s * (0.5 + spread)), first_ns, is_batched)
+        self._schedules[name] = _Schedule(every_s, first_ns + _ns(every_s * (0.5 + spread)), first_ns, is_batched)
 
     def remove(self, name: str) -> None:
-        self._rows.pop(name, None)
+        self._schedules.pop(name, None)
 
-    def take_due(self, now: Instant, fraction: float) -> tuple[str, ...]:
+    def pop_due(self, now: Instant, fraction: float) -> tuple[str, ...]:
         """Return the names that are due, the most overdue first, and schedule their next ticks.
 
         `fraction` is a random number for jitter.
         """
-        due = sorted((row.due_ns, name) for name, row in self._rows.items() if row.due_ns <= now.boot_ns)
+        due = sorted((schedule.due_ns, name) for name, schedule in self._schedules.items() if schedule.due_ns <= now.boot_ns)
         for _, name in due:
-            self._plan_next(self._rows[name], now.boot_ns, fraction)
+            self._schedule_next(self._schedules[name], now.boot_ns, fraction)
         return tuple(name for _, name in due)
 
     def wait_s(self, now: Instant) -> float | None:
         """Return the seconds until the next tick: 0 if one is due, or None if nothing is scheduled."""
-        if not self._rows:
+        if not self._schedules:
             return None
-        return max(0.0, (min(row.due_ns for row in self._rows.values()) - now.boot_ns) / NANOSECONDS)
+        return max(0.0, (min(schedule.due_ns for schedule in self._schedules.values()) - now.boot_ns) / NANOSECONDS)
 
     @staticmethod
-    def _plan_next(row: _Row, now_ns: int, fraction: float) -> None:
-        every_ns = _ns(row.every_s)
+    def _schedule_next(schedule: _Schedule, now_ns: int, fraction: float) -> None:
+        every_ns = _ns(schedule.every_s)
         # Compute the next tick on the grid, after both now and the tick that was due, so that jitter does not accumulate.
-        number = max(0, math.floor((max(now_ns, row.due_ns) - row.anchor_ns) / every_ns) + 1)
-        row.due_ns = row.anchor_ns + number * every_ns + _ns(row.every_s * JITTER * fraction)
-        if row.is_batched:
-            row.due_ns += -row.due_ns % NANOSECONDS
+        tick = max(0, math.floor((max(now_ns, schedule.due_ns) - schedule.anchor_ns) / every_ns) + 1)
+        schedule.due_ns = schedule.anchor_ns + tick * every_ns + _ns(schedule.every_s * JITTER * fraction)
+        if schedule.is_batched:
+            schedule.due_ns += -schedule.due_ns % NANOSECONDS
 
 
 def _ns(seconds: float) -> int:

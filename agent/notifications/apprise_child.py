@@ -13,14 +13,14 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 
-AT_ONCE = 8
-KINDS = {"bad": "failure", "fair": "warning", "good": "success"}
-STATUS = re.compile(r"error=(\d{3})\b")
+MAX_THREADS = 8
+NOTIFY_TYPES = {"bad": "failure", "fair": "warning", "good": "success"}
+HTTP_STATUS = re.compile(r"error=(\d{3})\b")
 CAUSES = {"CERTIFICATE_VERIFY_FAILED": "the server's certificate failed verification", "ProxyError": "the proxy failed or refused"}
 """Apprise logs why a connection failed only at the debug level."""
 
 
-COMPLAINTS: ContextVar[list[str]] = ContextVar("complaints")
+FAILURE_CAUSES: ContextVar[list[str]] = ContextVar("complaints")
 """The failure causes for the current URL. Apprise passes the context on to the threads that send."""
 
 
@@ -28,14 +28,14 @@ class LogCapture(logging.Handler):
     """Captures the cause of a failure from Apprise's log."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        words = record.getMessage()
-        status = STATUS.search(words)
+        message = record.getMessage()
+        status = HTTP_STATUS.search(message)
         if record.levelno < logging.WARNING:
-            COMPLAINTS.get([])[:0] = [cause for mark, cause in CAUSES.items() if mark in words]
+            FAILURE_CAUSES.get([])[:0] = [cause for marker, cause in CAUSES.items() if marker in message]
         elif status is not None:
-            COMPLAINTS.get([]).append(f"HTTP {status[1]}")
-        elif "onnection error" in words:
-            COMPLAINTS.get([]).append("connection failed")
+            FAILURE_CAUSES.get([]).append(f"HTTP {status[1]}")
+        elif "onnection error" in message:
+            FAILURE_CAUSES.get([]).append("connection failed")
 
 
 def main() -> int:
@@ -43,31 +43,33 @@ def main() -> int:
     try:
         import apprise  # noqa: PLC0415 - a missing package is reported as a result
     except ImportError:
-        return _answer({"missing": True})
-    given = json.load(sys.stdin)
+        return _print_result({"missing": True})
+    request = json.load(sys.stdin)
     logger = logging.getLogger("apprise")
     logger.handlers = [LogCapture()]
     logger.propagate = False
     logger.setLevel(logging.DEBUG)
 
     def send(address: str) -> dict[str, object]:
-        complaints: list[str] = []
-        COMPLAINTS.set(complaints)
-        one = apprise.Apprise()
+        causes: list[str] = []
+        FAILURE_CAUSES.set(causes)
+        client = apprise.Apprise()
         try:
-            if not one.add(address):
+            if not client.add(address):
                 return {"taken": False, "said": "Apprise does not support this URL"}
-            kind = apprise.NotifyType(KINDS[given["level"]])
-            taken = one.notify(body=given["body"], title=given["title"], notify_type=kind, body_format=apprise.NotifyFormat.TEXT)
+            kind = apprise.NotifyType(NOTIFY_TYPES[request["level"]])
+            is_delivered = client.notify(
+                body=request["body"], title=request["title"], notify_type=kind, body_format=apprise.NotifyFormat.TEXT
+            )
         except Exception as error:  # noqa: BLE001 - any of 190 services may fail, and must not stop the others
             return {"taken": False, "said": f"Apprise failed: {type(error).__name__}"}
-        return {"taken": bool(taken), "said": "accepted" if taken else next(iter(complaints), "rejected")}
+        return {"taken": bool(is_delivered), "said": "accepted" if is_delivered else next(iter(causes), "rejected")}
 
-    with ThreadPoolExecutor(AT_ONCE) as threads:
-        return _answer({"addresses": list(threads.map(send, given["addresses"]))})
+    with ThreadPoolExecutor(MAX_THREADS) as threads:
+        return _print_result({"addresses": list(threads.map(send, request["addresses"]))})
 
 
-def _answer(value: object) -> int:
+def _print_result(value: object) -> int:
     sys.stdout.write(json.dumps(value) + "\n")
     return 0
 

@@ -20,16 +20,16 @@ from agent.notifications.notices import Message, Notice, Stage
 from agent.notifications.troubles import AlertCondition
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
-FOLDER = "_notify/"
+KEY_PREFIX = "_notify/"
 """Stored next to the groups' key prefixes. It cannot collide with them, because no group name begins with `_`."""
-MOST_KNOWN = 1000
+MAX_NOTIFIED = 1000
 """The limit on open problems that have been notified. Further ones are not notified."""
-MOST_UNSENT = 3
-MOST_MARKS = 50
+MAX_UNSENT = 3
+MAX_MARKS = 50
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class NotifiedProblem:
     """A problem that has been notified. `by`: the node that reported it and will report its resolution."""
 
     may_grow: ClassVar[bool] = True
@@ -42,7 +42,7 @@ class Known:
 
 
 @dataclass(frozen=True, slots=True)
-class Unsent:
+class UnsentMessage:
     """A notification that is not delivered yet. `tried`: the nodes that have had it; the last one has it now."""
 
     may_grow: ClassVar[bool] = True
@@ -55,63 +55,63 @@ class NotificationLog:
     """One channel's record of notifications. `marks`: events that every node sees and that one has already reported."""
 
     may_grow: ClassVar[bool] = True
-    known: Mapping[str, Known]
-    unsent: tuple[Unsent, ...] = ()
+    known: Mapping[str, NotifiedProblem]
+    unsent: tuple[UnsentMessage, ...] = ()
     marks: tuple[str, ...] = ()
 
-    def also(self, known: Mapping[str, Known], message: Message, marks: tuple[str, ...]) -> NotificationLog:
+    def with_message(self, known: Mapping[str, NotifiedProblem], message: Message, marks: tuple[str, ...]) -> NotificationLog:
         """Return the log with one more unsent message, and with the problems that are notified once it is sent."""
-        unsent = (*self.unsent, Unsent(message, (message.node,)))[-MOST_UNSENT:]
-        return NotificationLog(known, unsent, (*self.marks, *marks)[-MOST_MARKS:])
+        unsent = (*self.unsent, UnsentMessage(message, (message.node,)))[-MAX_UNSENT:]
+        return NotificationLog(known, unsent, (*self.marks, *marks)[-MAX_MARKS:])
 
     def without(self, messages: frozenset[str]) -> NotificationLog:
         """Return the log without these messages. They have been sent, or will be by the node that has them on its disk."""
-        return replace(self, unsent=tuple(each for each in self.unsent if each.message.identity not in messages))
+        return replace(self, unsent=tuple(unsent for unsent in self.unsent if unsent.message.identity not in messages))
 
-    def passed_on(self, message: str, node: str) -> NotificationLog:
+    def reassigned(self, message: str, node: str) -> NotificationLog:
         """Return the log with the message assigned to `node`. Its previous owner no longer sends it."""
-        before = next((each.tried[-1] for each in self.unsent if each.message.identity == message), node)
-        passed = (replace(each, tried=(*each.tried, node)) if each.message.identity == message else each for each in self.unsent)
-        return replace(self, unsent=tuple(passed), marks=(*self.marks, f"{message}/{before}")[-MOST_MARKS:])
+        previous_owner = next((unsent.tried[-1] for unsent in self.unsent if unsent.message.identity == message), node)
+        updated = (replace(unsent, tried=(*unsent.tried, node)) if unsent.message.identity == message else unsent for unsent in self.unsent)
+        return replace(self, unsent=tuple(updated), marks=(*self.marks, f"{message}/{previous_owner}")[-MAX_MARKS:])
 
-    def is_others(self, message: str, node: str) -> bool:
+    def is_taken_over(self, message: str, node: str) -> bool:
         """Return whether `node` had this message and another node has taken it over."""
-        has = next((each.tried[-1] for each in self.unsent if each.message.identity == message), None)
-        return f"{message}/{node}" in self.marks if has is None else has != node
+        owner = next((unsent.tried[-1] for unsent in self.unsent if unsent.message.identity == message), None)
+        return f"{message}/{node}" in self.marks if owner is None else owner != node
 
 
-NOTHING = NotificationLog({})
+EMPTY_LOG = NotificationLog({})
 
 
 @dataclass(frozen=True, slots=True)
 class VersionedLog:
     """A channel's log and the index of its key, which is 0 if the key does not exist."""
 
-    told: NotificationLog = NOTHING
+    sent_log: NotificationLog = EMPTY_LOG
     index: int = 0
 
 
-def told_in(snapshot: Snapshot) -> dict[str, VersionedLog]:
+def parse_logs(snapshot: Snapshot) -> dict[str, VersionedLog]:
     """Return the log of each channel in the snapshot."""
     return {
-        key.removeprefix(FOLDER): VersionedLog(decode(NotificationLog, entry.value) or NOTHING, entry.index)
+        key.removeprefix(KEY_PREFIX): VersionedLog(decode(NotificationLog, entry.value) or EMPTY_LOG, entry.index)
         for key, entry in snapshot.entries.items()
     }
 
 
-def writing(channel: str, told: NotificationLog, index: int) -> Operation:
+def write_operation(channel: str, sent_log: NotificationLog, index: int) -> Operation:
     """Build the operation that writes a channel's log if its key still has `index`."""
-    return Operation(Verb.CAS, f"{FOLDER}{channel}", index=index, value=encode(told))
+    return Operation(Verb.CAS, f"{KEY_PREFIX}{channel}", index=index, value=encode(sent_log))
 
 
-BY_DAY = 6
+NON_URGENT_DELAY_FACTOR = 6
 """A problem that is not urgent gets this many times longer to resolve by itself."""
-GATHER_S = 3.0
+EVENT_BATCH_DELAY_S = 3.0
 """An event is notified after this delay, so that its consequences are in the same message."""
 
 
 @dataclass(frozen=True, slots=True)
-class Rules:
+class ChannelTiming:
     """A channel's delay before notifying, and its reminder interval."""
 
     after_s: float
@@ -119,13 +119,13 @@ class Rules:
 
 
 @dataclass(frozen=True, slots=True)
-class Limit:
+class RateLimit:
     """A rate limit: the maximum number of messages within a period."""
 
     messages: int
     within_s: float
 
-    def opens_in_s(self, sent: Iterable[Instant], now: Instant, *, is_urgent: bool) -> float:
+    def delay_s(self, sent: Iterable[Instant], now: Instant, *, is_urgent: bool) -> float:
         """Return the time until the next message may be sent.
 
         The last quarter of the limit is reserved for urgent messages, so that a flood of others cannot hide a write outage.
@@ -136,17 +136,17 @@ class Limit:
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class ObservedCondition:
     """The state of a condition, and since when this node has seen it without interruption."""
 
-    is_ill: bool
+    is_failing: bool
     since: Instant
     down_since: Instant | None = None
     """Since when `AlertCondition.is_down` has been set without interruption."""
 
 
 @dataclass(frozen=True, slots=True)
-class Happened:
+class PendingEvent:
     """A one-off event, and when this node learnt of it. `mark` identifies it across nodes if every node sees it."""
 
     notice: Notice
@@ -159,71 +159,84 @@ class NotifierInput:
     """One node's input at one moment. `notified` has the notified problems, each with when this node learnt of that."""
 
     node: str
-    living: frozenset[str]
-    standings: Mapping[str, AlertCondition]
-    seen: Mapping[str, Seen]
-    known: Mapping[str, tuple[Known, Instant]]
+    reachable_nodes: frozenset[str]
+    conditions: Mapping[str, AlertCondition]
+    observed: Mapping[str, ObservedCondition]
+    notified: Mapping[str, tuple[NotifiedProblem, Instant]]
     now: Instant
     wall_s: float
 
-    def may_speak(self, known: Known) -> bool:
+    def is_responsible_for(self, known: NotifiedProblem) -> bool:
         """Return whether this node sends the follow-ups for a problem. It does if it reported the problem, or the reporter is gone."""
-        return known.by == self.node or known.by not in self.living
+        return known.by == self.node or known.by not in self.reachable_nodes
 
 
 @dataclass(frozen=True, slots=True)
-class Telling:
+class DueNotices:
     """The notices to send now, and the notified problems afterwards."""
 
     notices: tuple[Notice, ...]
-    known: Mapping[str, Known]
+    notified: Mapping[str, NotifiedProblem]
 
 
-def looked(before: Mapping[str, Seen], standings: Iterable[AlertCondition], now: Instant) -> dict[str, Seen]:
+def update_observations(
+    previous: Mapping[str, ObservedCondition], conditions: Iterable[AlertCondition], now: Instant
+) -> dict[str, ObservedCondition]:
     """Return the observations after another poll. A condition whose state is unknown keeps its previous observation."""
-    after: dict[str, Seen] = {}
-    for standing in standings:
-        was = before.get(standing.key)
-        if standing.is_ill is None:
-            if was is not None:
-                after[standing.key] = was
+    observations: dict[str, ObservedCondition] = {}
+    for condition in conditions:
+        last = previous.get(condition.key)
+        if condition.is_failing is None:
+            if last is not None:
+                observations[condition.key] = last
         else:
-            same = was if was is not None and was.is_ill is standing.is_ill else Seen(standing.is_ill, now)
-            down_since = (same.down_since or now) if standing.is_ill and standing.is_down else None
-            after[standing.key] = same if down_since is same.down_since else replace(same, down_since=down_since)
-    return after
+            observation = (
+                last if last is not None and last.is_failing is condition.is_failing else ObservedCondition(condition.is_failing, now)
+            )
+            down_since = (observation.down_since or now) if condition.is_failing and condition.is_down else None
+            observations[condition.key] = (
+                observation if down_since is observation.down_since else replace(observation, down_since=down_since)
+            )
+    return observations
 
 
-def anew(seen: Mapping[str, Seen], before: Mapping[str, Known], after: Mapping[str, Known], now: Instant) -> dict[str, Seen]:
+def restart_observations(
+    observed: Mapping[str, ObservedCondition], before: Mapping[str, NotifiedProblem], after: Mapping[str, NotifiedProblem], now: Instant
+) -> dict[str, ObservedCondition]:
     """Restart the timers of the conditions that another node has just notified or resolved.
 
     This node then contradicts that node only if its own observation lasts for the full delay again.
     """
     changed = before.keys() ^ after.keys()
-    return {key: Seen(each.is_ill, now, each.down_since and now) if key in changed else each for key, each in seen.items()}
+    return {
+        key: ObservedCondition(observation.is_failing, now, observation.down_since and now) if key in changed else observation
+        for key, observation in observed.items()
+    }
 
 
-def due(rules: Rules, sight: NotifierInput, happenings: tuple[Happened, ...]) -> Telling | None:
+def due_notices(timing: ChannelTiming, inputs: NotifierInput, events: tuple[PendingEvent, ...]) -> DueNotices | None:
     """Return all notices that are due now, to be sent as one message, or None if nothing is due yet."""
-    candidates = filter(None, (_word(rules, sight, key) for key in sight.standings))
-    words = sorted(candidates, key=lambda word: not word.notice.is_urgent)
-    room = max(0, MOST_KNOWN - len(sight.known))
-    follow_ups = [word for word in words if word.key in sight.known]
-    first_notices = [word for word in words if word.key not in sight.known]
-    words = follow_ups + first_notices[:room]
-    is_due = any(observer_elapsed_s(event.at, sight.now) >= GATHER_S for event in happenings)
-    if not is_due and not any(word.is_due for word in words):
+    candidates = filter(None, (_update_for(timing, inputs, key) for key in inputs.conditions))
+    updates = sorted(candidates, key=lambda update: not update.notice.is_urgent)
+    free_slots = max(0, MAX_NOTIFIED - len(inputs.notified))
+    follow_ups = [update for update in updates if update.key in inputs.notified]
+    first_notices = [update for update in updates if update.key not in inputs.notified]
+    updates = follow_ups + first_notices[:free_slots]
+    is_due = any(observer_elapsed_s(event.at, inputs.now) >= EVENT_BATCH_DELAY_S for event in events)
+    if not is_due and not any(update.is_due for update in updates):
         return None
-    kept = {key: problem for key, (problem, _) in sight.known.items() if key in sight.standings or not sight.may_speak(problem)}
-    for word in words:
-        kept.pop(word.key, None)
-        if word.known is not None:
-            kept[word.key] = word.known
-    return Telling((*(each.notice for each in happenings), *(word.notice for word in words)), kept)
+    notified = {
+        key: problem for key, (problem, _) in inputs.notified.items() if key in inputs.conditions or not inputs.is_responsible_for(problem)
+    }
+    for update in updates:
+        notified.pop(update.key, None)
+        if update.notified is not None:
+            notified[update.key] = update.notified
+    return DueNotices((*(event.notice for event in events), *(update.notice for update in updates)), notified)
 
 
 @dataclass(frozen=True, slots=True)
-class _Word:
+class _Update:
     """A possible notice about one condition.
 
     If `is_due`, it justifies a message; otherwise it is sent only along with one. `notified` is None if the problem is resolved.
@@ -231,37 +244,37 @@ class _Word:
 
     key: str
     notice: Notice
-    known: Known | None
+    notified: NotifiedProblem | None
     is_due: bool
 
 
-def _word(rules: Rules, sight: NotifierInput, key: str) -> _Word | None:
-    stands = sight.seen.get(key)
-    told = sight.known.get(key)
-    standing = sight.standings[key]
-    if stands is None:
+def _update_for(timing: ChannelTiming, inputs: NotifierInput, key: str) -> _Update | None:
+    observation = inputs.observed.get(key)
+    notified = inputs.notified.get(key)
+    condition = inputs.conditions[key]
+    if observation is None:
         return None
-    lasted_s = observer_elapsed_s(stands.since, sight.now)
-    if stands.is_ill and not standing.sentence:  # its state is unknown now, so there is nothing to say
+    duration_s = observer_elapsed_s(observation.since, inputs.now)
+    if observation.is_failing and not condition.sentence:  # its state is unknown now, so there is nothing to say
         return None
-    down_s = -1.0 if stands.down_since is None else observer_elapsed_s(stands.down_since, sight.now)
-    is_down_long = down_s >= rules.after_s * (1 if standing.is_urgent else BY_DAY)
-    if told is None:
-        if not stands.is_ill or lasted_s < rules.after_s / 2:
+    down_s = -1.0 if observation.down_since is None else observer_elapsed_s(observation.down_since, inputs.now)
+    is_down_long_enough = down_s >= timing.after_s * (1 if condition.is_urgent else NON_URGENT_DELAY_FACTOR)
+    if notified is None:
+        if not observation.is_failing or duration_s < timing.after_s / 2:
             return None
-        ill_s = max(lasted_s, standing.for_s)
-        notice = standing.notice(Stage.BEGAN, sight.wall_s, ill_s)
-        begun = Known(sight.node, sight.wall_s - ill_s, was_down=standing.is_down)
-        return _Word(key, notice, begun, is_down_long or lasted_s >= rules.after_s * BY_DAY)
-    known, at = told
-    if not sight.may_speak(known):
+        failing_s = max(duration_s, condition.for_s)
+        notice = condition.notice(Stage.BEGAN, inputs.wall_s, failing_s)
+        new_problem = NotifiedProblem(inputs.node, inputs.wall_s - failing_s, was_down=condition.is_down)
+        return _Update(key, notice, new_problem, is_down_long_enough or duration_s >= timing.after_s * NON_URGENT_DELAY_FACTOR)
+    problem, notified_at = notified
+    if not inputs.is_responsible_for(problem):
         return None
-    ill_s = max(0.0, sight.wall_s - known.began_wall_s)
-    if not stands.is_ill:
-        notice = standing.notice(Stage.OVER, sight.wall_s, max(0.0, ill_s - lasted_s))
-        return _Word(key, notice, None, lasted_s >= rules.after_s) if lasted_s >= rules.after_s / 2 else None
-    is_worse = is_down_long and not known.was_down
-    if not is_worse and observer_elapsed_s(at, sight.now) < rules.repeat_s:
+    failing_s = max(0.0, inputs.wall_s - problem.began_wall_s)
+    if not observation.is_failing:
+        notice = condition.notice(Stage.OVER, inputs.wall_s, max(0.0, failing_s - duration_s))
+        return _Update(key, notice, None, duration_s >= timing.after_s) if duration_s >= timing.after_s / 2 else None
+    is_worse = is_down_long_enough and not problem.was_down
+    if not is_worse and observer_elapsed_s(notified_at, inputs.now) < timing.repeat_s:
         return None
-    again = replace(known, by=sight.node, times=known.times + 1, was_down=known.was_down or standing.is_down)
-    return _Word(key, standing.notice(Stage.BEGAN if is_worse else Stage.LASTS, sight.wall_s, ill_s), again, is_due=True)
+    reminded = replace(problem, by=inputs.node, times=problem.times + 1, was_down=problem.was_down or condition.is_down)
+    return _Update(key, condition.notice(Stage.BEGAN if is_worse else Stage.LASTS, inputs.wall_s, failing_s), reminded, is_due=True)

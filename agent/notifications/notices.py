@@ -13,14 +13,14 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import ClassVar
 
-from agent.reporting.status import Level, lasting
+from agent.reporting.status import Level, format_elapsed
 from agent.toolkit.words import clean
 
 VERSION = 1
-MOST_NOTICES = 20
+MAX_NOTICES = 20
 """The limit for one message. Further notices are only counted."""
-MOST_TEXT = 400
-LATE_S = 20.0
+MAX_TEXT_LENGTH = 400
+DELAYED_AFTER_S = 20.0
 """A message that is older than this when it is sent includes its original time."""
 
 
@@ -91,32 +91,32 @@ class Message:
 # ------------------------------------------------------------------ building messages
 
 
-def message_of(identity: str, node: str, wall_s: float, link: str, notices: Iterable[Notice], more: int = 0) -> Message:
+def build_message(identity: str, node: str, wall_s: float, link: str, notices: Iterable[Notice], more: int = 0) -> Message:
     """Build a message with the most urgent notices first. Notices beyond MAX_NOTICES are only counted."""
-    ordered = sorted((_plain(notice) for notice in notices), key=_weight)
-    return Message(identity, node, wall_s, tuple(ordered[:MOST_NOTICES]), more + len(ordered[MOST_NOTICES:]), link)
+    ordered = sorted((_sanitised(notice) for notice in notices), key=_sort_key)
+    return Message(identity, node, wall_s, tuple(ordered[:MAX_NOTICES]), more + len(ordered[MAX_NOTICES:]), link)
 
 
-def _plain(notice: Notice) -> Notice:
+def _sanitised(notice: Notice) -> Notice:
     """Reduce the texts, which may come from servers and alerts, to single printable lines of limited length."""
-    return replace(notice, sentence=clean(notice.sentence, MOST_TEXT), why=clean(notice.why, MOST_TEXT))
+    return replace(notice, sentence=clean(notice.sentence, MAX_TEXT_LENGTH), why=clean(notice.why, MAX_TEXT_LENGTH))
 
 
-def _weight(notice: Notice) -> tuple[bool, bool, float]:
+def _sort_key(notice: Notice) -> tuple[bool, bool, float]:
     return not notice.is_urgent, notice.stage is Stage.OVER, notice.wall_s
 
 
-def joined(messages: tuple[Message, ...]) -> Message:
+def merge_messages(messages: tuple[Message, ...]) -> Message:
     """Merge queued messages into one. Only the latest notice about each condition is kept, but every event is."""
     newest = messages[-1]
     if len(messages) == 1:
         return newest
-    last: dict[tuple[str, ...], Notice] = {}
+    latest: dict[tuple[str, ...], Notice] = {}
     for number, notice in enumerate(notice for message in messages for notice in message.notices):
-        own = (str(number),) if notice.stage is Stage.HAPPENED else ()
-        last[notice.event, notice.subject, *own] = notice
+        unique_suffix = (str(number),) if notice.stage is Stage.HAPPENED else ()
+        latest[notice.event, notice.subject, *unique_suffix] = notice
     more = sum(message.more for message in messages)
-    return message_of(newest.identity, newest.node, messages[0].wall_s, newest.link, last.values(), more)
+    return build_message(newest.identity, newest.node, messages[0].wall_s, newest.link, latest.values(), more)
 
 
 # ------------------------------------------------------------------ as text
@@ -133,41 +133,41 @@ def title_of(message: Message) -> str:
 
 def text_of(message: Message, wall_s: float) -> str:
     """Return the full text. `wall_s` is the current time, so that a delayed message can include its original times."""
-    is_late = wall_s - message.wall_s > LATE_S
+    is_late = wall_s - message.wall_s > DELAYED_AFTER_S
     lines = [line for notice in message.notices for line in _lines(notice, is_late=is_late)]
     lines += [f"and {message.more} more"] if message.more else []
-    lines += [f"This notification was delayed by {lasting(wall_s - message.wall_s)}."] if is_late else []
+    lines += [f"This notification was delayed by {format_elapsed(wall_s - message.wall_s)}."] if is_late else []
     return "\n".join([*lines, *filter(None, (message.remark, message.link))])
 
 
 def _lines(notice: Notice, *, is_late: bool) -> list[str]:
-    when = f"({datetime.fromtimestamp(notice.wall_s, UTC):%H:%M} UTC) " if is_late else ""
+    time_prefix = f"({datetime.fromtimestamp(notice.wall_s, UTC):%H:%M} UTC) " if is_late else ""
     todo = f"{notice.todo}: {notice.command}" if notice.command and notice.todo else notice.todo
-    return [f"{notice.severity} {when}{notice.line}", *([todo] if todo else [])]
+    return [f"{notice.severity} {time_prefix}{notice.line}", *([todo] if todo else [])]
 
 
 # ------------------------------------------------------------------ as JSON
 
 
-def body_of(message: Message, wall_s: float) -> dict[str, object]:
+def webhook_body(message: Message, wall_s: float) -> dict[str, object]:
     """Return the JSON body for a webhook. Chats that accept Slack's format show `text` and ignore the other fields."""
-    worst = any(notice.is_urgent for notice in message.notices)
-    is_over = all(notice.stage is Stage.OVER or notice.level is Level.GOOD for notice in message.notices)
-    non_urgent_level = Level.GOOD if is_over else Level.FAIR
+    is_urgent = any(notice.is_urgent for notice in message.notices)
+    is_resolved = all(notice.stage is Stage.OVER or notice.level is Level.GOOD for notice in message.notices)
+    non_urgent_level = Level.GOOD if is_resolved else Level.FAIR
     return {
         "version": VERSION,
-        "text": for_chat(text_of(message, wall_s)),
+        "text": escape_for_chat(text_of(message, wall_s)),
         "title": title_of(message),
-        "level": (Level.BAD if worst else non_urgent_level).value,
+        "level": (Level.BAD if is_urgent else non_urgent_level).value,
         "node": message.node,
-        "time": time_text(message.wall_s),
+        "time": format_timestamp(message.wall_s),
         "link": message.link,
-        "notices": [_notice(notice) for notice in message.notices],
+        "notices": [_notice_json(notice) for notice in message.notices],
         "more": message.more,
     }
 
 
-def _notice(notice: Notice) -> Mapping[str, str]:
+def _notice_json(notice: Notice) -> Mapping[str, str]:
     return {
         "event": notice.event,
         "subject": notice.subject,
@@ -177,19 +177,19 @@ def _notice(notice: Notice) -> Mapping[str, str]:
         "why": notice.why,
         "todo": notice.todo,
         "command": notice.command,
-        "time": time_text(notice.wall_s),
+        "time": format_timestamp(notice.wall_s),
     }
 
 
-def time_text(wall_s: float) -> str:
+def format_timestamp(wall_s: float) -> str:
     """Format a Unix time as an RFC 3339 timestamp in UTC."""
     return f"{datetime.fromtimestamp(wall_s, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
-_CHAT = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}
-_CALLS = re.compile(r"@(?=(?:all|channel|everyone|here)\b)|\](?=\()", re.IGNORECASE)
+_CHAT_ESCAPES = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}
+_MENTION_OR_LINK = re.compile(r"@(?=(?:all|channel|everyone|here)\b)|\](?=\()", re.IGNORECASE)
 
 
-def for_chat(text: str) -> str:
+def escape_for_chat(text: str) -> str:
     """Escape the text for a chat, so that a message from a server or an alert cannot mention users or create links."""
-    return _CALLS.sub("\\g<0>\u200b", "".join(_CHAT.get(letter, letter) for letter in text))
+    return _MENTION_OR_LINK.sub("\\g<0>\u200b", "".join(_CHAT_ESCAPES.get(character, character) for character in text))

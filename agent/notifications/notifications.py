@@ -27,27 +27,27 @@ class Notifications:
     """Returns the document that `quorate status` shows. It must be set before the first call of `reconfigure`."""
 
     def __init__(
-        self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, metrics: Metrics, folder: Path
+        self, node: str, clock: Clock, coordinator: Coordinator, gates: GateKeeper, audit: EventLog, metrics: Metrics, state_dir: Path
     ) -> None:
-        self._known = (node, clock, coordinator, gates, audit, metrics)
-        self._folder = folder
+        self._dependencies = (node, clock, coordinator, gates, audit, metrics)
+        self._state_dir = state_dir
         self._notifier: Notifier | None = None
 
-    async def take(self, configuration: Configuration) -> None:
+    async def reconfigure(self, configuration: Configuration) -> None:
         """Apply a new configuration."""
         if self._notifier is None and configuration.notifications:
             await asyncio.to_thread(import_module, "agent.notifications.notifier")
             from agent.notifications.notifier import Notifier  # noqa: PLC0415 - see above
 
-            self._notifier = Notifier(*self._known, self.status, self._folder)
+            self._notifier = Notifier(*self._dependencies, self.status, self._state_dir)
         if self._notifier is not None:
-            await self._notifier.take(configuration)
+            await self._notifier.reconfigure(configuration)
 
     @property
     def problems(self) -> tuple[str, ...]:
         """One message for each channel to which this node could not deliver its last notification."""
-        found = {} if self._notifier is None else self._notifier.problems
-        return tuple(f"the last notification to channel {name} was not delivered: {problem}" for name, problem in found.items())
+        by_channel = {} if self._notifier is None else self._notifier.problems
+        return tuple(f"the last notification to channel {name} was not delivered: {problem}" for name, problem in by_channel.items())
 
     async def stop(self) -> None:
         """Stop sending notifications."""

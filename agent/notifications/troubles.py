@@ -14,13 +14,13 @@ from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.severity import Severity
 from agent.notifications.notices import Notice, Stage
 from agent.policies.remediation import Verdict as Outcome
-from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, silence_verdict
+from agent.reporting.check_verdicts import backup_verdict, check_problems, gate_verdict, unreported_verdict
 from agent.reporting.events import Event
-from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict, lasting
+from agent.reporting.status import GroupStatus, Level, StatusDocument, Step, Verdict, format_elapsed
 from agent.reporting.traffic_verdict import outage_verdict, traffic_verdict
 from checks.base import Status
 
-STATES = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
+STATE_EVENTS = frozenset({EventKind.CHECK_CHANGED, EventKind.GATE_CHANGED})
 """Events that are not notified, because the state that they change is polled instead."""
 LEVELS = {Severity.CRITICAL: Level.BAD, Severity.WARNING: Level.FAIR, Severity.INFO: Level.GOOD}
 NO_STEP = Step()
@@ -34,8 +34,8 @@ class AlertCondition:
 
     event: ConditionKind
     subject: str
-    is_ill: bool | None
-    well: str
+    is_failing: bool | None
+    resolved_text: str
     level: Level = Level.FAIR
     sentence: str = ""
     why: str = ""
@@ -59,111 +59,122 @@ class AlertCondition:
         """The condition's ID, which is the same on every node."""
         return f"{self.event.value}/{self.subject}"
 
-    def notice(self, stage: Stage, wall_s: float, lasted_s: float) -> Notice:
+    def notice(self, stage: Stage, wall_s: float, duration_s: float) -> Notice:
         """Return the notice for this condition at the given stage."""
         if stage is Stage.OVER:
-            took = f"{lasting(lasted_s)}{' of downtime' if self.event is ConditionKind.NO_WRITES else ''}"
-            return Notice(self.event.value, self.subject, stage, Level.GOOD, f"{self.well} after {took}", wall_s)
-        again = ""
+            duration_text = f"{format_elapsed(duration_s)}{' of downtime' if self.event is ConditionKind.NO_WRITES else ''}"
+            return Notice(self.event.value, self.subject, stage, Level.GOOD, f"{self.resolved_text} after {duration_text}", wall_s)
+        reminder = ""
         if stage is Stage.LASTS:
-            again = " (reminder)" if self.for_s else f" (reminder, unresolved for {lasting(lasted_s)})"
-        told = (f"{self.sentence}{again}", wall_s - lasted_s, self.why, self.step.words, self.step.command)
-        return Notice(self.event.value, self.subject, stage, self.level, *told)
+            reminder = " (reminder)" if self.for_s else f" (reminder, unresolved for {format_elapsed(duration_s)})"
+        details = (f"{self.sentence}{reminder}", wall_s - duration_s, self.why, self.step.words, self.step.command)
+        return Notice(self.event.value, self.subject, stage, self.level, *details)
 
 
-def standings_of(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> tuple[AlertCondition, ...]:
+def alert_conditions(document: StatusDocument, check_nodes: Mapping[str, frozenset[str]]) -> tuple[AlertCondition, ...]:
     """Return every condition that can be notified. `check_nodes` has the nodes that run each check."""
-    groups = (each for group in document.groups for each in _of_group(group))
-    return (*groups, *_of_checks(document, places), *_of_backups(document), *_of_gates(document), *_of_traffic(document))
+    groups = (condition for group in document.groups for condition in _group_conditions(group))
+    return (
+        *groups,
+        *_check_conditions(document, check_nodes),
+        *_backup_conditions(document),
+        *_gate_conditions(document),
+        *_traffic_conditions(document),
+    )
 
 
-def _of_group(group: GroupStatus) -> Iterator[AlertCondition]:
+def _group_conditions(group: GroupStatus) -> Iterator[AlertCondition]:
     verdict = group.verdict
     writes = group.writes
     if verdict is None or writes is None:
         return
-    takes = "accepts writes" if group.engine != "service" else "is serving"
-    is_without = None if writes.taken is None else not writes.taken
-    on = f" on {writes.node}" if writes.node else ""
-    told = (verdict.level, verdict.sentence, verdict.why, verdict.step)
+    serves = "accepts writes" if group.engine != "service" else "is serving"
+    has_outage = None if writes.taken is None else not writes.taken
+    on_node = f" on {writes.node}" if writes.node else ""
+    details = (verdict.level, verdict.sentence, verdict.why, verdict.step)
     if (lost := group.lost_site) is not None:  # a lost site replaces the other two conditions
-        yield AlertCondition(ConditionKind.SITE_LOST, group.name, True, "", *told, lost.lost_s or 0.0)  # noqa: FBT003
+        yield AlertCondition(ConditionKind.SITE_LOST, group.name, True, "", *details, lost.lost_s or 0.0)  # noqa: FBT003
         return
     if group.sites:
         site = next((member.site for member in group.members if member.name == writes.node), "")
         yield AlertCondition(
-            ConditionKind.SITE_LOST, group.name, False if writes.taken else None, f"{group.name} {takes}{on} in site {site}"
+            ConditionKind.SITE_LOST, group.name, False if writes.taken else None, f"{group.name} {serves}{on_node} in site {site}"
         )
-    yield AlertCondition(ConditionKind.NO_WRITES, group.name, is_without, f"{group.name} {takes} again{on}", *told, writes.for_s)
+    yield AlertCondition(ConditionKind.NO_WRITES, group.name, has_outage, f"{group.name} {serves} again{on_node}", *details, writes.for_s)
     is_at_risk = None if verdict.level is Level.BAD else verdict.level is not Level.GOOD
-    yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *told)
+    yield AlertCondition(ConditionKind.AT_RISK, group.name, is_at_risk, f"{group.name} is healthy again", *details)
 
 
-def _of_checks(document: StatusDocument, places: Mapping[str, frozenset[str]]) -> Iterator[AlertCondition]:
+def _check_conditions(document: StatusDocument, check_nodes: Mapping[str, frozenset[str]]) -> Iterator[AlertCondition]:
     """Yield one condition per check, however many nodes run it. Other nodes report only the checks that are not healthy."""
-    others = (replace(node, checks=tuple(c for c in node.checks if node.name in places.get(c.name, ()))) for node in document.others)
+    others = (
+        replace(node, checks=tuple(check for check in node.checks if node.name in check_nodes.get(check.name, ())))
+        for node in document.others
+    )
     problems = check_problems(replace(document, others=tuple(others)))  # another node may have a different configuration
     reporting = {node.name for node in document.others if node.heard_s is not None and node.silent_s is None}
     listed = {(node.name, check.name) for node in document.others for check in node.checks}
     healthy = {check.name for check in document.checks if check.status == Status.HEALTHY}
-    for name, nodes in places.items():
-        well = f"{name} is healthy again"
+    for name, nodes in check_nodes.items():
+        resolved_text = f"{name} is healthy again"
         if (problem := problems.get(name)) is not None:
             verdict = replace(problem.verdict, level=LEVELS[problem.severity])
-            yield _condition(ConditionKind.CHECK, name, well, verdict, is_down=problem.status is Status.UNHEALTHY)
+            yield _condition(ConditionKind.CHECK, name, resolved_text, verdict, is_down=problem.status is Status.UNHEALTHY)
         else:
             is_healthy = name in healthy or any((node, name) not in listed for node in nodes & reporting)
-            yield AlertCondition(ConditionKind.CHECK, name, False if is_healthy else None, well)
+            yield AlertCondition(ConditionKind.CHECK, name, False if is_healthy else None, resolved_text)
     for node in document.others:
-        silent = _condition(ConditionKind.CHECK, f"checks on {node.name}", f"{node.name} reports its checks again", silence_verdict(node))
+        unreachable = _condition(
+            ConditionKind.CHECK, f"checks on {node.name}", f"{node.name} reports its checks again", unreported_verdict(node)
+        )
         if node.configured_checks:
-            yield silent if silent.is_ill or node.heard_s is not None else replace(silent, is_ill=None)
+            yield unreachable if unreachable.is_failing or node.heard_s is not None else replace(unreachable, is_failing=None)
 
 
-def _of_backups(document: StatusDocument) -> Iterator[AlertCondition]:
+def _backup_conditions(document: StatusDocument) -> Iterator[AlertCondition]:
     for backups in document.backups:
         name = backups.check_name
         is_down = backups.status == Status.UNHEALTHY
         condition = _condition(ConditionKind.CHECK, name, f"{name} is healthy again", backup_verdict(backups), is_down=is_down)
-        yield replace(condition, is_ill=None) if backups.status == Status.UNKNOWN else condition
+        yield replace(condition, is_failing=None) if backups.status == Status.UNKNOWN else condition
 
 
-def _of_gates(document: StatusDocument) -> Iterator[AlertCondition]:
+def _gate_conditions(document: StatusDocument) -> Iterator[AlertCondition]:
     for gate in document.gates:
         closed = _condition(ConditionKind.GATE, gate.name, f"gate {gate.name} is open again", gate_verdict(gate))
-        yield replace(closed, is_ill=None) if gate.state == "unknown" or gate.opens_in_s is not None else closed
+        yield replace(closed, is_failing=None) if gate.state == "unknown" or gate.opens_in_s is not None else closed
 
 
-def _of_traffic(document: StatusDocument) -> Iterator[AlertCondition]:
+def _traffic_conditions(document: StatusDocument) -> Iterator[AlertCondition]:
     for split in document.traffic:
         name = split.name
         yield _condition(ConditionKind.TRAFFIC_OUTAGE, name, f"traffic {name} no longer reports an outage", outage_verdict(split))
         at_risk = _condition(ConditionKind.TRAFFIC, name, f"traffic {name} has the wanted weights again", traffic_verdict(split))
-        yield replace(at_risk, is_ill=None, sentence="") if split.outage else at_risk
+        yield replace(at_risk, is_failing=None, sentence="") if split.outage else at_risk
 
 
-def _condition(event: ConditionKind, subject: str, well: str, verdict: Verdict | None, *, is_down: bool = True) -> AlertCondition:
-    condition = AlertCondition(event, subject, verdict is not None, well, is_down=is_down)
+def _condition(event: ConditionKind, subject: str, resolved_text: str, verdict: Verdict | None, *, is_down: bool = True) -> AlertCondition:
+    condition = AlertCondition(event, subject, verdict is not None, resolved_text, is_down=is_down)
     if verdict is None:
         return condition
     return replace(condition, level=verdict.level, sentence=verdict.sentence, why=verdict.why, step=verdict.step)
 
 
-def of_channel(node: str, channel: str, problem: str) -> AlertCondition:
+def channel_condition(node: str, channel: str, problem: str) -> AlertCondition:
     """Return the condition that this node cannot deliver to a channel. `problem` is the error, or "" if delivery works."""
-    words = f"{node} could not deliver its last notification to channel {channel}"
+    message = f"{node} could not deliver its last notification to channel {channel}"
     step = Step("To test the channel", f"quorate notify test {channel}")
     subject = f"{channel} on {node}"
-    well = f"{node} delivers notifications to channel {channel} again"
-    return AlertCondition(ConditionKind.CHANNEL, subject, bool(problem), well, Level.FAIR, words, problem, step)
+    resolved_text = f"{node} delivers notifications to channel {channel} again"
+    return AlertCondition(ConditionKind.CHANNEL, subject, bool(problem), resolved_text, Level.FAIR, message, problem, step)
 
 
 # ------------------------------------------------------------------ one-off events
 
 
-def happened(event: Event, node: str) -> Notice | None:
+def event_notice(event: Event, node: str) -> Notice | None:
     """Return the notice for an event, or None if a condition covers it or it needs no notification."""
-    if event.kind in STATES or event.fields.get("outcome") == Outcome.OVER.value:
+    if event.kind in STATE_EVENTS or event.fields.get("outcome") == Outcome.OVER.value:
         return None
     subject = event.group or str(event.fields.get("remediation") or node)
     level = Level.BAD if event.fields.get("outcome") == Outcome.GIVE_UP.value else Level.FAIR
@@ -175,8 +186,8 @@ def happened(event: Event, node: str) -> Notice | None:
         return replace(notice, sentence=f"{subject}: {event.sentence}", todo="For details", command=details)
     if event.kind is EventKind.LEADER_CHANGED:
         return replace(notice, sentence=f"{subject}: {event.sentence}")
-    where = node if subject == node else f"{subject} on {node}"
-    return notice if "remediation" in event.fields else replace(notice, sentence=f"{where}: {event.sentence}")
+    origin = node if subject == node else f"{subject} on {node}"
+    return notice if "remediation" in event.fields else replace(notice, sentence=f"{origin}: {event.sentence}")
 
 
 def is_wanted(event: str, patterns: tuple[str, ...]) -> bool:

@@ -30,38 +30,40 @@ class MatchedAlerts:
         return frozenset(node for _, node in self.wanted)
 
 
-def calls_of(specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]) -> MatchedAlerts:
+def match_alerts(
+    specs: Iterable[RemediationSpec], node_aliases: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]
+) -> MatchedAlerts:
     """Match the labels of firing alerts to remediations. `node_aliases` has the names and addresses of each node."""
-    wanted: dict[tuple[str, str], str] = {}
-    lost: dict[str, None] = {}
+    triggers: dict[tuple[str, str], str] = {}
+    problems: dict[str, None] = {}
     remediations = tuple(specs)
     for labels in alerts:
-        alert = shown(labels)
+        alert = alert_name(labels)
         for spec in remediations:
             if not match_all(spec.matchers, labels):
                 continue
-            nodes = _nodes(spec.node, places, labels)
+            nodes = _target_nodes(spec.node, node_aliases, labels)
             if len(nodes) == 1:
-                wanted.setdefault((spec.name, nodes[0]), alert)
+                triggers.setdefault((spec.name, nodes[0]), alert)
             else:
-                lost[_why_lost(alert, spec, labels, nodes)] = None
-    return MatchedAlerts(wanted, tuple(lost))
+                problems[_no_target_text(alert, spec, labels, nodes)] = None
+    return MatchedAlerts(triggers, tuple(problems))
 
 
-def _nodes(given: str, places: Mapping[str, frozenset[str]], labels: Mapping[str, str]) -> tuple[str, ...]:
-    if not given.startswith("{"):
-        return (given,)
-    host = _host(labels.get(given[1:-1], ""))
-    return tuple(node for node, names in sorted(places.items()) if host in {_plain(name) for name in names})
+def _target_nodes(node_setting: str, node_aliases: Mapping[str, frozenset[str]], labels: Mapping[str, str]) -> tuple[str, ...]:
+    if not node_setting.startswith("{"):
+        return (node_setting,)
+    host = _host(labels.get(node_setting[1:-1], ""))
+    return tuple(node for node, names in sorted(node_aliases.items()) if host in {_normalise(name) for name in names})
 
 
-def _why_lost(alert: str, spec: RemediationSpec, labels: Mapping[str, str], nodes: tuple[str, ...]) -> str:
+def _no_target_text(alert: str, spec: RemediationSpec, labels: Mapping[str, str], nodes: tuple[str, ...]) -> str:
     label = spec.node[1:-1]
-    meant = f"matches both {' and '.join(nodes)}" if nodes else "matches no node name or address"
-    return f"{spec.name} was not started for {alert} because its label {label} ({clean(labels.get(label, '')) or 'empty'}) {meant}"
+    problem = f"matches both {' and '.join(nodes)}" if nodes else "matches no node name or address"
+    return f"{spec.name} was not started for {alert} because its label {label} ({clean(labels.get(label, '')) or 'empty'}) {problem}"
 
 
-def shown(labels: Mapping[str, str]) -> str:
+def alert_name(labels: Mapping[str, str]) -> str:
     """Return the alert's name, cleaned for display."""
     return clean(labels.get("alertname", "an alert"))
 
@@ -69,11 +71,11 @@ def shown(labels: Mapping[str, str]) -> str:
 def _host(value: str) -> str:
     """Return the normalised host, without the port that Prometheus adds."""
     if value.startswith("["):
-        return _plain(value[1:].partition("]")[0])
-    return _plain(value.partition(":")[0] if value.count(":") == 1 else value)
+        return _normalise(value[1:].partition("]")[0])
+    return _normalise(value.partition(":")[0] if value.count(":") == 1 else value)
 
 
-def _plain(name: str) -> str:
+def _normalise(name: str) -> str:
     """Return the canonical spelling of an IP address or a host name."""
     try:
         return ip_address(name).compressed

@@ -13,7 +13,7 @@ from agent.toolkit.words import clean, size_text
 
 MAX_BYTES = 1 << 20
 """The size limit of one payload, which is enough for about 1,600 alerts."""
-MOST_ALERTS = 10_000
+MAX_ALERTS = 10_000
 """The most alerts in one payload. Alertmanager cannot fit that many into MAX_BYTES."""
 TOO_LONG = (
     f"the payload exceeds {size_text(MAX_BYTES)}; set group_by: ['...'] in Alertmanager's route, or max_alerts in its webhook_configs"
@@ -42,7 +42,7 @@ class AlertMessage:
     """One webhook payload. With `is_truncated`, there are more alerts than it lists."""
 
     alerts: tuple[Alert, ...]
-    is_cut: bool = False
+    is_truncated: bool = False
 
 
 def parse_message(body: bytes) -> AlertMessage:
@@ -50,25 +50,25 @@ def parse_message(body: bytes) -> AlertMessage:
     if len(body) > MAX_BYTES:
         raise BadMessage(TOO_LONG)
     try:
-        said = json.loads(body)
+        payload = json.loads(body)
     except (ValueError, RecursionError):
         raise BadMessage("expected an Alertmanager webhook payload in JSON") from None
-    given = said.get("alerts") if isinstance(said, dict) else None
-    if not isinstance(given, list):
+    raw_alerts = payload.get("alerts") if isinstance(payload, dict) else None
+    if not isinstance(raw_alerts, list):
         raise BadMessage("expected an Alertmanager webhook payload (an object with `alerts`)")
-    version = said.get("version")
+    version = payload.get("version")
     if version not in ("4", 4, "1", 1, None):
-        shown = "a list or an object" if isinstance(version, list | dict) else clean(str(version), 20)
-        raise BadMessage(f"expected version 4 of the Alertmanager webhook payload or version 1 of Grafana's, not {shown}")
-    if len(given) > MOST_ALERTS:
-        raise BadMessage(f"the payload has {len(given):,} alerts; expected at most {MOST_ALERTS:,}")
-    return AlertMessage(tuple(map(_alert, given)), bool(said.get("truncatedAlerts")))
+        version_text = "a list or an object" if isinstance(version, list | dict) else clean(str(version), 20)
+        raise BadMessage(f"expected version 4 of the Alertmanager webhook payload or version 1 of Grafana's, not {version_text}")
+    if len(raw_alerts) > MAX_ALERTS:
+        raise BadMessage(f"the payload has {len(raw_alerts):,} alerts; expected at most {MAX_ALERTS:,}")
+    return AlertMessage(tuple(map(_parse_alert, raw_alerts)), bool(payload.get("truncatedAlerts")))
 
 
-def _alert(given: object) -> Alert:
-    labels = given.get("labels") if isinstance(given, dict) else None
-    if not isinstance(given, dict) or not isinstance(labels, dict):
+def _parse_alert(raw: object) -> Alert:
+    labels = raw.get("labels") if isinstance(raw, dict) else None
+    if not isinstance(raw, dict) or not isinstance(labels, dict):
         raise BadMessage("expected every alert to have `labels`")
     if any(isinstance(value, list | dict) for value in labels.values()):
         raise BadMessage("expected the value of every label to be text")
-    return Alert({name: str(value) for name, value in labels.items()}, given.get("status") != "resolved")
+    return Alert({name: str(value) for name, value in labels.items()}, raw.get("status") != "resolved")

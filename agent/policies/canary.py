@@ -13,12 +13,12 @@ from bisect import bisect_left
 from dataclasses import dataclass
 from typing import ClassVar
 
-MIN_BAD = 5
+MIN_BAD_REQUESTS = 5
 """Fewer errors or slow requests than this never cause a rollback."""
 SIGNIFICANCE = 0.0001
-Z = 1.645
+Z_SCORE = 1.645
 """The standard score for a one-sided confidence of 95 %."""
-MAX_NEEDED = 1_000_000
+MAX_REQUESTS_FOR_PROOF = 1_000_000
 SHORTFALL_SIGNIFICANCE = 0.00001
 MAX_SHORTFALL = 0.05
 """The fraction by which the new side's responses may fall short of what its weight predicts, because requests are still in progress."""
@@ -45,9 +45,9 @@ class Counts:
     def __add__(self, other: Counts) -> Counts:
         return Counts(*map(operator.add, self._numbers(), other._numbers()))
 
-    def since(self, before: Counts) -> Counts:
+    def since(self, previous: Counts) -> Counts:
         """Return the increase since `previous`. It is zero across a reset of the counters."""
-        increase = tuple(map(operator.sub, self._numbers(), before._numbers()))
+        increase = tuple(map(operator.sub, self._numbers(), previous._numbers()))
         return Counts() if min(increase) < 0 else Counts(*increase)
 
 
@@ -82,10 +82,10 @@ class _Share:
     def interval(self) -> tuple[float, float]:
         """Return Wilson's score interval for the rate."""
         rate = self.rate
-        spread = Z * Z / self.total
+        spread = Z_SCORE * Z_SCORE / self.total
         centre = rate + spread / 2
-        half = math.sqrt(spread * rate * (1 - rate) + spread * spread / 4)
-        return (centre - half) / (1 + spread), (centre + half) / (1 + spread)
+        half_width = math.sqrt(spread * rate * (1 - rate) + spread * spread / 4)
+        return (centre - half_width) / (1 + spread), (centre + half_width) / (1 + spread)
 
     def scaled(self, total: int) -> _Share:
         return _Share(self.rate * total, total)
@@ -129,18 +129,18 @@ def is_significantly_below_share(new: int, old: int, share: float) -> bool:
 def regression(counts: Comparison, margins: Margins) -> str:
     """Return what the new side has significantly more of, such as "errors", or an empty string."""
     for name, (new, old, margin) in (_tests(counts, margins) | _client_error_test(counts, margins)).items():
-        if new.bad >= MIN_BAD and old.total and new.rate - old.rate > margin:
+        if new.bad >= MIN_BAD_REQUESTS and old.total and new.rate - old.rate > margin:
             bad = round(new.rate * new.total)
             if binomial_tail(bad, bad + round(old.rate * old.total), new.total / (new.total + old.total)) < SIGNIFICANCE:
                 return name
     return ""
 
 
-def binomial_tail(least: int, trials: int, probability: float) -> float:
+def binomial_tail(minimum: int, trials: int, probability: float) -> float:
     """Return P(X >= `minimum`) for a binomial X. `minimum` must be above the mean, from where the terms only shrink."""
-    ways = math.lgamma(trials + 1) - math.lgamma(least + 1) - math.lgamma(trials - least + 1)
-    total = term = math.exp(ways + least * math.log(probability) + (trials - least) * math.log1p(-probability))
-    for count in range(least, trials):
+    log_combinations = math.lgamma(trials + 1) - math.lgamma(minimum + 1) - math.lgamma(trials - minimum + 1)
+    total = term = math.exp(log_combinations + minimum * math.log(probability) + (trials - minimum) * math.log1p(-probability))
+    for count in range(minimum, trials):
         term *= (trials - count) / (count + 1) * probability / (1 - probability)
         total += term
         if term <= total * 1e-9:
@@ -168,5 +168,5 @@ def requests_for_proof(counts: Comparison, margins: Margins) -> int | None:
         old_total = max(1, counts.old.requests * total // counts.new.requests if counts.new.requests else total)
         return all(_is_within(new.scaled(total), old.scaled(old_total), margin) for new, old, margin in tests)
 
-    needed = bisect_left(range(MAX_NEEDED), True, lo=counts.new.requests + 1, key=is_enough)  # noqa: FBT003 - the value to search for
-    return needed if needed < MAX_NEEDED else None
+    needed = bisect_left(range(MAX_REQUESTS_FOR_PROOF), True, lo=counts.new.requests + 1, key=is_enough)  # noqa: FBT003 - the value to search for
+    return needed if needed < MAX_REQUESTS_FOR_PROOF else None

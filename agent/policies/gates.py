@@ -28,8 +28,8 @@ class GateState(StrEnum):
 class ComponentHealth:
     """The health of an item, and the minimum time for which it has been unchanged. `is_healthy` is None if unknown."""
 
-    is_well: bool | None
-    for_s: float = 0.0
+    is_healthy: bool | None
+    duration_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +41,11 @@ class Component:
 
 
 @dataclass(frozen=True, slots=True)
-class Needs:
+class Requirement:
     """A requirement that at least `at_least` of these items are healthy."""
 
     at_least: int
-    of: tuple[Component | Needs, ...]
+    items: tuple[Component | Requirement, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class GateSpec:
     """A gate's configuration. `hold_s`: the time for which its requirements must be healthy before it opens."""
 
     name: str
-    needs: Needs
+    requirement: Requirement
     hold_s: float
     allows_degraded: bool = False
 
@@ -65,7 +65,7 @@ class GateDecision:
     state: GateState
     since: Instant
     """When the gate entered this state, as far as this node knows."""
-    well_since: Instant | None = None
+    healthy_since: Instant | None = None
     """Since when its requirement has been met without interruption, or None if it is not met."""
     opens_in_s: float | None = None
     """The remaining hold time, if the requirement is met and the gate is only waiting for that."""
@@ -74,23 +74,23 @@ class GateDecision:
     """The components that keep it from opening."""
 
 
-SILENT = ComponentHealth(None)
+UNKNOWN_HEALTH = ComponentHealth(None)
 HealthByNode = Mapping[str, Mapping[str, ComponentHealth]]
 """The health of each component as reported by each node, by component and then by node."""
 
 
-def combine(at_least: int, of: Sequence[ComponentHealth]) -> ComponentHealth:
+def combine(at_least: int, items: Sequence[ComponentHealth]) -> ComponentHealth:
     """Return whether at least `at_least` of the items are healthy, and for how long.
 
     The result is unhealthy only if too few would be healthy even with all unknown items. Otherwise a shortfall is unknown.
     """
-    well = sorted((each.for_s for each in of if each.is_well), reverse=True)
-    if len(well) >= at_least:
-        return ComponentHealth(is_well=True, for_s=well[at_least - 1])
-    spare = len(of) - at_least
-    others = sorted((each.for_s for each in of if not each.is_well), reverse=True)
-    is_certain = sum(each.is_well is False for each in of) > spare
-    return ComponentHealth(False if is_certain else None, others[spare])
+    healthy_durations_s = sorted((health.duration_s for health in items if health.is_healthy), reverse=True)
+    if len(healthy_durations_s) >= at_least:
+        return ComponentHealth(is_healthy=True, duration_s=healthy_durations_s[at_least - 1])
+    tolerated = len(items) - at_least
+    other_durations_s = sorted((health.duration_s for health in items if not health.is_healthy), reverse=True)
+    is_certain = sum(health.is_healthy is False for health in items) > tolerated
+    return ComponentHealth(False if is_certain else None, other_durations_s[tolerated])
 
 
 def majority(nodes: int) -> int:
@@ -98,62 +98,70 @@ def majority(nodes: int) -> int:
     return nodes // 2 + 1
 
 
-def standing_of(component: Component, said: HealthByNode) -> ComponentHealth:
+def component_health(component: Component, reports: HealthByNode) -> ComponentHealth:
     """Return a component's health. It is healthy while a majority of the nodes that run its check report so.
 
     A node without a report counts as unknown.
     """
-    words = said.get(component.name, {})
-    return combine(majority(len(component.nodes)), [words.get(node, SILENT) for node in component.nodes])
+    node_reports = reports.get(component.name, {})
+    return combine(majority(len(component.nodes)), [node_reports.get(node, UNKNOWN_HEALTH) for node in component.nodes])
 
 
-def decide_gate(gate: GateSpec, said: HealthByNode, before: GateDecision | None, now: Instant) -> GateDecision:
+def decide_gate(gate: GateSpec, reports: HealthByNode, previous: GateDecision | None, now: Instant) -> GateDecision:
     """Return the gate's current state."""
-    components = {each.name: standing_of(each, said) for each in components_of(gate.needs)}
-    whole = _judge(gate.needs, components)
-    if not whole.is_well:
-        state = GateState.UNKNOWN if whole.is_well is None else GateState.CLOSED
-        blocking = tuple(dict.fromkeys(_blocking(gate.needs, components)))
-        return GateDecision(state, _since(before, state, now, whole.for_s), components=components, blocking=blocking)
-    well_since = now.after(-whole.for_s)
-    if before is not None and before.well_since is not None:
-        well_since = well_since.earlier(before.well_since)
-    well_s = observer_elapsed_s(well_since, now)
-    if well_s < gate.hold_s:
-        since = _since(before, GateState.CLOSED, now, well_s)
-        return GateDecision(GateState.CLOSED, since, well_since, gate.hold_s - well_s, components)
-    return GateDecision(GateState.OPEN, _since(before, GateState.OPEN, now, well_s - gate.hold_s), well_since, None, components)
+    components = {component.name: component_health(component, reports) for component in components_of(gate.requirement)}
+    overall = _evaluate(gate.requirement, components)
+    if not overall.is_healthy:
+        state = GateState.UNKNOWN if overall.is_healthy is None else GateState.CLOSED
+        blocking = tuple(dict.fromkeys(_blocking(gate.requirement, components)))
+        return GateDecision(state, _state_since(previous, state, now, overall.duration_s), components=components, blocking=blocking)
+    healthy_since = now.after(-overall.duration_s)
+    if previous is not None and previous.healthy_since is not None:
+        healthy_since = healthy_since.earlier(previous.healthy_since)
+    healthy_s = observer_elapsed_s(healthy_since, now)
+    if healthy_s < gate.hold_s:
+        since = _state_since(previous, GateState.CLOSED, now, healthy_s)
+        return GateDecision(GateState.CLOSED, since, healthy_since, gate.hold_s - healthy_s, components)
+    return GateDecision(
+        GateState.OPEN, _state_since(previous, GateState.OPEN, now, healthy_s - gate.hold_s), healthy_since, None, components
+    )
 
 
-def components_of(needs: Needs) -> tuple[Component, ...]:
+def components_of(requirement: Requirement) -> tuple[Component, ...]:
     """Return every component that the requirement names, without duplicates."""
     components: list[Component] = []
-    for item in needs.of:
+    for item in requirement.items:
         components += (item,) if isinstance(item, Component) else components_of(item)
     return tuple(dict.fromkeys(components))
 
 
-def _since(before: GateDecision | None, state: GateState, now: Instant, for_s: float) -> Instant:
+def _state_since(previous: GateDecision | None, state: GateState, now: Instant, duration_s: float) -> Instant:
     """Return when the gate entered `state`. The first decision takes that from the reported durations."""
-    if before is None:
-        return now.after(-for_s)
-    return before.since if before.state is state else now
+    if previous is None:
+        return now.after(-duration_s)
+    return previous.since if previous.state is state else now
 
 
-def _judge(one: Component | Needs, components: Mapping[str, ComponentHealth]) -> ComponentHealth:
-    if isinstance(one, Component):
-        return components[one.name]
-    return combine(one.at_least, [_judge(each, components) for each in one.of])
+def _evaluate(item: Component | Requirement, components: Mapping[str, ComponentHealth]) -> ComponentHealth:
+    if isinstance(item, Component):
+        return components[item.name]
+    return combine(item.at_least, [_evaluate(child, components) for child in item.items])
 
 
-def _blocking(one: Component | Needs, components: Mapping[str, ComponentHealth]) -> tuple[str, ...]:
+def _blocking(item: Component | Requirement, components: Mapping[str, ComponentHealth]) -> tuple[str, ...]:
     """Return the components that are not healthy, except alternatives that are not needed."""
-    if _judge(one, components).is_well:
+    if _evaluate(item, components).is_healthy:
         return ()
-    return (one.name,) if isinstance(one, Component) else tuple(name for each in one.of for name in _blocking(each, components))
+    return (item.name,) if isinstance(item, Component) else tuple(name for child in item.items for name in _blocking(child, components))
 
 
-def reported_health(needs: Needs, said: HealthByNode) -> ComponentHealth:
+def reported_health(requirement: Requirement, reports: HealthByNode) -> ComponentHealth:
     """Evaluate a requirement using only the nodes that have a result, so that the loss of a node does not hide the others' results."""
-    known = {each.name: [one for one in said.get(each.name, {}).values() if one.is_well is not None] for each in components_of(needs)}
-    return _judge(needs, {name: combine(majority(len(results)), results) if results else SILENT for name, results in known.items()})
+    known_results = {
+        component.name: [health for health in reports.get(component.name, {}).values() if health.is_healthy is not None]
+        for component in components_of(requirement)
+    }
+    return _evaluate(
+        requirement,
+        {name: combine(majority(len(results)), results) if results else UNKNOWN_HEALTH for name, results in known_results.items()},
+    )

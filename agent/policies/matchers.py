@@ -9,9 +9,9 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-LONGEST = 1000
+MAX_LENGTH = 1000
 """The most characters in one matcher."""
-_WRITTEN = re.compile(r"""\s*("(?:[^"\\]|\\.)*"|[^\s{}!=~,\\"'`]+)\s*(=~|!~|!=|=)\s*(.*?)\s*""", re.DOTALL)
+_MATCHER = re.compile(r"""\s*("(?:[^"\\]|\\.)*"|[^\s{}!=~,\\"'`]+)\s*(=~|!~|!=|=)\s*(.*?)\s*""", re.DOTALL)
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
 _ESCAPES = {"n": "\n"}
 
@@ -30,10 +30,10 @@ class Matcher:
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether an alert with these labels matches."""
-        found = labels.get(self.label, "")
+        actual = labels.get(self.label, "")
         if self.operator in {"=", "!="}:
-            return (found == self.value) is (self.operator == "=")
-        return (re.fullmatch(self.value, found, re.DOTALL) is not None) is (self.operator == "=~")
+            return (actual == self.value) is (self.operator == "=")
+        return (re.fullmatch(self.value, actual, re.DOTALL) is not None) is (self.operator == "=~")
 
 
 def match_all(matchers: Iterable[Matcher], labels: Mapping[str, str]) -> bool:
@@ -43,12 +43,12 @@ def match_all(matchers: Iterable[Matcher], labels: Mapping[str, str]) -> bool:
 
 def parse_matcher(text: str) -> Matcher:
     """Parse one matcher. Raise BadMatcher if it is invalid."""
-    found = _WRITTEN.fullmatch(text) if len(text) <= LONGEST else None
-    if found is None:
+    match = _MATCHER.fullmatch(text) if len(text) <= MAX_LENGTH else None
+    if match is None:
         raise BadMatcher("expected a matcher as in Alertmanager's routes, such as alertname=DiskFull or severity=~critical|page")
-    label = _plain(found[1])
-    operator = found[2]
-    value = _plain(found[3])
+    label = _unquote(match[1])
+    operator = match[2]
+    value = _unquote(match[3])
     if operator in {"=~", "!~"}:
         try:
             re.compile(value)
@@ -57,10 +57,10 @@ def parse_matcher(text: str) -> Matcher:
     return Matcher(label, operator, value)
 
 
-def _plain(written: str) -> str:
+def _unquote(text: str) -> str:
     """Return the text without its quotes and escapes, if it has any."""
-    if len(written) < 2 or written[0] != '"' or written[-1] != '"':
-        if '"' in written:
+    if len(text) < 2 or text[0] != '"' or text[-1] != '"':
+        if '"' in text:
             raise BadMatcher("expected quotes around the whole value, or none")
-        return written
-    return _ESCAPED.sub(lambda found: _ESCAPES.get(found[1], found[1]), written[1:-1])
+        return text
+    return _ESCAPED.sub(lambda match: _ESCAPES.get(match[1], match[1]), text[1:-1])

@@ -12,11 +12,11 @@ from enum import StrEnum
 
 from agent.policies.matchers import Matcher
 from agent.toolkit.instant import Instant, observer_elapsed_s
-from agent.toolkit.words import quoted
+from agent.toolkit.words import as_suffix
 
-THERE = 0
+TARGET_NODE = 0
 """As a value in `confirm`: the target node itself must find the check unhealthy."""
-MOST_DOUBLINGS = 6
+MAX_DOUBLINGS = 6
 
 
 class Mode(StrEnum):
@@ -61,8 +61,8 @@ class Limits:
     """Limits that apply to all remediations together."""
 
     valid_s: float = 600.0
-    at_once: int = 1
-    most_nodes: int = 1
+    max_concurrent: int = 1
+    max_nodes: int = 1
     budget: Budget = Budget(6, 86400.0)
 
 
@@ -72,7 +72,7 @@ class PastRun:
 
     name: str
     node: str
-    began: Instant
+    began_at: Instant
     helped: bool | None
 
 
@@ -81,9 +81,9 @@ class Run:
     """One run of a remediation on one node, triggered by an alert."""
 
     node: str
-    arrived: Instant
+    arrived_at: Instant
     next_step: int = 0
-    step_ended: Instant | None = None
+    step_ended_at: Instant | None = None
     """When the last step ended, or None if no step has been taken yet."""
     is_approved: bool = False
 
@@ -98,20 +98,20 @@ class Evidence:
     """Whether an Alertmanager reports the alert as silenced or inhibited."""
     unhealthy: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """For each check, the nodes that find it unhealthy now."""
-    well: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    passing: Mapping[str, frozenset[str]] = field(default_factory=dict)
     """For each check, the nodes that find it healthy or degraded. A node without a result is neither here nor in `unhealthy`."""
     healthy: frozenset[str] = frozenset()
     """The checks that are healthy on the nodes that run them."""
-    nodes_in_question: int = 1
+    alerting_nodes: int = 1
     """The number of nodes that firing alerts name, across all remediations."""
-    under_way: int = 0
+    running_steps: int = 0
     """The number of other runs that are taking a step."""
-    paused: str = ""
+    paused_by: str = ""
     """The operator who has paused all remediations, if any."""
-    busy: str = ""
+    busy_reason: str = ""
     """Why a group of the target node must not be disturbed now, for example because it is paused or failing over."""
-    past: tuple[PastRun, ...] = ()
-    why_unknown: str = ""
+    past_runs: tuple[PastRun, ...] = ()
+    unknown_reason: str = ""
     """Why `is_active` is unknown."""
 
 
@@ -119,7 +119,7 @@ class Verdict(StrEnum):
     """The decision about a run."""
 
     BEGIN = "begin"
-    TELL = "tell"
+    DRY_RUN = "tell"
     """The step would begin, but this is a dry run, so it is only reported."""
     ASK = "ask"
     WAIT = "wait"
@@ -137,50 +137,54 @@ class RemediationInput:
     spec: RemediationSpec
     limits: Limits
     run: Run
-    seen: Evidence
+    evidence: Evidence
     now: Instant
 
     @property
     def unconfirmed(self) -> tuple[str, ...]:
         """Return the confirming checks that too few nodes find unhealthy."""
-        return tuple(check for check, wanted in self.spec.confirm.items() if not self._is_confirmed(check, wanted))
+        return tuple(check for check, required_nodes in self.spec.confirm.items() if not self._is_confirmed(check, required_nodes))
 
-    def _is_confirmed(self, check: str, wanted: int) -> bool:
-        nodes = self.seen.unhealthy.get(check, frozenset())
-        return self.run.node in nodes if wanted == THERE else len(nodes) >= wanted
+    def _is_confirmed(self, check: str, required_nodes: int) -> bool:
+        nodes = self.evidence.unhealthy.get(check, frozenset())
+        return self.run.node in nodes if required_nodes == TARGET_NODE else len(nodes) >= required_nodes
 
     @property
-    def mended(self) -> tuple[str, ...]:
+    def recovered_checks(self) -> tuple[str, ...]:
         """Return the confirming checks that are seen to pass again. A mere absence of unhealthy results is not enough."""
-        return tuple(check for check, wanted in self.spec.confirm.items() if self._is_mended(check, wanted))
+        return tuple(check for check, required_nodes in self.spec.confirm.items() if self._has_recovered(check, required_nodes))
 
-    def _is_mended(self, check: str, wanted: int) -> bool:
-        well = self.seen.well.get(check, frozenset())
-        return self.run.node in well if wanted == THERE else bool(well) and not self.seen.unhealthy.get(check)
+    def _has_recovered(self, check: str, required_nodes: int) -> bool:
+        passing_nodes = self.evidence.passing.get(check, frozenset())
+        return (
+            self.run.node in passing_nodes
+            if required_nodes == TARGET_NODE
+            else bool(passing_nodes) and not self.evidence.unhealthy.get(check)
+        )
 
     @property
-    def missing(self) -> tuple[str, ...]:
+    def unmet_preconditions(self) -> tuple[str, ...]:
         """Return the `only_while` checks that are not healthy."""
-        return tuple(check for check in self.spec.only_while if check not in self.seen.healthy)
+        return tuple(check for check in self.spec.only_while if check not in self.evidence.healthy)
 
-    def lately(self, budget: Budget, *, only_this: bool) -> tuple[PastRun, ...]:
+    def recent_runs(self, budget: Budget, *, only_this: bool) -> tuple[PastRun, ...]:
         """Return the past runs within the budget's period: all of them, or with `only_this` those of this remediation on this node."""
         return tuple(
             past
-            for past in self.seen.past
-            if observer_elapsed_s(past.began, self.now) < budget.within_s
+            for past in self.evidence.past_runs
+            if observer_elapsed_s(past.began_at, self.now) < budget.within_s
             and (not only_this or (past.name, past.node) == (self.spec.name, self.run.node))
         )
 
     @property
-    def rest_s(self) -> float:
+    def cooldown_remaining_s(self) -> float:
         """Return the remaining cooldown since the last run on this node. It doubles with each consecutive run that did not help."""
-        own = sorted(self.lately(self.spec.budget, only_this=True), key=lambda past: past.began.boot_ns)
-        if not own:
+        runs = sorted(self.recent_runs(self.spec.budget, only_this=True), key=lambda past: past.began_at.boot_ns)
+        if not runs:
             return 0.0
-        in_vain = next((count for count, past in enumerate(reversed(own)) if past.helped), len(own))
-        rest_s = self.spec.cooldown_s * float(2 ** min(in_vain, MOST_DOUBLINGS))
-        return max(0.0, rest_s - observer_elapsed_s(own[-1].began, self.now))
+        failed_runs = next((count for count, past in enumerate(reversed(runs)) if past.helped), len(runs))
+        cooldown_s = self.spec.cooldown_s * float(2 ** min(failed_runs, MAX_DOUBLINGS))
+        return max(0.0, cooldown_s - observer_elapsed_s(runs[-1].began_at, self.now))
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,56 +192,58 @@ class Row:
     """One row of the decision table: if `matches` is true, then `verdict` applies and `sentence` explains it."""
 
     verdict: Verdict
-    holds: Callable[[RemediationInput], bool]
+    matches: Callable[[RemediationInput], bool]
     sentence: Callable[[RemediationInput], str]
 
 
-def _is_first(case: RemediationInput) -> bool:
-    return case.run.step_ended is None
+def _is_first_step(case: RemediationInput) -> bool:
+    return case.run.step_ended_at is None
 
 
-def _is_late(case: RemediationInput) -> bool:
-    return observer_elapsed_s(case.run.arrived, case.now) >= case.limits.valid_s
+def _has_expired(case: RemediationInput) -> bool:
+    return observer_elapsed_s(case.run.arrived_at, case.now) >= case.limits.valid_s
 
 
 def _since_step_s(case: RemediationInput) -> float:
-    return 0.0 if case.run.step_ended is None else observer_elapsed_s(case.run.step_ended, case.now)
+    return 0.0 if case.run.step_ended_at is None else observer_elapsed_s(case.run.step_ended_at, case.now)
 
 
 ROWS: tuple[Row, ...] = (
-    Row(Verdict.HELPED, lambda c: not _is_first(c) and c.seen.is_active is False, lambda _: "the alert has resolved"),
-    Row(Verdict.OVER, lambda c: c.seen.is_active is False, lambda _: "the alert has resolved"),
-    Row(Verdict.OVER, lambda c: c.seen.is_suppressed, lambda _: "the alert is silenced or inhibited"),
+    Row(Verdict.HELPED, lambda c: not _is_first_step(c) and c.evidence.is_active is False, lambda _: "the alert has resolved"),
+    Row(Verdict.OVER, lambda c: c.evidence.is_active is False, lambda _: "the alert has resolved"),
+    Row(Verdict.OVER, lambda c: c.evidence.is_suppressed, lambda _: "the alert is silenced or inhibited"),
     Row(
         Verdict.WAIT,
-        lambda c: not _is_first(c) and _since_step_s(c) < c.spec.settle_s,
+        lambda c: not _is_first_step(c) and _since_step_s(c) < c.spec.settle_s,
         lambda _: "waiting for the last step to take effect",
     ),
-    Row(Verdict.HELPED, lambda c: not _is_first(c) and bool(c.mended), lambda c: f"{c.mended[0]} is healthy again"),
+    Row(
+        Verdict.HELPED, lambda c: not _is_first_step(c) and bool(c.recovered_checks), lambda c: f"{c.recovered_checks[0]} is healthy again"
+    ),
     Row(Verdict.GIVE_UP, lambda c: c.run.next_step not in range(c.spec.steps), lambda _: "no step fixed the problem"),
     Row(
         Verdict.GIVE_UP,
-        lambda c: c.seen.nodes_in_question > c.limits.most_nodes,
-        lambda c: f"alerts are firing for {c.seen.nodes_in_question} nodes, so the fault is not that of a single host",
+        lambda c: c.evidence.alerting_nodes > c.limits.max_nodes,
+        lambda c: f"alerts are firing for {c.evidence.alerting_nodes} nodes, so the fault is not that of a single host",
     ),
     Row(
         Verdict.OVER,
-        lambda c: _is_first(c) and bool(c.unconfirmed) and _is_late(c),
+        lambda c: _is_first_step(c) and bool(c.unconfirmed) and _has_expired(c),
         lambda c: f"too few nodes confirmed that {c.unconfirmed[0]} is unhealthy",
     ),
     Row(
         Verdict.GIVE_UP,
-        lambda c: _is_first(c) and _is_late(c),
-        lambda c: f"the run could not start within {c.limits.valid_s:g} s{quoted(c.seen.why_unknown)}",
+        lambda c: _is_first_step(c) and _has_expired(c),
+        lambda c: f"the run could not start within {c.limits.valid_s:g} s{as_suffix(c.evidence.unknown_reason)}",
     ),
     Row(
         Verdict.GIVE_UP,
-        lambda c: _is_first(c) and len(c.lately(c.spec.budget, only_this=True)) >= c.spec.budget.runs,
+        lambda c: _is_first_step(c) and len(c.recent_runs(c.spec.budget, only_this=True)) >= c.spec.budget.runs,
         lambda c: f"this remediation has used up its budget of {c.spec.budget.runs} runs",
     ),
     Row(
         Verdict.GIVE_UP,
-        lambda c: _is_first(c) and len(c.lately(c.limits.budget, only_this=False)) >= c.limits.budget.runs,
+        lambda c: _is_first_step(c) and len(c.recent_runs(c.limits.budget, only_this=False)) >= c.limits.budget.runs,
         lambda c: f"the shared budget of {c.limits.budget.runs} runs for all remediations is used up",
     ),
     Row(
@@ -245,27 +251,36 @@ ROWS: tuple[Row, ...] = (
         lambda c: _since_step_s(c) >= c.spec.settle_s + c.limits.valid_s,
         lambda _: "cannot determine whether the last step fixed the problem",
     ),
-    Row(Verdict.WAIT, lambda c: c.seen.is_active is None, lambda _: "no Alertmanager confirms that the alert is firing"),
+    Row(Verdict.WAIT, lambda c: c.evidence.is_active is None, lambda _: "no Alertmanager confirms that the alert is firing"),
     Row(Verdict.WAIT, lambda c: bool(c.unconfirmed), lambda c: f"waiting for enough nodes to confirm that {c.unconfirmed[0]} is unhealthy"),
     Row(
-        Verdict.WAIT, lambda c: bool(c.missing), lambda c: f"{c.missing[0]} is not healthy, and is needed to serve clients during the step"
+        Verdict.WAIT,
+        lambda c: bool(c.unmet_preconditions),
+        lambda c: f"{c.unmet_preconditions[0]} is not healthy, and is needed to serve clients during the step",
     ),
-    Row(Verdict.WAIT, lambda c: bool(c.seen.paused), lambda c: f"remediations are paused by {c.seen.paused}"),
-    Row(Verdict.WAIT, lambda c: bool(c.seen.busy), lambda c: c.seen.busy),
-    Row(Verdict.WAIT, lambda c: _is_first(c) and c.rest_s > 0, lambda c: f"the cooldown after the last run ends in {c.rest_s:.0f} s"),
-    Row(Verdict.WAIT, lambda c: c.seen.under_way >= c.limits.at_once, lambda _: "another run is in progress"),
-    Row(Verdict.TELL, lambda c: c.spec.mode is Mode.DRY_RUN, lambda _: "the step would start now"),
+    Row(Verdict.WAIT, lambda c: bool(c.evidence.paused_by), lambda c: f"remediations are paused by {c.evidence.paused_by}"),
+    Row(Verdict.WAIT, lambda c: bool(c.evidence.busy_reason), lambda c: c.evidence.busy_reason),
+    Row(
+        Verdict.WAIT,
+        lambda c: _is_first_step(c) and c.cooldown_remaining_s > 0,
+        lambda c: f"the cooldown after the last run ends in {c.cooldown_remaining_s:.0f} s",
+    ),
+    Row(Verdict.WAIT, lambda c: c.evidence.running_steps >= c.limits.max_concurrent, lambda _: "another run is in progress"),
+    Row(Verdict.DRY_RUN, lambda c: c.spec.mode is Mode.DRY_RUN, lambda _: "the step would start now"),
     Row(Verdict.ASK, lambda c: c.spec.mode is Mode.ASK and not c.run.is_approved, lambda _: "waiting for an operator's approval"),
 )
 
 
-def judge(case: RemediationInput) -> tuple[Verdict, str]:
+def evaluate(case: RemediationInput) -> tuple[Verdict, str]:
     """Return the verdict on the run, and its reason."""
-    row = next((row for row in ROWS if row.holds(case)), None)
-    return (Verdict.BEGIN, _grounds(case)) if row is None else (row.verdict, row.sentence(case))
+    row = next((row for row in ROWS if row.matches(case)), None)
+    return (Verdict.BEGIN, _justification(case)) if row is None else (row.verdict, row.sentence(case))
 
 
-def _grounds(case: RemediationInput) -> str:
+def _justification(case: RemediationInput) -> str:
     """Return the evidence, other than the alert, that justifies the step."""
-    found = {check: ", ".join(sorted(case.seen.unhealthy.get(check, ()))) for check in case.spec.confirm}
-    return "; ".join(f"{check} is unhealthy as seen by {nodes}" for check, nodes in found.items()) or "no confirming check is configured"
+    nodes_by_check = {check: ", ".join(sorted(case.evidence.unhealthy.get(check, ()))) for check in case.spec.confirm}
+    return (
+        "; ".join(f"{check} is unhealthy as seen by {nodes}" for check, nodes in nodes_by_check.items())
+        or "no confirming check is configured"
+    )

@@ -20,29 +20,29 @@ class StepKind(StrEnum):
     WEBHOOK = "webhook"
 
 
-LOCAL = frozenset({StepKind.RESTART, StepKind.COMMAND})
+LOCAL_STEPS = frozenset({StepKind.RESTART, StepKind.COMMAND})
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
+class StepAssignment:
     """The node that advances the run, or None if no node is reachable."""
 
     node: str | None
-    is_passed_over: bool = False
+    is_skipped: bool = False
     """Whether the target is unreachable, so that this node only records that the step was skipped."""
-    is_unable: bool = False
+    has_no_capable_node: bool = False
     """Whether no reachable node can take the step. This one then evaluates the run, and skips the step when it is due."""
 
 
-def turn_of(way: StepKind | None, target: str, reachable: AbstractSet[str], in_groups: AbstractSet[str]) -> Turn:
+def assign_step(step_kind: StepKind | None, target: str, reachable: AbstractSet[str], group_nodes: AbstractSet[str]) -> StepAssignment:
     """Choose the node for the next step.
 
     `step_kind` is None after the last step. `group_nodes` are the nodes that can request the step's switchover.
     """
     first = min(reachable, default=None)
-    if way is None:
-        return Turn(first)
-    if way in LOCAL:
-        return Turn(target) if target in reachable else Turn(first, is_passed_over=True)
-    able = reachable - {target} if way is StepKind.WEBHOOK else reachable & in_groups
-    return Turn(min(able)) if able else Turn(first, is_unable=True)
+    if step_kind is None:
+        return StepAssignment(first)
+    if step_kind in LOCAL_STEPS:
+        return StepAssignment(target) if target in reachable else StepAssignment(first, is_skipped=True)
+    capable = reachable - {target} if step_kind is StepKind.WEBHOOK else reachable & group_nodes
+    return StepAssignment(min(capable)) if capable else StepAssignment(first, has_no_capable_node=True)

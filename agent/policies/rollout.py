@@ -20,12 +20,12 @@ from agent.policies.canary import (
     requests_for_proof,
     suggests_more_client_errors,
 )
-from agent.policies.traffic import ALL
+from agent.policies.traffic import ALL_PERCENT
 
 MIN_REQUESTS = 20
 RECENT_S = 60.0
 """A long step is also evaluated on its most recent period of this length, so that a late failure is not diluted."""
-UNCONFIRMED_S = 30.0
+UNCONFIRMED_TIMEOUT_S = 30.0
 MIN_SILENCE_S = 5.0
 
 
@@ -80,34 +80,34 @@ class StepView:
 
 
 @dataclass(frozen=True, slots=True)
-class Judgement:
+class StepVerdict:
     """The outcome with its reason, or with what the step is waiting for."""
 
     outcome: Outcome
     reason: str = ""
 
 
-def judge_step(rules: StepRules, view: StepView) -> Judgement:
+def evaluate_step(rules: StepRules, view: StepView) -> StepVerdict:
     if view.fallen_back:
-        return Judgement(Outcome.ROLL_BACK, f"{', '.join(view.fallen_back)} lost contact with the rollout and fell back to {rules.old}")
-    is_late = view.elapsed_s >= rules.patience_s
+        return StepVerdict(Outcome.ROLL_BACK, f"{', '.join(view.fallen_back)} lost contact with the rollout and fell back to {rules.old}")
+    has_timed_out = view.elapsed_s >= rules.patience_s
     if failure := _failure(rules, view):
-        if view.is_old_healthy is False and not is_late:
-            return Judgement(Outcome.WAIT, f"{failure}, but the weights stay because {rules.old} is unhealthy")
-        return Judgement(Outcome.ROLL_BACK, failure)
+        if view.is_old_healthy is False and not has_timed_out:
+            return StepVerdict(Outcome.WAIT, f"{failure}, but the weights stay because {rules.old} is unhealthy")
+        return StepVerdict(Outcome.ROLL_BACK, failure)
     if obstacle := _obstacle(rules, view):
-        return Judgement(Outcome.UNDECIDED if is_late else Outcome.WAIT, obstacle)
-    return Judgement(Outcome.PASS if view.held_s >= rules.hold_s else Outcome.WAIT)
+        return StepVerdict(Outcome.UNDECIDED if has_timed_out else Outcome.WAIT, obstacle)
+    return StepVerdict(Outcome.PASS if view.held_s >= rules.hold_s else Outcome.WAIT)
 
 
-def judge_drain(rules: StepRules, view: StepView, drain_s: float) -> Judgement:
+def evaluate_drain(rules: StepRules, view: StepView, drain_s: float) -> StepVerdict:
     """Evaluate the wait for the old side's open requests. It needs no further requests, but never passes while the new side fails."""
     if view.fallen_back or _failure(rules, view):
-        return judge_step(rules, view)
+        return evaluate_step(rules, view)
     if view.unconfirmed or view.is_new_healthy is None:
-        is_late = view.elapsed_s > rules.patience_s + drain_s
-        return Judgement(Outcome.ROLL_BACK if is_late else Outcome.WAIT, _obstacle(rules, view))
-    return Judgement(Outcome.PASS if view.open_requests == 0 or view.held_s >= drain_s else Outcome.WAIT)
+        has_timed_out = view.elapsed_s > rules.patience_s + drain_s
+        return StepVerdict(Outcome.ROLL_BACK if has_timed_out else Outcome.WAIT, _obstacle(rules, view))
+    return StepVerdict(Outcome.PASS if view.open_requests == 0 or view.held_s >= drain_s else Outcome.WAIT)
 
 
 def _failure(rules: StepRules, view: StepView) -> str:
@@ -115,13 +115,13 @@ def _failure(rules: StepRules, view: StepView) -> str:
         return f"{rules.new} is unhealthy"
     if view.new_down and rules.percent:
         return view.new_down
-    for counts, when in ((view.counts, ""), (view.recent, f" in the last {RECENT_S:.0f} s")):
-        if counts is not None and rules.margins is not None and (what := regression(counts, rules.margins)):
-            return f"{rules.new} has more {what} than {rules.old}{when}"
-    if (short := _shortfall(rules, view)) is not None:
-        total = short.new.by_weight + short.old.by_weight
-        return f"{rules.new} completed only {short.new.by_weight:,} of {total:,} responses, so some of its responses break off or hang"
-    return _unconfirmed(view) if view.unconfirmed_s >= UNCONFIRMED_S else ""
+    for counts, period_text in ((view.counts, ""), (view.recent, f" in the last {RECENT_S:.0f} s")):
+        if counts is not None and rules.margins is not None and (symptom := regression(counts, rules.margins)):
+            return f"{rules.new} has more {symptom} than {rules.old}{period_text}"
+    if (shortfall := _shortfall(rules, view)) is not None:
+        total = shortfall.new.by_weight + shortfall.old.by_weight
+        return f"{rules.new} completed only {shortfall.new.by_weight:,} of {total:,} responses, so some of its responses break off or hang"
+    return _unconfirmed(view) if view.unconfirmed_s >= UNCONFIRMED_TIMEOUT_S else ""
 
 
 def _shortfall(rules: StepRules, view: StepView) -> Comparison | None:
@@ -129,7 +129,7 @@ def _shortfall(rules: StepRules, view: StepView) -> Comparison | None:
 
     Long requests that began before the step end on the old side, so a shortfall only at the start of a step means nothing.
     """
-    share = rules.percent / ALL
+    share = rules.percent / ALL_PERCENT
     recent = view.recent
     if recent is not None and recent.old.by_weight and not is_below_share(recent.new.by_weight, recent.old.by_weight, share):
         return None
@@ -148,7 +148,7 @@ def _obstacle(rules: StepRules, view: StepView) -> str:
         return _unconfirmed(view)
     if view.is_new_healthy is None:
         return f"the health of {rules.new} is unknown"
-    if view.is_old_healthy is False and rules.percent < ALL:
+    if view.is_old_healthy is False and rules.percent < ALL_PERCENT:
         return f"{rules.old} is unhealthy, so there is nothing to compare with"
     if rules.margins is None:
         return ""
@@ -156,10 +156,10 @@ def _obstacle(rules: StepRules, view: StepView) -> str:
         return view.counts_problem or "there are no counts yet"
     if missing := _missing_requests(rules, view.counts, rules.margins):
         return missing + _why_few_requests(rules, view.counts)
-    return _doubt(rules, view, view.counts, rules.margins) if rules.percent else ""
+    return _reason_for_doubt(rules, view, view.counts, rules.margins) if rules.percent else ""
 
 
-def _doubt(rules: StepRules, view: StepView, counts: Comparison, margins: Margins) -> str:
+def _reason_for_doubt(rules: StepRules, view: StepView, counts: Comparison, margins: Margins) -> str:
     """Return why a step with enough requests cannot pass although the new side is not known to be worse, or an empty string."""
     new = counts.new
     if 2 * new.errors > new.requests or new.errors + new.client_errors >= new.requests:
@@ -167,7 +167,7 @@ def _doubt(rules: StepRules, view: StepView, counts: Comparison, margins: Margin
     if suggests_more_client_errors(counts, margins):
         return f"{rules.new} may have more client errors (4xx) than {rules.old}"
     expected = view.silent_s * new.requests / max(view.elapsed_s, 1.0)
-    if rules.percent == ALL and view.silent_s >= MIN_SILENCE_S and expected >= MIN_REQUESTS:
+    if rules.percent == ALL_PERCENT and view.silent_s >= MIN_SILENCE_S and expected >= MIN_REQUESTS:
         return f"{rules.new} has completed no response for {view.silent_s:.0f} s"
     return ""
 
@@ -176,7 +176,7 @@ def _why_few_requests(rules: StepRules, counts: Comparison) -> str:
     total = counts.new.requests + counts.old.requests
     if not total:
         return ". None was counted on either side; check that the proxy routes clients to this split"
-    if counts.old.by_weight or not is_significantly_below_share(counts.new.requests, counts.old.requests, rules.percent / ALL):
+    if counts.old.by_weight or not is_significantly_below_share(counts.new.requests, counts.old.requests, rules.percent / ALL_PERCENT):
         return ""
     advice = f"If clients are sticky, their cookie keeps them on {rules.old}; --steps 100 moves them all"
     return f". It got {counts.new.requests:,} of {total:,}. {advice}"

@@ -10,9 +10,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
-from agent.policies.balance import SideState, balanced
+from agent.policies.balance import SideState, balanced_weights
 
-ALL = 100
+ALL_PERCENT = 100
 FALL_BACK_S = 30.0
 Weights = Mapping[str, int]
 """The percentage of each side. They add up to 100."""
@@ -27,10 +27,10 @@ class SplitSpec:
     balance_hold_s: float | None = None
 
     def all_to(self, side: str) -> Weights:
-        return {each: ALL * (each == side) for each in self.sides}
+        return {name: ALL_PERCENT * (name == side) for name in self.sides}
 
     def other(self, side: str) -> str:
-        return next(each for each in self.sides if each != side)
+        return next(name for name in self.sides if name != side)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ class SplitState:
 
 
 @dataclass(frozen=True, slots=True)
-class Shared:
+class CoordinatorState:
     """What was last read from the coordinator. `highest_serial` is the highest that any node has reported."""
 
     record: TrafficRecord | None = None
@@ -98,12 +98,12 @@ class Shared:
     highest_serial: int = 0
 
 
-def stored_record(spec: SplitSpec, shared: Shared) -> TrafficRecord:
+def stored_record(spec: SplitSpec, shared: CoordinatorState) -> TrafficRecord:
     """Return the coordinator's record. Until the first rollout there is none, and a default with `start` as the active side is used."""
     return shared.record or TrafficRecord(0, spec.start, spec.all_to(spec.start) if spec.balance_hold_s is None else {})
 
 
-def record_problem(spec: SplitSpec, state: SplitState, shared: Shared) -> str:
+def record_problem(spec: SplitSpec, state: SplitState, shared: CoordinatorState) -> str:
     """Return why the coordinator's record cannot be used, or an empty string if it can."""
     record = stored_record(spec, shared)
     is_balanced = spec.balance_hold_s is not None
@@ -119,7 +119,7 @@ def record_problem(spec: SplitSpec, state: SplitState, shared: Shared) -> str:
 
 
 def _are_percentages(spec: SplitSpec, weights: Weights) -> bool:
-    return set(weights) == set(spec.sides) and sum(weights.values()) == ALL and min(weights.values()) >= 0
+    return set(weights) == set(spec.sides) and sum(weights.values()) == ALL_PERCENT and min(weights.values()) >= 0
 
 
 def _is_valid(spec: SplitSpec, record: TrafficRecord) -> bool:
@@ -130,7 +130,9 @@ def _is_valid(spec: SplitSpec, record: TrafficRecord) -> bool:
     return record.active in spec.sides and _are_percentages(spec, record.weights)
 
 
-def next_state(spec: SplitSpec, state: SplitState, shared: Shared | None, sides: Mapping[str, SideState], silent_s: float) -> SplitState:
+def next_state(
+    spec: SplitSpec, state: SplitState, shared: CoordinatorState | None, sides: Mapping[str, SideState], silent_s: float
+) -> SplitState:
     """Return the node's new state of the split.
 
     `shared` is None until the coordinator has responded. `silent_s` is the time since the record last changed or the agent started.
@@ -141,7 +143,7 @@ def next_state(spec: SplitSpec, state: SplitState, shared: Shared | None, sides:
     if not _are_percentages(spec, state.weights):
         state = replace(state, weights={})
     if spec.balance_hold_s is not None:
-        weights, recovering = balanced(sides, state.weights, state.recovering, spec.balance_hold_s)
+        weights, recovering = balanced_weights(sides, state.weights, state.recovering, spec.balance_hold_s)
         state = replace(state, weights=weights, recovering=recovering)
     if record is None or not _is_valid(spec, record):
         return state
@@ -153,7 +155,7 @@ def next_state(spec: SplitSpec, state: SplitState, shared: Shared | None, sides:
     return replace(state, weights=spec.all_to(record.active) if is_safe else state.weights, abandoned_job=record.job)
 
 
-def routable(wanted: Weights, actual: Weights, missing: Collection[str]) -> Weights:
+def routable_weights(wanted: Weights, actual: Weights, missing: Collection[str]) -> Weights:
     """Return the weights for a proxy that does not know the `missing` sides, or an empty mapping if it should be left as it is.
 
     A side that should have no traffic only keeps what it has, and only if the other side is missing.
@@ -161,14 +163,14 @@ def routable(wanted: Weights, actual: Weights, missing: Collection[str]) -> Weig
     if not any(wanted.get(side) for side in missing):
         return wanted
     usable = [side for weights in (wanted, actual) for side, weight in weights.items() if weight and side not in missing]
-    return {side: ALL * (side == usable[0]) for side in wanted} if usable else {}
+    return {side: ALL_PERCENT * (side == usable[0]) for side in wanted} if usable else {}
 
 
-def completed(spec: SplitSpec, given: Weights) -> Weights:
+def complete_weights(spec: SplitSpec, requested: Weights) -> Weights:
     """Return an operator's weights, with the remainder given to a side that is not named. Raise ValueError if they are invalid."""
-    if unknown := sorted(set(given) - set(spec.sides)):
+    if unknown := sorted(set(requested) - set(spec.sides)):
         raise ValueError(f"unknown side {unknown[0]}; the sides are {' and '.join(spec.sides)}")
-    weights = {side: given.get(side, ALL - sum(given.values())) for side in spec.sides} if given else {}
+    weights = {side: requested.get(side, ALL_PERCENT - sum(requested.values())) for side in spec.sides} if requested else {}
     if not any(weights.values()):
         raise ValueError("at least one side needs a weight above 0, or clients would be sent nowhere")
     if not _are_percentages(spec, weights):

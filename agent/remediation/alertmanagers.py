@@ -19,7 +19,7 @@ from agent.toolkit.words import size_text
 
 TIMEOUT_S = 3.0
 """For all queries to one Alertmanager."""
-GOOD = 200
+HTTP_OK = 200
 MAX_QUERY_CHARACTERS = 6000
 """Proxies commonly refuse a request line of more than 8 KiB."""
 _LABEL = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -37,27 +37,27 @@ class OpenAlerts:
     suppressed: tuple[Labels, ...] = ()
 
 
-async def ask_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matcher]]) -> tuple[OpenAlerts | None, tuple[str, ...]]:
+async def fetch_open_alerts(settings: Alerts, matchers: Iterable[Iterable[Matcher]]) -> tuple[OpenAlerts | None, tuple[str, ...]]:
     """Return the open alerts that may match one of the matcher lists, and a message for each Alertmanager that failed.
 
     The alerts are None if no Alertmanager responded.
     """
     queries = queries_for(matchers)
-    results = await asyncio.gather(*(_ask(settings, url, queries) for url in settings.alertmanagers))
-    found = [each for result in results if isinstance(result, list) for each in result]
+    results = await asyncio.gather(*(_query_alertmanager(settings, url, queries) for url in settings.alertmanagers))
+    responses = [item for result in results if isinstance(result, list) for item in result]
     failures = tuple(result for result in results if isinstance(result, str))
-    if not found:
+    if not responses:
         return None, failures
-    firing = (each for one in found for each in one.firing)
-    suppressed = (each for one in found for each in one.suppressed)
+    firing = (item for response in responses for item in response.firing)
+    suppressed = (item for response in responses for item in response.suppressed)
     return OpenAlerts(tuple(firing), tuple(suppressed)), failures
 
 
 def queries_for(matchers: Iterable[Iterable[Matcher]]) -> list[str]:
     """Return the query strings to send. Remediations that filter by the same labels share one, as far as its length allows."""
     batches: dict[frozenset[str], list[list[dict[str, str]]]] = {}
-    for each in matchers:
-        patterns = {matcher.label: pattern for matcher in each if (pattern := _pattern(matcher))}
+    for matcher_list in matchers:
+        patterns = {matcher.label: pattern for matcher in matcher_list if (pattern := _pattern(matcher))}
         if not patterns:
             return [""]
         similar = batches.setdefault(frozenset(patterns), [[]])
@@ -82,40 +82,40 @@ def _pattern(matcher: Matcher) -> str:
     return matcher.value if is_portable and not matcher.matches({}) else ""
 
 
-async def _ask(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenAlerts] | str:
+async def _query_alertmanager(settings: Alerts, url: str, queries: Iterable[str]) -> list[OpenAlerts] | str:
     """Return the result of every query, or an error message if one of them failed."""
-    from actions.http_exchange import ANSWER_LIMIT_BYTES, Request, exchange, headers_of  # noqa: PLC0415 - only with remediations
+    from actions.http_exchange import RESPONSE_LIMIT_BYTES, Request, exchange, load_headers  # noqa: PLC0415 - only with remediations
 
     name = f"Alertmanager at {url}"
-    found = []
+    results = []
     try:
         async with asyncio.timeout(TIMEOUT_S):
             for query in queries:
                 request = Request("GET", f"{url}/api/v2/alerts{query}", tls=settings.client_tls)
-                response = await exchange(name, request, headers_of(settings.headers_file), TIMEOUT_S)
-                if response.status != GOOD:
+                response = await exchange(name, request, load_headers(settings.headers_file), TIMEOUT_S)
+                if response.status != HTTP_OK:
                     hint = "; check the credentials in alerts.headers_file" if response.status in {401, 403} else ""
                     return f"{name} returned HTTP {response.status}{hint}"
                 if response.is_truncated:
-                    return f"{name} has more than {size_text(ANSWER_LIMIT_BYTES)} of open alerts; give each remediation an `=` matcher"
-                if (alerts := read_alerts(response.text)) is None:
+                    return f"{name} has more than {size_text(RESPONSE_LIMIT_BYTES)} of open alerts; give each remediation an `=` matcher"
+                if (alerts := parse_alerts(response.text)) is None:
                     return f"{name} sent an invalid response"
-                found.append(alerts)
+                results.append(alerts)
     except TimeoutError:
         return f"{name} did not respond within {TIMEOUT_S:g} s"
     except ActionError as error:
         return str(error)
-    return found
+    return results
 
 
-def read_alerts(text: str) -> OpenAlerts | None:
+def parse_alerts(text: str) -> OpenAlerts | None:
     """Parse one response, or return None if it is invalid."""
     try:
-        given = json.loads(text)
-        alerts = [(each["status"]["state"], {str(name): str(value) for name, value in each["labels"].items()}) for each in given]
+        payload = json.loads(text)
+        alerts = [(alert["status"]["state"], {str(name): str(value) for name, value in alert["labels"].items()}) for alert in payload]
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
         return None
-    if not isinstance(given, list):
+    if not isinstance(payload, list):
         return None
     suppressed = tuple(labels for state, labels in alerts if state == "suppressed")
     return OpenAlerts(tuple(labels for state, labels in alerts if state != "suppressed"), suppressed)

@@ -16,12 +16,12 @@ from itertools import islice
 from types import FrameType
 
 from agent.configuration.model import Configuration
-from agent.configuration.remediation_references import places_of, remediation_specs
+from agent.configuration.remediation_references import node_aliases, remediation_specs
 from agent.coordination.coordinator import Committed, Coordinator
-from agent.coordination.remediation_runs import FOLDER, StoredRun, opened, runs_in, writing
+from agent.coordination.remediation_runs import KEY_PREFIX, StoredRun, parse_runs, run_to_open, write_operation
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation
-from agent.policies.alert_calls import MatchedAlerts, calls_of, shown
+from agent.policies.alert_calls import MatchedAlerts, alert_name, match_alerts
 from agent.policies.alert_message import TRUNCATED, AlertMessage
 from agent.policies.remediation import RemediationSpec
 from agent.reporting.events import EventLog
@@ -29,11 +29,11 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import has_passed
 
-RECORD_S = 3.0
+RECORD_TIMEOUT_S = 3.0
 """Kept short, because Alertmanager resends a webhook that is not answered in time. The other Alertmanager of a pair sends it too."""
-AT_ONCE = 50
+RUNS_PER_TRANSACTION = 50
 """The most runs that are written in one transaction."""
-MOST_TOLD = 10
+MAX_IGNORED_EVENTS = 10
 """The most events about ignored alerts that are recorded for one webhook."""
 
 
@@ -45,96 +45,98 @@ class AlertIntake:
         self._coordinator = coordinator
         self._audit = audit
         self._specs: tuple[RemediationSpec, ...] = ()
-        self._places: Mapping[str, frozenset[str]] = {}
+        self._node_aliases: Mapping[str, frozenset[str]] = {}
 
-    def take(self, configuration: Configuration) -> None:
+    def reconfigure(self, configuration: Configuration) -> None:
         """Match alerts against the remediations of this configuration from now on."""
         self._specs = remediation_specs(configuration)
-        self._places = places_of(configuration)
+        self._node_aliases = node_aliases(configuration)
 
-    async def hear(self, message: AlertMessage) -> MatchedAlerts:
+    async def receive(self, message: AlertMessage) -> MatchedAlerts:
         """Record the runs that the firing alerts trigger. Raises CoordinationError if that is not confirmed within RECORD_TIMEOUT_S."""
         firing = (alert.labels for alert in message.alerts if alert.is_firing)
-        calls = await calls_in_turns(self._clock, self._specs, self._places, firing)
-        if message.is_cut:
-            calls = MatchedAlerts(calls.wanted, (TRUNCATED, *calls.lost))
-        for sentence in calls.lost[:MOST_TOLD]:
+        matched = await match_alerts_cooperatively(self._clock, self._specs, self._node_aliases, firing)
+        if message.is_truncated:
+            matched = MatchedAlerts(matched.wanted, (TRUNCATED, *matched.lost))
+        for sentence in matched.lost[:MAX_IGNORED_EVENTS]:
             self._audit.note(EventKind.ALERT_IGNORED, None, None, sentence)
-        if calls.wanted:
+        if matched.wanted:
             try:
-                async with asyncio.timeout(RECORD_S):
-                    while await self._record(calls.wanted):
+                async with asyncio.timeout(RECORD_TIMEOUT_S):
+                    while await self._record(matched.wanted):
                         pass
             except TimeoutError:
                 raise CoordinationError("timed out recording the alert in the coordinator; send it again") from None
-        return calls
+        return matched
 
-    async def _record(self, wanted: Mapping[tuple[str, str], str]) -> bool:
+    async def _record(self, triggered: Mapping[tuple[str, str], str]) -> bool:
         """Write one batch of the runs that do not exist yet, and return whether another pass is needed."""
-        kept = runs_in(await self._coordinator.read(FOLDER, RECORD_S))
+        existing = parse_runs(await self._coordinator.read(KEY_PREFIX, RECORD_TIMEOUT_S))
         missing: dict[tuple[str, str], Operation] = {}
-        for called, alert in wanted.items():
-            found = opened(kept, called, StoredRun(self._clock.nonce(), alert, self._clock.wall_s()))
-            if found is not None:
-                missing[called] = writing(*called, *found)
-        now = dict(islice(missing.items(), AT_ONCE))
-        if now and isinstance(await self._coordinator.transact(tuple(now.values()), RECORD_S), Committed):
-            for name, node in now:
-                sentence = f"alert {wanted[name, node]} triggered remediation {name} for {node}"
+        for run_key, alert in triggered.items():
+            new_run = run_to_open(existing, run_key, StoredRun(self._clock.nonce(), alert, self._clock.wall_s()))
+            if new_run is not None:
+                missing[run_key] = write_operation(*run_key, *new_run)
+        batch = dict(islice(missing.items(), RUNS_PER_TRANSACTION))
+        if batch and isinstance(await self._coordinator.transact(tuple(batch.values()), RECORD_TIMEOUT_S), Committed):
+            for name, node in batch:
+                sentence = f"alert {triggered[name, node]} triggered remediation {name} for {node}"
                 self._audit.note(EventKind.REMEDIATION_CALLED, None, None, sentence, remediation=name, node=node)
-            return len(missing) > len(now)
-        return bool(now)
+            return len(missing) > len(batch)
+        return bool(batch)
 
 
-MOST_S = 0.05
+MATCH_CPU_LIMIT_S = 0.05
 """CPU time limit for matching one alert. A thousand remediations need a tenth of it."""
-TURN_S = 0.005
+YIELD_INTERVAL_S = 0.005
 """How long matching runs before it yields to the event loop.
 
 Yielding after every alert would make a large webhook time out on a busy agent.
 """
 
 
-class TookTooLong(Exception):
+class MatchTimeout(Exception):
     """Matching an alert exceeded its CPU time limit."""
 
 
-async def calls_in_turns(
-    clock: Clock, specs: Iterable[RemediationSpec], places: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]
+async def match_alerts_cooperatively(
+    clock: Clock, specs: Iterable[RemediationSpec], node_aliases: Mapping[str, frozenset[str]], alerts: Iterable[Mapping[str, str]]
 ) -> MatchedAlerts:
     """Match alerts against the remediations, yielding to the event loop at intervals.
 
     An alert on whose labels a pattern exceeds the CPU time limit is ignored.
     """
-    wanted: dict[tuple[str, str], str] = {}
-    lost: dict[str, None] = {}
+    triggered: dict[tuple[str, str], str] = {}
+    ignored: dict[str, None] = {}
     remediations = tuple(specs)
-    turn_ends = clock.now().after(TURN_S)
+    next_yield = clock.now().after(YIELD_INTERVAL_S)
     for labels in alerts:
         try:
-            with _at_most(MOST_S):
-                calls = calls_of(remediations, places, (labels,))
-        except TookTooLong:
-            calls = MatchedAlerts({}, (f"ignored alert {shown(labels)} because a pattern in `matchers` took too long on its labels",))
-        wanted = {**calls.wanted, **wanted}
-        lost |= dict.fromkeys(calls.lost)
-        if has_passed(turn_ends, clock.now()):
+            with _cpu_time_limit(MATCH_CPU_LIMIT_S):
+                matched = match_alerts(remediations, node_aliases, (labels,))
+        except MatchTimeout:
+            matched = MatchedAlerts(
+                {}, (f"ignored alert {alert_name(labels)} because a pattern in `matchers` took too long on its labels",)
+            )
+        triggered = {**matched.wanted, **triggered}
+        ignored |= dict.fromkeys(matched.lost)
+        if has_passed(next_yield, clock.now()):
             await asyncio.sleep(0)
-            turn_ends = clock.now().after(TURN_S)
-    return MatchedAlerts(wanted, tuple(lost))
+            next_yield = clock.now().after(YIELD_INTERVAL_S)
+    return MatchedAlerts(triggered, tuple(ignored))
 
 
 @contextmanager
-def _at_most(seconds: float) -> Iterator[None]:
+def _cpu_time_limit(seconds: float) -> Iterator[None]:
     """Raise MatchTimeout inside the block once the process has used this much CPU time in it.
 
     It relies on a signal, so it works only in the main thread, which also renews the lease.
     """
 
-    def end(_number: int, _frame: FrameType | None) -> None:
-        raise TookTooLong
+    def on_timer(_signum: int, _frame: FrameType | None) -> None:
+        raise MatchTimeout
 
-    signal.signal(signal.SIGVTALRM, end)
+    signal.signal(signal.SIGVTALRM, on_timer)
     signal.setitimer(signal.ITIMER_VIRTUAL, seconds)
     try:
         yield

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from agent.configuration.model import Configuration
 from agent.coordination.coordinator import Coordinator, Refused
-from agent.coordination.remediation_runs import FOLDER, PAUSE_KEY, TURN_KEY, StoredPause, runs_in, writing
+from agent.coordination.remediation_runs import KEY_PREFIX, PAUSE_KEY, STEP_GUARD_KEY, StoredPause, parse_runs, write_operation
 from agent.coordination.values import encode
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
@@ -26,7 +26,7 @@ from agent.reporting.status import RemediationsStatus, RemediationStatus
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationRefused
 
-ASK_S = 5.0
+TIMEOUT_S = 5.0
 
 if TYPE_CHECKING:
     from agent.engines.sentinel.loop import SentinelLoop
@@ -49,65 +49,67 @@ class Remediations:
         self._clock = clock
         self._coordinator = coordinator
         self._audit = audit
-        self._known = (node, clock, coordinator, gates, audit, Groups(clock, coordinator, audit, loops, sentinel_groups))
+        self._remediator_args = (node, clock, coordinator, gates, audit, Groups(clock, coordinator, audit, loops, sentinel_groups))
         self.intake = AlertIntake(clock, coordinator, audit)
         self._remediator: Remediator | None = None
 
-    async def take(self, configuration: Configuration) -> None:
+    async def reconfigure(self, configuration: Configuration) -> None:
         """Apply a new configuration, and start the remediator if this is the first one with remediations."""
-        self.intake.take(configuration)
+        self.intake.reconfigure(configuration)
         if self._remediator is None and configuration.remediations:
             await asyncio.to_thread(import_module, "agent.remediation.remediator")  # it loads an HTTP client
             from agent.remediation.remediator import Remediator  # noqa: PLC0415
 
-            self._remediator = Remediator(*self._known)
+            self._remediator = Remediator(*self._remediator_args)
         if self._remediator is not None:
-            self._remediator.take(configuration)
+            self._remediator.reconfigure(configuration)
 
     async def receive(self, message: AlertMessage) -> MatchedAlerts:
         """Record the remediations that the alerts trigger, without running them yet."""
-        return await self.intake.hear(message)
+        return await self.intake.receive(message)
 
     async def runs(self) -> tuple[RemediationStatus, ...]:
         """Return the newest run of each remediation on each node. Raises CoordinationError."""
-        return remediation_statuses(runs_in(await self._coordinator.read(FOLDER, ASK_S)))
+        return remediation_statuses(parse_runs(await self._coordinator.read(KEY_PREFIX, TIMEOUT_S)))
 
     @property
     def status(self) -> RemediationsStatus | None:
         """The open runs and the pause state, from memory, or None if no remediation is configured."""
         return None if self._remediator is None else self._remediator.status
 
-    async def pause(self, who: str, why: str, *, is_on: bool) -> None:
+    async def pause(self, operator: str, reason: str, *, is_paused: bool) -> None:
         """Pause or resume remediations. While they are paused, no node starts a step. Raises CoordinationError."""
-        if is_on:
-            change = Operation(Verb.SET, PAUSE_KEY, value=encode(StoredPause(who, why, self._clock.wall_s())))
+        if is_paused:
+            change = Operation(Verb.SET, PAUSE_KEY, value=encode(StoredPause(operator, reason, self._clock.wall_s())))
         else:
-            entry = (await self._coordinator.read(PAUSE_KEY, ASK_S)).entries.get(PAUSE_KEY)
+            entry = (await self._coordinator.read(PAUSE_KEY, TIMEOUT_S)).entries.get(PAUSE_KEY)
             if entry is None:
                 raise CoordinationRefused("remediations are not paused")
             change = Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index)
-        turn = Operation(Verb.SET, TURN_KEY, value=b'"%s"' % self._clock.nonce().encode())
-        if isinstance(await self._coordinator.transact((change, turn), ASK_S), Refused):
+        bump_step_key = Operation(Verb.SET, STEP_GUARD_KEY, value=b'"%s"' % self._clock.nonce().encode())
+        if isinstance(await self._coordinator.transact((change, bump_step_key), TIMEOUT_S), Refused):
             raise CoordinationRefused("the pause was changed concurrently; check its state and try again")
-        kind = EventKind.REMEDIATION_PAUSED if is_on else EventKind.REMEDIATION_RESUMED
-        self._audit.note(kind, None, None, f"{who}: {why or 'no reason given'}")
+        kind = EventKind.REMEDIATION_PAUSED if is_paused else EventKind.REMEDIATION_RESUMED
+        self._audit.note(kind, None, None, f"{operator}: {reason or 'no reason given'}")
 
-    async def approve(self, identity: str, who: str) -> None:
+    async def approve(self, identity: str, operator: str) -> None:
         """Approve a run that is waiting for approval. Its conditions are evaluated again before a step starts.
 
         Raises CoordinationRefused if the run does not exist or is not waiting.
         """
-        runs = runs_in(await self._coordinator.read(FOLDER, ASK_S))
-        found = next(((where, kept) for where, kept in runs.items() if kept.run.identity == identity), None)
-        if found is None:
+        runs = parse_runs(await self._coordinator.read(KEY_PREFIX, TIMEOUT_S))
+        match = next(((run_key, stored) for run_key, stored in runs.items() if stored.run.identity == identity), None)
+        if match is None:
             raise CoordinationRefused(f"run {identity} does not exist or has been replaced")
-        where, kept = found
-        if kept.run.end is not None or not kept.run.is_asking:
-            raise CoordinationRefused(f"the run is not waiting for approval ({kept.run.sentence or 'it continues automatically'})")
-        agreed = replace(kept.run, is_asking=False, approved_by=who, sentence=f"approved by {who}")
-        if isinstance(await self._coordinator.transact((writing(*where, agreed, kept.index),), ASK_S), Refused):
+        run_key, stored = match
+        if stored.run.end is not None or not stored.run.is_asking:
+            raise CoordinationRefused(f"the run is not waiting for approval ({stored.run.sentence or 'it continues automatically'})")
+        approved = replace(stored.run, is_asking=False, approved_by=operator, sentence=f"approved by {operator}")
+        if isinstance(await self._coordinator.transact((write_operation(*run_key, approved, stored.index),), TIMEOUT_S), Refused):
             raise CoordinationRefused("the run was changed concurrently; check its state and try again")
-        self._audit.note(EventKind.REMEDIATION_APPROVED, None, None, f"{who} approved remediation {where[0]} for {where[1]}", run=identity)
+        self._audit.note(
+            EventKind.REMEDIATION_APPROVED, None, None, f"{operator} approved remediation {run_key[0]} for {run_key[1]}", run=identity
+        )
 
     async def stop(self) -> None:
         """Stop the remediator, so that no further step starts."""

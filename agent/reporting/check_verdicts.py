@@ -7,9 +7,20 @@ from dataclasses import dataclass
 
 from agent.decision.severity import SKIPPED, Severity, severity_of
 from agent.reporting.backup_status import BackupStatus
-from agent.reporting.status import CheckStatus, GateStatus, Level, OtherCheck, OtherNode, StatusDocument, Step, Verdict, lasting, urgency
+from agent.reporting.status import (
+    CheckStatus,
+    GateStatus,
+    Level,
+    OtherCheck,
+    OtherNode,
+    StatusDocument,
+    Step,
+    Verdict,
+    format_elapsed,
+    urgency,
+)
 from agent.reporting.traffic_verdict import traffic_verdict
-from agent.toolkit.words import counted
+from agent.toolkit.words import pluralise
 from checks.base import Status
 
 MAX_NODES_NAMED = 5
@@ -36,46 +47,48 @@ def check_verdicts(document: StatusDocument) -> tuple[Verdict, ...]:
         *filter(None, map(backup_verdict, document.backups)),
         *filter(None, map(gate_verdict, document.gates)),
         *filter(None, map(traffic_verdict, document.traffic)),
-        *filter(None, map(silence_verdict, document.others)),
+        *filter(None, map(unreported_verdict, document.others)),
     )
     return tuple(sorted(problems, key=lambda verdict: urgency(verdict.level))) or tuple(_without_problems(document))
 
 
 def _without_problems(document: StatusDocument) -> Iterator[Verdict]:
     healthy = sum(check.status == Status.HEALTHY for check in document.checks) + sum(node.healthy_checks for node in document.others)
-    waiting = sum(check.last_run_wall_s is None for check in document.checks)
+    not_run = sum(check.last_run_wall_s is None for check in document.checks)
     if healthy:
-        headline = f"{counted(healthy, 'check')} {'is' if healthy == 1 else 'are'} healthy"
-        yield Verdict(Level.GOOD, headline, f"{waiting} not run yet" if waiting else "")
-    elif waiting and not document.groups:
+        headline = f"{pluralise(healthy, 'check')} {'is' if healthy == 1 else 'are'} healthy"
+        yield Verdict(Level.GOOD, headline, f"{not_run} not run yet" if not_run else "")
+    elif not_run and not document.groups:
         yield Verdict(Level.UNKNOWN, "no check has run yet")
 
 
 def check_problems(document: StatusDocument) -> Mapping[str, CheckProblem]:
     """Return the problems by check name, ignoring nodes that no longer report and checks that were skipped because of `requires`."""
-    found: dict[str, dict[str, CheckStatus | OtherCheck]] = {}
+    results_by_check: dict[str, dict[str, CheckStatus | OtherCheck]] = {}
     for check in document.checks:
         if check.status != Status.HEALTHY and check.last_run_wall_s is not None and SKIPPED not in check.causes:
-            found[check.name] = {document.node: check}
+            results_by_check[check.name] = {document.node: check}
     for node in document.others:
         for other in node.checks if node.silent_s is None else ():
             if SKIPPED not in other.causes:
-                found.setdefault(other.name, {})[node.name] = other
+                results_by_check.setdefault(other.name, {})[node.name] = other
     clusters = {check.name: check.status for check in document.checks if check.kind == "cloudspace"}
     all_down = clusters.keys() if len(clusters) > 1 and set(clusters.values()) == {Status.UNHEALTHY} else ()
-    return {name: _problem(document, name, results, is_critical=name in all_down) for name, results in sorted(found.items())}
+    return {name: _problem(document, name, results, is_critical=name in all_down) for name, results in sorted(results_by_check.items())}
 
 
 def _problem(document: StatusDocument, name: str, results: Mapping[str, CheckStatus | OtherCheck], *, is_critical: bool) -> CheckProblem:
     statuses = {result.status for result in results.values()}
-    status = next((each for each in _WORST_FIRST if each in statuses), Status.UNKNOWN)
+    status = next((candidate for candidate in _WORST_FIRST if candidate in statuses), Status.UNKNOWN)
     nodes = sorted(node for node, result in results.items() if result.status == status) or sorted(results)
-    asked = document.node if document.node in nodes else nodes[0]
-    severity = Severity.CRITICAL if is_critical else severity_of(status, results[asked].severity) or Severity.WARNING
+    reporting_node = document.node if document.node in nodes else nodes[0]
+    severity = Severity.CRITICAL if is_critical else severity_of(status, results[reporting_node].severity) or Severity.WARNING
     *first, last = nodes if len(nodes) <= MAX_NODES_NAMED else (f"{len(nodes)} nodes",)
-    where = f" as seen by {' and '.join(filter(None, (', '.join(first), last)))}" if document.others else ""
-    step = Step(f"To re-run the check{f', run on {asked}' if document.others else ''}", f"quorate check {name}")
-    return CheckProblem(status, severity, Verdict(_level(status, severity), f"{name} is {status}{where}", results[asked].sentence, step))
+    seen_by = f" as seen by {' and '.join(filter(None, (', '.join(first), last)))}" if document.others else ""
+    step = Step(f"To re-run the check{f', run on {reporting_node}' if document.others else ''}", f"quorate check {name}")
+    return CheckProblem(
+        status, severity, Verdict(_level(status, severity), f"{name} is {status}{seen_by}", results[reporting_node].sentence, step)
+    )
 
 
 def _level(status: Status, severity: Severity) -> Level:
@@ -101,10 +114,10 @@ def gate_verdict(gate: GateStatus) -> Verdict | None:
     return Verdict(Level.UNKNOWN if gate.state == "unknown" else Level.FAIR, f"gate {gate.name} is {gate.state}", gate.sentence, step)
 
 
-def silence_verdict(node: OtherNode) -> Verdict | None:
+def unreported_verdict(node: OtherNode) -> Verdict | None:
     """Return a verdict if the node should run checks but does not report, and None otherwise."""
     if node.silent_s is None or not node.configured_checks:
         return None
-    why = f"no report for {lasting(node.silent_s)}; its agent is down, or the coordinator is unreachable"
+    reason = f"no report for {format_elapsed(node.silent_s)}; its agent is down, or the coordinator is unreachable"
     step = Step(f"Check the host and the coordinator, then run on {node.name}", "systemctl start quorate-agent")
-    return Verdict(Level.FAIR, f"{node.name} does not report its checks", why, step)
+    return Verdict(Level.FAIR, f"{node.name} does not report its checks", reason, step)

@@ -9,7 +9,7 @@ from agent.decision.view import RefusalCause, VipState
 from agent.reporting.status import GroupStatus, Role
 from agent.reporting.verdict import REMEDIES, REMEDY_COMMANDS
 
-VERIFY_S = 60.0
+VERIFY_TIMEOUT_S = 60.0
 """How long a command waits, after its own steps, until clients can use the group."""
 
 
@@ -63,6 +63,6 @@ def routing_problem(group: GroupStatus) -> str:
     leader = next((member for member in group.members if member.name == group.leader), None)
     if leader is None:
         return "the group has no leader"
-    astray = [route.name for route in leader.routes if route.state is not VipState.PRESENT]
-    astray += [endpoint.name for endpoint in leader.signposts if not endpoint.here]
-    return "; ".join(f"{name} does not point to {leader.name}" for name in astray)
+    misrouted = [vip.name for vip in leader.routes if vip.state is not VipState.PRESENT]
+    misrouted += [endpoint.name for endpoint in leader.signposts if not endpoint.here]
+    return "; ".join(f"{name} does not point to {leader.name}" for name in misrouted)

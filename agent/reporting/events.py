@@ -17,13 +17,13 @@ from agent.decision.event_kind import EventKind
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 
-KEPT = 1000
+MAX_EVENTS = 1000
 """The number of events that are kept in memory."""
 MAX_LISTENERS = 16
-MAX_WAITING = 200
+MAX_QUEUED = 200
 """The maximum number of events queued for one slow listener."""
 MAX_FIELDS = 16
-MAX_TEXT = 500
+MAX_TEXT_LENGTH = 500
 FAILURES = frozenset({EventKind.SERVICE_DIED, EventKind.COMMAND_FAILED, EventKind.SIGNPOST_FAILED, EventKind.WATCHDOG_LOST})
 """Events that are always logged as warnings."""
 
@@ -62,9 +62,9 @@ class Listener:
 
     def __init__(self, audit: EventLog) -> None:
         self._audit = audit
-        self._waiting: deque[Event] = deque(maxlen=MAX_WAITING)
+        self._queue: deque[Event] = deque(maxlen=MAX_QUEUED)
         self._arrived = asyncio.Event()
-        self.lost = 0
+        self.dropped = 0
         """The number of events that were dropped because this listener was slow."""
 
     def __enter__(self) -> Self:
@@ -75,20 +75,20 @@ class Listener:
 
     def put(self, event: Event) -> None:
         """Queue an event, dropping the oldest one if the queue is full."""
-        self.lost += len(self._waiting) == MAX_WAITING
-        self._waiting.append(event)
+        self.dropped += len(self._queue) == MAX_QUEUED
+        self._queue.append(event)
         self._arrived.set()
 
     async def next(self, timeout_s: float) -> Event | None:
         """Return the next event, or None if none arrives within the timeout."""
-        if not self._waiting:
+        if not self._queue:
             self._arrived.clear()
             try:
                 async with asyncio.timeout(timeout_s):
                     await self._arrived.wait()
             except TimeoutError:
                 return None
-        return self._waiting.popleft()
+        return self._queue.popleft()
 
 
 class EventLog:
@@ -97,9 +97,9 @@ class EventLog:
     def __init__(self, clock: Clock, log: Logger) -> None:
         self._clock = clock
         self._log = log
-        self._kept: deque[Event] = deque(maxlen=KEPT)
+        self._events: deque[Event] = deque(maxlen=MAX_EVENTS)
         self._number = 0
-        self.life = clock.nonce()
+        self.run_id = clock.nonce()
         """Identifies this run of the agent. Event numbers from another run are meaningless here."""
         self.listeners: set[Listener] = set()
 
@@ -115,18 +115,18 @@ class EventLog:
         self, log: Callable[..., object], kind: EventKind, group: str | None, epoch: int | None, sentence: str, fields: Mapping[str, Scalar]
     ) -> Event:
         self._number += 1
-        kept = {name: _cut(value) for name, value in list(fields.items())[:MAX_FIELDS]}
-        event = Event(self._number, kind, group, epoch, sentence[:MAX_TEXT], self._clock.wall_s(), kept)
-        self._kept.append(event)
+        bounded_fields = {name: _truncate(value) for name, value in list(fields.items())[:MAX_FIELDS]}
+        event = Event(self._number, kind, group, epoch, sentence[:MAX_TEXT_LENGTH], self._clock.wall_s(), bounded_fields)
+        self._events.append(event)
         for listener in self.listeners:
             listener.put(event)
-        named: dict[str, object] = {"group": group, "epoch": epoch, "sentence": event.sentence, "fields": kept or None}
-        log(kind.value, **{name: value for name, value in named.items() if value is not None})
+        log_fields: dict[str, object] = {"group": group, "epoch": epoch, "sentence": event.sentence, "fields": bounded_fields or None}
+        log(kind.value, **{name: value for name, value in log_fields.items() if value is not None})
         return event
 
     def recent(self, after: int = 0) -> tuple[Event, ...]:
         """Return the events in memory whose number is above `after`, oldest first."""
-        return tuple(event for event in self._kept if event.number > after)
+        return tuple(event for event in self._events if event.number > after)
 
     def listen(self, after: int | None = None) -> Listener:
         """Return a listener for new events, or raise TooManyListeners.
@@ -136,11 +136,11 @@ class EventLog:
         if len(self.listeners) >= MAX_LISTENERS:
             raise TooManyListeners(f"too many event listeners (the limit is {MAX_LISTENERS})")
         listener = Listener(self)
-        for event in () if after is None else self.recent(after)[-MAX_WAITING:]:
+        for event in () if after is None else self.recent(after)[-MAX_QUEUED:]:
             listener.put(event)
         self.listeners.add(listener)
         return listener
 
 
-def _cut(value: Scalar) -> Scalar:
-    return value[:MAX_TEXT] if isinstance(value, str) else value
+def _truncate(value: Scalar) -> Scalar:
+    return value[:MAX_TEXT_LENGTH] if isinstance(value, str) else value

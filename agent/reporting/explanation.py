@@ -10,7 +10,7 @@ from agent.decision.decide import Decision
 from agent.reporting.group_status import reason_statuses
 from agent.reporting.status import ReasonStatus
 
-NOBODY: Mapping[str, str] = MappingProxyType({})
+NO_DUPLICATES: Mapping[str, str] = MappingProxyType({})
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,23 +50,23 @@ class Explanation:
     """The blocking and delaying reasons with their stable names. Empty if an older agent answered."""
 
 
-def build_explanation(group: str, node: str, decision: Decision, namesakes: Mapping[str, str] = NOBODY) -> Explanation:
+def build_explanation(group: str, node: str, decision: Decision, duplicate_names: Mapping[str, str] = NO_DUPLICATES) -> Explanation:
     """Explain the last decision for `group` on `node`. `duplicate_names` has a message for each node name that two agents use."""
-    outlook = decision.outlook
+    forecast = decision.forecast
     return Explanation(
         group=group,
         node=node,
         situation=decision.situation.value,
-        rules=tuple(RuleHeld(r.concern.value, r.name, r.sentence) for r in decision.rules),
-        failover_possible=outlook.possible,
-        heirs=outlook.heirs,
-        rejected=outlook.rejected,
-        blocking=outlook.blocking,
+        rules=tuple(RuleHeld(rule.resource.value, rule.name, rule.sentence) for rule in decision.rules),
+        failover_possible=forecast.is_possible,
+        heirs=forecast.candidates,
+        rejected=forecast.rejected,
+        blocking=forecast.blocking,
         delaying=(
-            *(reason.sentence for reason in outlook.reasons if not reason.stops),
-            *(f"{name}: {sentence}" for name, sentence in namesakes.items()),
+            *(reason.sentence for reason in forecast.reasons if not reason.prevents_failover),
+            *(f"{name}: {sentence}" for name, sentence in duplicate_names.items()),
         ),
-        blockers=tuple(dict.fromkeys(reason.blocker.value for reason in outlook.reasons)),
-        reasons=reason_statuses(outlook.reasons),
+        blockers=tuple(dict.fromkeys(reason.blocker.value for reason in forecast.reasons)),
+        reasons=reason_statuses(forecast.reasons),
         waiting="" if decision.sync_wait is None else decision.sync_wait.sentence,
     )

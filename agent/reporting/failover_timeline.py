@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.coordination.history import VACATED, HistoryStep, in_order
+from agent.coordination.history import VACATED, HistoryStep, sorted_steps
 from agent.decision.command import Command, FenceService, PromoteService, RecoverGroup, StopService, TakeLease, VacateLease
 from agent.decision.lease import LeaseState
 from agent.decision.view import LeaseView
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 DETECTED = "detected"
-DONE: Mapping[type[Command], str] = {
+STEP_NAMES: Mapping[type[Command], str] = {
     FenceService: "fenced",
     StopService: "stopped",
     VacateLease: VACATED,
@@ -28,48 +28,48 @@ class FailoverTimeline:
     """The steps of a leader change that one node has observed or performed since writes stopped."""
 
     def __init__(self) -> None:
-        self._at: dict[str, Instant] = {}
-        self._gave_up: int | None = None
+        self._step_times: dict[str, Instant] = {}
+        self._released_epoch: int | None = None
         """The epoch whose lease this node released."""
 
-    def look(self, lease: LeaseView, now: Instant, *, is_over: bool) -> None:
+    def observe(self, lease: LeaseView, now: Instant, *, writes_resumed: bool) -> None:
         """Update the timeline from the lease.
 
         `writes_resumed` clears it: a member accepts writes again, and the change has been reported.
         """
-        if is_over:
-            self._at.clear()
+        if writes_resumed:
+            self._step_times.clear()
             return
-        self._at.setdefault(DETECTED, now)
-        if lease.record is not None and lease.record.is_vacant and lease.sight is not None:
-            self._at.setdefault(VACATED, lease.sight.since)
+        self._step_times.setdefault(DETECTED, now)
+        if lease.record is not None and lease.record.is_cleanly_released and lease.observed_lease is not None:
+            self._step_times.setdefault(VACATED, lease.observed_lease.since)
 
-    def did(self, command: Command, now: Instant) -> None:
+    def note_command(self, command: Command, now: Instant) -> None:
         """Record the step for a command that has succeeded."""
-        step = DONE.get(type(command))
+        step = STEP_NAMES.get(type(command))
         if step is not None:
-            self._at.setdefault(step, now)
+            self._step_times.setdefault(step, now)
         if isinstance(command, VacateLease):
-            self._gave_up = command.epoch
+            self._released_epoch = command.epoch
 
-    def steps(self, began: Instant) -> tuple[HistoryStep, ...]:
+    def steps(self, start: Instant) -> tuple[HistoryStep, ...]:
         """Return the steps in chronological order, each with its seconds since `start`."""
-        return in_order({name: max(0.0, at_s) for name, at_s in self._since(began).items()})
+        return sorted_steps({name: max(0.0, at_s) for name, at_s in self._seconds_since(start).items()})
 
-    def _since(self, began: Instant) -> dict[str, float]:
-        return {name: round(observer_elapsed_s(began, at), 3) for name, at in self._at.items()}
+    def _seconds_since(self, start: Instant) -> dict[str, float]:
+        return {name: round(observer_elapsed_s(start, at), 3) for name, at in self._step_times.items()}
 
-    def handed_over(self, lease: LeaseView) -> tuple[int, tuple[HistoryStep, ...]] | None:
+    def pop_handover(self, lease: LeaseView) -> tuple[int, tuple[HistoryStep, ...]] | None:
         """Return the new epoch and this node's steps, once another node has acquired the lease that this node released.
 
         The steps are timed from the release. They are returned only once, and only if the new epoch directly follows the released one.
         """
         record = lease.record
-        gave_up = self._at.get(VACATED)
-        if self._gave_up is None or gave_up is None or record is None or record.state is not LeaseState.HELD:
+        released_at = self._step_times.get(VACATED)
+        if self._released_epoch is None or released_at is None or record is None or record.state is not LeaseState.HELD:
             return None
-        if record.epoch <= self._gave_up:
+        if record.epoch <= self._released_epoch:
             return None
-        is_next = record.epoch == self._gave_up + 1
-        self._gave_up = None
-        return (record.epoch, in_order(self._since(gave_up))) if is_next else None
+        is_next = record.epoch == self._released_epoch + 1
+        self._released_epoch = None
+        return (record.epoch, sorted_steps(self._seconds_since(released_at))) if is_next else None

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from agent.decision.candidate import has_replay_backlog, why_never
+from agent.decision.candidate import exclusion_by_settings, has_replay_backlog
 from agent.decision.quorum import is_fresh
 from agent.decision.view import Inventory, View
 from agent.reporting.access_warnings import access_warnings
@@ -23,9 +23,9 @@ def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str
         name: member
         for name, member in sorted(view.members.items())
         if name != leader and name in view.group.members and is_fresh(member, view.group.renew_s, now)
-        if not why_never(name, view.group, view.lease.record, member)
+        if not exclusion_by_settings(name, view.group, view.lease.record, member)
     }
-    found = [
+    warnings = [
         f"{name} has {size_text(member.replay_lag_bytes or 0)} of WAL to replay before it could accept writes"
         for name, member in standbys.items()
         if has_replay_backlog(member)
@@ -33,35 +33,38 @@ def failover_warnings(view: View, leader: str | None, now: Instant) -> tuple[str
     primary = view.members.get(leader or "")
     if primary is not None and primary.inventory is not None:
         others = {name: member.inventory for name, member in standbys.items() if member.inventory is not None}
-        found += _lost_slots(primary.inventory, others)
-        found += filter(None, (_different_rules(primary.name, primary.inventory, name, other) for name, other in others.items()))
+        warnings += _lost_slots(primary.inventory, others)
+        warnings += filter(None, (_different_rules(primary.name, primary.inventory, name, other) for name, other in others.items()))
         if primary.inventory.redis is not None:
             replicas = {name: other.redis for name, other in others.items() if other.redis is not None}
-            found += access_warnings(primary.name, primary.inventory.redis, replicas)
-    return tuple(found)
+            warnings += access_warnings(primary.name, primary.inventory.redis, replicas)
+    return tuple(warnings)
 
 
 def _lost_slots(primary: Inventory, others: Mapping[str, Inventory]) -> Iterator[str]:
     for slot in primary.logical_slots:
-        if lacking := " or ".join(name for name, other in others.items() if slot not in other.logical_slots):
-            yield f"logical replication slot {slot} is lost if {lacking} is promoted. Its consumer will have to resynchronise"
+        if standbys_without := " or ".join(name for name, other in others.items() if slot not in other.logical_slots):
+            yield f"logical replication slot {slot} is lost if {standbys_without} is promoted. Its consumer will have to resynchronise"
     for slot in primary.physical_slots:
-        if lacking := " or ".join(name for name, other in others.items() if slot not in other.physical_slots):
-            yield f"physical replication slot {slot} is lost if {lacking} is promoted. Add it to keep_slots, or drop it if it is unused"
+        if standbys_without := " or ".join(name for name, other in others.items() if slot not in other.physical_slots):
+            yield f"physical replication slot {slot} is lost if {standbys_without} is promoted. Add it to keep_slots, or drop it if it is unused"
 
 
 def _different_rules(leader: str, primary: Inventory, standby: str, other: Inventory) -> str:
-    ours, theirs = ([digest for _, digest in each.access_rules] for each in (primary, other))
-    if ours == theirs:
+    primary_digests, standby_digests = ([digest for _, digest in inventory.access_rules] for inventory in (primary, other))
+    if primary_digests == standby_digests:
         return ""
-    only = (
-        (leader, [line for line, digest in primary.access_rules if digest not in theirs]),
-        (standby, [line for line, digest in other.access_rules if digest not in ours]),
+    unique_lines = (
+        (leader, [line for line, digest in primary.access_rules if digest not in standby_digests]),
+        (standby, [line for line, digest in other.access_rules if digest not in primary_digests]),
     )
-    how = "; ".join(f"only on {node}: {_lines(lines)}" for node, lines in only if lines) or "the same rules in a different order"
-    return f"pg_hba.conf differs between {leader} and {standby} ({how}). Clients may be rejected if {standby} is promoted"
+    differences = (
+        "; ".join(f"only on {node}: {_format_line_numbers(lines)}" for node, lines in unique_lines if lines)
+        or "the same rules in a different order"
+    )
+    return f"pg_hba.conf differs between {leader} and {standby} ({differences}). Clients may be rejected if {standby} is promoted"
 
 
-def _lines(numbers: Sequence[int]) -> str:
+def _format_line_numbers(numbers: Sequence[int]) -> str:
     more = f" and {len(numbers) - MAX_LINES} more" if len(numbers) > MAX_LINES else ""
     return f"line{'s' if len(numbers) > 1 else ''} {', '.join(map(str, numbers[:MAX_LINES]))}{more}"

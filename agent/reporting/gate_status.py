@@ -7,13 +7,13 @@ from dataclasses import replace
 
 from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
 from agent.policies.gates import Component, ComponentHealth, GateDecision, GateSpec, GateState, components_of
-from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus, NeedStatus, lasting
+from agent.reporting.status import CloudspacePlace, GateStatus, HaStatus, NeedStatus, format_elapsed
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.base import Status
 
-MOST_TOLD = 3
+MAX_MESSAGES = 3
 """The maximum number of nodes whose messages are quoted for one check."""
-_WELL = {True: "well", False: "not well", None: "unknown"}
+_STATE_NAMES = {True: "well", False: "not well", None: "unknown"}
 
 
 # ------------------------------------------------------------------ gates
@@ -24,7 +24,7 @@ ReportsByNeed = Mapping[str, Mapping[str, ReportedCheck]]
 
 def gate_status(gate: GateSpec, decision: GateDecision, checks: ReportsByNeed, now: Instant, wall_s: float) -> GateStatus:
     """Return the status of a gate with all its requirements, the blocking ones first."""
-    needs = [_need(each, decision, checks.get(each.name, {}), wall_s) for each in components_of(gate.needs)]
+    needs = [_need_status(component, decision, checks.get(component.name, {}), wall_s) for component in components_of(gate.requirement)]
     return GateStatus(
         name=gate.name,
         state=decision.state.value,
@@ -37,27 +37,29 @@ def gate_status(gate: GateSpec, decision: GateDecision, checks: ReportsByNeed, n
 
 def health_text(state: str) -> str:
     """Translate `NeedStatus.state` into the terms that checks use."""
-    return {_WELL[True]: "healthy", _WELL[False]: "unhealthy"}.get(state, "in an unknown state")
+    return {_STATE_NAMES[True]: "healthy", _STATE_NAMES[False]: "unhealthy"}.get(state, "in an unknown state")
 
 
 def _sentence(decision: GateDecision) -> str:
     if decision.state is GateState.OPEN:
         return "all required checks are healthy"
     if decision.opens_in_s is not None:
-        return f"all required checks are healthy; the gate opens in {lasting(decision.opens_in_s)} if they stay so"
-    states = {name: health_text(_WELL[decision.components[name].is_well]) for name in decision.blocking}
+        return f"all required checks are healthy; the gate opens in {format_elapsed(decision.opens_in_s)} if they stay so"
+    states = {name: health_text(_STATE_NAMES[decision.components[name].is_healthy]) for name in decision.blocking}
     return "; ".join(f"{name} is {state}" for name, state in states.items())
 
 
-def _need(component: Component, decision: GateDecision, checks: Mapping[str, ReportedCheck], wall_s: float) -> NeedStatus:
-    standing = decision.components[component.name]
+def _need_status(component: Component, decision: GateDecision, checks: Mapping[str, ReportedCheck], wall_s: float) -> NeedStatus:
+    health = decision.components[component.name]
     blocks = component.name in decision.blocking
-    said = tuple(_said(component, checks)) if standing.is_well is not True else ()
-    need = NeedStatus(component.name, _WELL[standing.is_well], blocks, wall_s - standing.for_s, "; ".join(said[:MOST_TOLD]))
-    return _with_advice(need, component, standing, checks) if blocks else need
+    messages = tuple(_node_messages(component, checks)) if health.is_healthy is not True else ()
+    need = NeedStatus(
+        component.name, _STATE_NAMES[health.is_healthy], blocks, wall_s - health.duration_s, "; ".join(messages[:MAX_MESSAGES])
+    )
+    return _with_advice(need, component, health, checks) if blocks else need
 
 
-def _said(component: Component, checks: Mapping[str, ReportedCheck]) -> Iterator[str]:
+def _node_messages(component: Component, checks: Mapping[str, ReportedCheck]) -> Iterator[str]:
     for node in component.nodes:
         check = checks.get(node)
         if check is None:
@@ -66,10 +68,10 @@ def _said(component: Component, checks: Mapping[str, ReportedCheck]) -> Iterator
             yield f"{node} reports {check.status.value}: {check.sentence}"
 
 
-def _with_advice(need: NeedStatus, component: Component, standing: ComponentHealth, checks: Mapping[str, ReportedCheck]) -> NeedStatus:
-    silent = [node for node in component.nodes if node not in checks]
-    if standing.is_well is None and silent:
-        return replace(need, todo=f"Make sure that the agent on {' and '.join(silent)} is running and can reach the coordinator")
+def _with_advice(need: NeedStatus, component: Component, health: ComponentHealth, checks: Mapping[str, ReportedCheck]) -> NeedStatus:
+    unreachable = [node for node in component.nodes if node not in checks]
+    if health.is_healthy is None and unreachable:
+        return replace(need, todo=f"Make sure that the agent on {' and '.join(unreachable)} is running and can reach the coordinator")
     node = next((node for node in component.nodes if node in checks and checks[node].status is not Status.HEALTHY), component.nodes[0])
     if node in checks and checks[node].is_missing:
         return replace(need, todo="Correct the component's name in `needs`")
@@ -83,21 +85,21 @@ def ha_status(
     primary: ReportedCloudspace | None, secondary: ReportedCloudspace | None, pools: tuple[str, ...], *, enabled: bool, gate_passed: bool
 ) -> HaStatus:
     """Compare the two clusters. `pools` are the node pools that the gate names. There is no secondary unless HA is enabled."""
-    both = (primary, secondary) if enabled else (primary,)
-    available = [None if each is None else each.available_nodes for each in both]
-    known = [count for count in available if count is not None]
+    clusters = (primary, secondary) if enabled else (primary,)
+    available = [None if cluster is None else cluster.available_nodes for cluster in clusters]
+    known_counts = [count for count in available if count is not None]
     return HaStatus(
         enabled=enabled,
-        primary=_place(primary, pools),
-        secondary=_place(secondary, pools) if enabled else None,
+        primary=_location(primary, pools),
+        secondary=_location(secondary, pools) if enabled else None,
         gate_passed=gate_passed,
-        effective_nodes_per_cloudspace=min(known) if len(known) == len(both) else None,
+        effective_nodes_per_cloudspace=min(known_counts) if len(known_counts) == len(clusters) else None,
         differences=tuple(_differences(primary, secondary, pools)) if enabled else (),
         available_nodes=tuple(available),
     )
 
 
-def _place(cloudspace: ReportedCloudspace | None, pools: tuple[str, ...]) -> CloudspacePlace:
+def _location(cloudspace: ReportedCloudspace | None, pools: tuple[str, ...]) -> CloudspacePlace:
     if cloudspace is None:
         return CloudspacePlace()
     pool = _pool(cloudspace, pools)
@@ -106,17 +108,17 @@ def _place(cloudspace: ReportedCloudspace | None, pools: tuple[str, ...]) -> Clo
 
 def _pool(cloudspace: ReportedCloudspace, pools: tuple[str, ...]) -> ReportedPool | None:
     """Return the node pool that the gate names, or else the first one."""
-    named = (pool for pool in cloudspace.pools if pool.name in pools)
-    return next(named, next(iter(cloudspace.pools), None))
+    named_pools = (pool for pool in cloudspace.pools if pool.name in pools)
+    return next(named_pools, next(iter(cloudspace.pools), None))
 
 
 def _differences(primary: ReportedCloudspace | None, secondary: ReportedCloudspace | None, pools: tuple[str, ...]) -> Iterator[str]:
     if primary is None or secondary is None:
         return
-    one = _pool(primary, pools)
-    other = _pool(secondary, pools)
-    if one is None or other is None:
+    primary_pool = _pool(primary, pools)
+    secondary_pool = _pool(secondary, pools)
+    if primary_pool is None or secondary_pool is None:
         return
-    for name, value in one.terms.items():
-        if name in other.terms and other.terms[name] != value:
-            yield f"{name} is {value} in {primary.name} and {other.terms[name]} in {secondary.name}"
+    for name, value in primary_pool.terms.items():
+        if name in secondary_pool.terms and secondary_pool.terms[name] != value:
+            yield f"{name} is {value} in {primary.name} and {secondary_pool.terms[name]} in {secondary.name}"

@@ -13,18 +13,18 @@ from functools import partial
 from actions.base import ActionTimeout, ActionTooLate
 from actions.endpoint import EndpointEvent, EndpointEventKind
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.history import HistoryEntry, HistoryReason, append, append_half
+from agent.coordination.history import HistoryEntry, HistoryReason, append, append_predecessor_steps
 from agent.decision.acknowledged import lost_bytes
 from agent.decision.command import (
+    BootstrapGroup,
     CastVote,
     Command,
+    CommandResult,
     FenceRemotely,
     FenceService,
-    Finished,
     FinishIntent,
     FinishOrder,
     FollowLeader,
-    FormGroup,
     IntentOutcome,
     PromoteService,
     RecoverGroup,
@@ -37,16 +37,16 @@ from agent.decision.command import (
     VacateLease,
     WriteReceipt,
 )
-from agent.decision.context import BLIND_PERIODS
+from agent.decision.context import UNREACHABLE_AFTER_PERIODS
 from agent.decision.decide import Decision
 from agent.decision.durability import SyncWait
 from agent.decision.event_kind import EventKind
 from agent.decision.group import FenceLayer
-from agent.decision.high_water_mark import Seen
-from agent.decision.lease import KILLED, Acknowledged, LeaseRecord
+from agent.decision.high_water_mark import TimedMark
+from agent.decision.lease import CAUSE_KILLED, Acknowledged, LeaseRecord
 from agent.decision.order import Order, OrderKind
 from agent.decision.rules import CRASH_CAUSES
-from agent.decision.safeguards import CRASHED
+from agent.decision.safeguards import CAUSE_CRASHED
 from agent.decision.situation import Situation
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipState, VipView
 from agent.reporting.events import EventLog
@@ -54,13 +54,13 @@ from agent.reporting.failover_timeline import FailoverTimeline
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import ActionOutcome, FailoverOutcome, Metrics
 from agent.reporting.state_report import is_routine, state_report
-from agent.reporting.writes import Writes
+from agent.reporting.writes import WriteAvailability
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
 from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
 
-KINDS: Mapping[type[Command], EventKind] = {
-    FormGroup: EventKind.LEASE_TAKEN,
+COMMAND_EVENT_KINDS: Mapping[type[Command], EventKind] = {
+    BootstrapGroup: EventKind.LEASE_TAKEN,
     TakeLease: EventKind.LEASE_TAKEN,
     RecoverGroup: EventKind.LEASE_TAKEN,
     VacateLease: EventKind.LEASE_VACATED,
@@ -80,35 +80,35 @@ KINDS: Mapping[type[Command], EventKind] = {
 HISTORY_ATTEMPTS = 30
 HISTORY_RETRY_S = 0.5
 """The retries outlast a Consul election, which follows a failover if the old leader's host also ran the Consul leader."""
-NOTED_S = 1.0
+MIN_RECORDED_OUTAGE_S = 1.0
 """A shorter write outage without a leader change is not written to the history."""
-PAUSES: Mapping[IntentKind, HistoryReason] = {IntentKind.PAUSE: HistoryReason.PAUSED, IntentKind.RESUME: HistoryReason.UNPAUSED}
-SIGNPOST_KINDS: Mapping[EndpointEventKind, EventKind] = {
-    EndpointEventKind.TURNED: EventKind.SIGNPOST_TURNED,
+PAUSE_REASONS: Mapping[IntentKind, HistoryReason] = {IntentKind.PAUSE: HistoryReason.PAUSED, IntentKind.RESUME: HistoryReason.UNPAUSED}
+ENDPOINT_EVENT_KINDS: Mapping[EndpointEventKind, EventKind] = {
+    EndpointEventKind.UPDATED: EventKind.SIGNPOST_TURNED,
     EndpointEventKind.DRIFTED: EventKind.SIGNPOST_DRIFTED,
     EndpointEventKind.FAILED: EventKind.SIGNPOST_FAILED,
-    EndpointEventKind.OVERTAKEN: EventKind.SIGNPOST_OVERTAKEN,
+    EndpointEventKind.SUPERSEDED: EventKind.SIGNPOST_OVERTAKEN,
     EndpointEventKind.CIRCUIT: EventKind.CIRCUIT_CHANGED,
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Succession:
+class Takeover:
     """The circumstances in which this node took the current epoch."""
 
     previous_leader: str | None
     reason: HistoryReason
-    vacancy_began: Instant
+    outage_start: Instant
     sentence: str
     order: Order | None = None
     moved_to: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Promoted:
+class CompletedPromotion:
     """A successful promotion, which finished at `ended` by this node's clocks."""
 
-    succession: Succession
+    takeover: Takeover
     command: PromoteService
     ended: Instant
     ended_wall_s: float
@@ -117,78 +117,80 @@ class Promoted:
 class GroupReporter:
     """Observes one group's control loop."""
 
-    def __init__(self, audit: EventLog, metrics: Metrics, clock: Clock, coordinator: Coordinator, before: Seen | None = None) -> None:
+    def __init__(
+        self, audit: EventLog, metrics: Metrics, clock: Clock, coordinator: Coordinator, last_seen: TimedMark | None = None
+    ) -> None:
         self._audit = audit
         self._metrics = metrics
         self._clock = clock
         self._coordinator = coordinator
         self._situation: Situation | None = None
         self._view: View | None = None
-        self._attempt: Succession | None = None
+        self._attempted_takeover: Takeover | None = None
         """The takeover that was decided last. It takes effect once the new lease is committed."""
-        self._succession: Succession | None = None
-        self.watch = GroupWatch(before)
+        self._takeover: Takeover | None = None
+        self.watch = GroupWatch(last_seen)
         self.drill_note: Callable[[], str] = lambda: ""
         """Returns a note that names the drill that has interrupted the group, if any."""
-        self._served: int | None = None
+        self._last_writable_epoch: int | None = None
         """The last epoch in which a member accepted writes."""
-        self._refusal = ""
+        self._outage_reason = ""
         """Why no member accepted writes in the latest outage."""
-        self._gap: tuple[Instant, Instant] | None = None
-        self._ending: dict[str, Intent] = {}
+        self._last_outage: tuple[Instant, Instant] | None = None
+        self._finishing_intents: dict[str, Intent] = {}
         """The requests that are being finished. The coordinator may show them as deleted before the command's response arrives."""
-        self._closing: dict[type[Command], Order] = {}
+        self._closing_orders: dict[type[Command], Order] = {}
         """The orders that are being closed, by the type of the command that closes them. They may disappear early, like requests."""
         self._withdraws_a_vote = False
         """Whether the last `CastVote` replaces a vote for a failover. An agent also sends one if it cannot remember its vote."""
         self._holder: str | None = None
         """The holder of the last lease that this node trusted. It is remembered even if the coordinator loses its data."""
-        self._promoted: Promoted | None = None
+        self._promoted: CompletedPromotion | None = None
         """A completed promotion. Its history entry is written once a view shows the service as the primary."""
         self._acknowledged: Acknowledged | None = None
         """The acknowledged position in the lease record before the local service became the primary."""
-        self._killed = ""
+        self._kill_reason = ""
         """Why the leader's service was killed or has exited, until the service accepts writes again."""
-        self._passage = FailoverTimeline()
-        self._routes: tuple[VipView, ...] = ()
-        self._hears: bool | None = None
+        self._timeline = FailoverTimeline()
+        self._vips: tuple[VipView, ...] = ()
+        self._is_coordinator_reachable: bool | None = None
         """Whether the coordinator is reachable, or None if it has never responded."""
-        self._writing: set[asyncio.Task[None]] = set()
+        self._history_tasks: set[asyncio.Task[None]] = set()
 
-    def decided(self, view: View, decision: Decision, now: Instant) -> None:
+    def on_decision(self, view: View, decision: Decision, now: Instant) -> None:
         """Process the decision of one iteration of the control loop. A change of state becomes an event."""
         self._view = view
         if view.service.state is not ServiceState.PRIMARY and view.lease.record is not None:
             self._acknowledged = _acknowledged_before(view, view.lease.record)
         for command in decision.commands:
             if isinstance(command, FenceService) and decision.situation is Situation.HUNG:
-                self._killed = f"{KILLED} because {command.cause}"
-            elif isinstance(command, FenceService) and command.cause in CRASH_CAUSES and view.tenure is not None:
+                self._kill_reason = f"{CAUSE_KILLED} because {command.cause}"
+            elif isinstance(command, FenceService) and command.cause in CRASH_CAUSES and view.held_lease is not None:
                 unsaved = "; any writes that it had not saved are lost" if view.group.engine == "redis" else ""
-                self._killed = self._killed or f"{CRASHED}, and was restarted{unsaved}"
+                self._kill_reason = self._kill_reason or f"{CAUSE_CRASHED}, and was restarted{unsaved}"
             elif isinstance(command, CastVote):
                 vote = view.votes.get(view.node)
                 self._withdraws_a_vote = vote is not None and vote.down and vote.epoch == command.epoch
-        writes = self._look_at_writes(view, decision.sync_wait, now)
-        ending = {command.identity for command in decision.commands if isinstance(command, FinishIntent)}
-        self._ending.update({intent.identity: intent for intent in view.intents if intent.identity in ending})
+        writes = self._observe_writes(view, decision.sync_wait, now)
+        finishing = {command.identity for command in decision.commands if isinstance(command, FinishIntent)}
+        self._finishing_intents.update({intent.identity: intent for intent in view.intents if intent.identity in finishing})
         self._note_attempts(view, decision, now)
         if self._promoted is not None and view.service.state is ServiceState.PRIMARY:
-            self._conclude(self._promoted, view)
-        handed_over = self._passage.handed_over(view.lease)
-        if handed_over is not None:
-            self._begin_to_write(handed_over[0], partial(append_half, self._coordinator, view.group.name, *handed_over))
-        is_taking_over = writes.node == view.node and not (self._succession is None and self._promoted is None)
-        self._passage.look(view.lease, now, is_over=writes.taken is True and not is_taking_over)
-        self._tell_coordination(view, now)
-        self._tell_routes(view, now)
+            self._record_leader_change(self._promoted, view)
+        handover = self._timeline.pop_handover(view.lease)
+        if handover is not None:
+            self._start_history_write(handover[0], partial(append_predecessor_steps, self._coordinator, view.group.name, *handover))
+        is_taking_over = writes.node == view.node and not (self._takeover is None and self._promoted is None)
+        self._timeline.observe(view.lease, now, writes_resumed=writes.accepts_writes is True and not is_taking_over)
+        self._report_coordinator_change(view, now)
+        self._report_vip_changes(view, now)
         if decision.situation is self._situation:
             return
-        before = self._situation
+        previous = self._situation
         self._situation = decision.situation
         kind = EventKind.SERVICE_DIED if decision.situation is Situation.CRASHED else EventKind.SITUATION_CHANGED
-        change = decision.situation.value if before is None else f"{before.value} -> {decision.situation.value}"
-        is_starting = before is None and decision.situation is Situation.BLIND  # the coordinator has had no time to answer
+        change = decision.situation.value if previous is None else f"{previous.value} -> {decision.situation.value}"
+        is_starting = previous is None and decision.situation is Situation.BLIND  # the coordinator has had no time to answer
         is_warning = not is_starting and not is_routine(view, decision)
         self._note(kind, f"{state_report(view, decision)} (state: {change})", now, is_warning=is_warning)
 
@@ -198,85 +200,85 @@ class GroupReporter:
             self._holder = view.lease.record.holder
         for command in decision.commands:
             identity = command.order if isinstance(command, TakeLease | RecoverGroup | FinishOrder) else ""
-            order = next((each.order for each in view.orders if each.order.identity == identity), None)
+            order = next((stored.order for stored in view.orders if stored.order.identity == identity), None)
             if order is None:
-                if isinstance(command, TakeLease | FormGroup):
-                    self._attempt = _succession(command, view, now)
+                if isinstance(command, TakeLease | BootstrapGroup):
+                    self._attempted_takeover = _takeover_from(command, view, now)
                 continue
-            self._closing[type(command)] = order
+            self._closing_orders[type(command)] = order
             if not isinstance(command, FinishOrder):
                 reason = HistoryReason.FAILOVER if isinstance(command, TakeLease) else HistoryReason.RECOVERED
                 writes = self.watch.writes
-                sight = view.lease.sight
-                began = now if sight is None else sight.since
-                if writes is not None and not writes.taken:
-                    began = writes.since
-                self._attempt = _or_planned_move(Succession(self._holder, reason, began, order.summary, order), view)
+                observed_lease = view.lease.observed_lease
+                outage_start = now if observed_lease is None else observed_lease.since
+                if writes is not None and not writes.accepts_writes:
+                    outage_start = writes.since
+                self._attempted_takeover = _classify_planned_move(Takeover(self._holder, reason, outage_start, order.summary, order), view)
 
-    def _look_at_writes(self, view: View, wait: SyncWait | None, now: Instant) -> Writes:
+    def _observe_writes(self, view: View, wait: SyncWait | None, now: Instant) -> WriteAvailability:
         """Update and return the write availability.
 
         If this node accepts writes again in the same epoch, the outage goes into the history.
         """
-        writes = self.watch.look(view, wait, now, self._clock.wall_s())
+        writes = self.watch.observe(view, wait, now, self._clock.wall_s())
         # While the synchronous standby is changed, the server briefly waits for a placeholder. That ends a wait, and is not its cause.
         is_changing = wait is not None and not set(wait.standbys) <= set(view.group.members)
-        if writes.taken is False and not is_changing:
-            self._refusal = writes.sentence
-        elif writes.taken is False and not self._refusal:
-            self._refusal = "commits waited while the synchronous standby was changed"
-        if writes.taken and view.lease.record is not None:
-            self._tell_gap(view, view.lease.record, writes)
-            self._refusal = ""
+        if writes.accepts_writes is False and not is_changing:
+            self._outage_reason = writes.sentence
+        elif writes.accepts_writes is False and not self._outage_reason:
+            self._outage_reason = "commits waited while the synchronous standby was changed"
+        if writes.accepts_writes and view.lease.record is not None:
+            self._record_outage(view, view.lease.record, writes)
+            self._outage_reason = ""
         return writes
 
-    def _tell_gap(self, view: View, record: LeaseRecord, writes: Writes) -> None:
+    def _record_outage(self, view: View, record: LeaseRecord, writes: WriteAvailability) -> None:
         # A status request also updates the observation, and may be the first to see the end of the outage.
-        is_new_gap = writes.gap != self._gap
-        self._gap = writes.gap
-        is_same_epoch = self._served in (None, record.epoch)
-        self._served = record.epoch
-        is_led_anew = self._promoted is not None or self._succession is not None or not is_same_epoch
-        killed = self._killed
-        self._killed = ""
-        if writes.gap is None or not is_new_gap or is_led_anew or not view.node == writes.node == record.holder:
+        is_new_gap = writes.last_outage != self._last_outage
+        self._last_outage = writes.last_outage
+        is_same_epoch = self._last_writable_epoch in (None, record.epoch)
+        self._last_writable_epoch = record.epoch
+        has_new_leader = self._promoted is not None or self._takeover is not None or not is_same_epoch
+        kill_reason = self._kill_reason
+        self._kill_reason = ""
+        if writes.last_outage is None or not is_new_gap or has_new_leader or not view.node == writes.node == record.holder:
             return
-        without_s = observer_elapsed_s(*writes.gap)
+        outage_s = observer_elapsed_s(*writes.last_outage)
         wall_s = self._clock.wall_s()
         node = view.node
-        if without_s >= NOTED_S:
-            times = wall_s - without_s, wall_s, without_s
-            sentence = f"{killed or self._refusal}{self.drill_note()}"
+        if outage_s >= MIN_RECORDED_OUTAGE_S:
+            times = wall_s - outage_s, wall_s, outage_s
+            sentence = f"{kill_reason or self._outage_reason}{self.drill_note()}"
             entry = HistoryEntry(record.epoch, node, node, HistoryReason.BACK, *times, None, self._lost_bytes(view), sentence)
-            self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
+            self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
-    def _tell_coordination(self, view: View, now: Instant) -> None:
+    def _report_coordinator_change(self, view: View, now: Instant) -> None:
         """Report when the coordinator becomes unreachable or reachable again.
 
         A leader in failsafe mode or a pause has no state for that.
         """
-        answered = view.coordination.answered
+        answered = view.coordination.last_read_at
         if answered is None:
             return
-        silent_s = observer_elapsed_s(answered, now)
-        heard_before = self._hears
-        self._hears = silent_s <= BLIND_PERIODS * view.group.renew_s
-        if heard_before is True and not self._hears:
-            self._note(EventKind.COORDINATION_LOST, f"the coordinator has been unreachable for {silent_s:.1f} s", now, is_warning=True)
-        elif heard_before is False and self._hears:
+        unreachable_s = observer_elapsed_s(answered, now)
+        was_reachable = self._is_coordinator_reachable
+        self._is_coordinator_reachable = unreachable_s <= UNREACHABLE_AFTER_PERIODS * view.group.renew_s
+        if was_reachable is True and not self._is_coordinator_reachable:
+            self._note(EventKind.COORDINATION_LOST, f"the coordinator has been unreachable for {unreachable_s:.1f} s", now, is_warning=True)
+        elif was_reachable is False and self._is_coordinator_reachable:
             self._note(EventKind.COORDINATION_FOUND, "the coordinator is reachable again", now)
 
-    def _tell_routes(self, view: View, now: Instant) -> None:
+    def _report_vip_changes(self, view: View, now: Instant) -> None:
         """Report each change of a VIP's state, whether this agent made it, an operator did, or the kernel let the address expire."""
-        before = {route.name: route.state for route in self._routes}
-        self._routes = view.routes
-        for route in view.routes:
-            was = before.get(route.name, VipState.UNKNOWN)
-            if route.state is not was:
-                why = f": {route.sentence}" if route.sentence else ""
-                self._note(EventKind.ROUTE_CHANGED, f"{route.name}: {was.value} -> {route.state.value}{why}", now)
+        previous = {vip.name: vip.state for vip in self._vips}
+        self._vips = view.vips
+        for vip in view.vips:
+            previous_state = previous.get(vip.name, VipState.UNKNOWN)
+            if vip.state is not previous_state:
+                detail = f": {vip.sentence}" if vip.sentence else ""
+                self._note(EventKind.ROUTE_CHANGED, f"{vip.name}: {previous_state.value} -> {vip.state.value}{detail}", now)
 
-    def finished(self, finished: Finished) -> None:
+    def on_finished(self, finished: CommandResult) -> None:
         """Process the result of a command."""
         command = finished.command
         now = self._clock.now()
@@ -285,49 +287,49 @@ class GroupReporter:
             self._note(EventKind.COMMAND_FAILED, f"{command.stored_as} failed: {finished.sentence}", now)
         elif isinstance(command, CastVote) and (command.down or self._withdraws_a_vote):
             self._note(EventKind.VOTE_CAST if command.down else EventKind.VOTE_WITHDRAWN, finished.sentence, now)
-        elif type(command) in KINDS:
-            self._note(KINDS[type(command)], finished.sentence, now, epoch=_epoch_of(command))
+        elif type(command) in COMMAND_EVENT_KINDS:
+            self._note(COMMAND_EVENT_KINDS[type(command)], finished.sentence, now, epoch=_epoch_of(command))
         if finished.ok:
-            self._passage.did(command, now)
-            self._count(finished)
-        elif isinstance(command, PromoteService) and self._succession is not None and self._view is not None:
-            self._metrics.failover_ended(self._view.group.name, self._succession.reason, FailoverOutcome.FAILED, None)
+            self._timeline.note_command(command, now)
+            self._record_success(finished)
+        elif isinstance(command, PromoteService) and self._takeover is not None and self._view is not None:
+            self._metrics.failover_ended(self._view.group.name, self._takeover.reason, FailoverOutcome.FAILED, None)
 
-    def _count(self, finished: Finished) -> None:
+    def _record_success(self, finished: CommandResult) -> None:
         if self._view is None:
             return
         group = self._view.group.name
         command = finished.command
-        if isinstance(command, FinishIntent) and (intent := self._ending.pop(command.identity, None)) is not None:
-            self._tell_pause(command, intent, self._view)
+        if isinstance(command, FinishIntent) and (intent := self._finishing_intents.pop(command.identity, None)) is not None:
+            self._record_pause(command, intent, self._view)
         if isinstance(command, RenewLease):
             self._metrics.lease_renewed(group, finished.duration_s)
         elif isinstance(command, FenceService):
             self._metrics.service_fenced(group, FenceLayer.WATCHDOG)
         elif isinstance(command, FinishOrder) or (isinstance(command, RecoverGroup) and command.keeps_lease):
-            self._tell_order(command, self._view)
-        elif isinstance(command, TakeLease | RecoverGroup) or (isinstance(command, FormGroup) and command.is_first):
-            self._succession = self._attempt
-        elif isinstance(command, PromoteService) and self._succession is not None:
-            self._promoted = Promoted(self._succession, command, self._clock.now(), self._clock.wall_s())
-            self._succession = None
+            self._record_order(command, self._view)
+        elif isinstance(command, TakeLease | RecoverGroup) or (isinstance(command, BootstrapGroup) and command.is_first_lease):
+            self._takeover = self._attempted_takeover
+        elif isinstance(command, PromoteService) and self._takeover is not None:
+            self._promoted = CompletedPromotion(self._takeover, command, self._clock.now(), self._clock.wall_s())
+            self._takeover = None
 
-    def _tell_pause(self, command: FinishIntent, intent: Intent, view: View) -> None:
+    def _record_pause(self, command: FinishIntent, intent: Intent, view: View) -> None:
         """Write the start or end of a pause to the history, so that it explains why there was no failover in between."""
-        reason = PAUSES.get(intent.kind)
+        reason = PAUSE_REASONS.get(intent.kind)
         if reason is not None and command.outcome is IntentOutcome.DONE:
             wall_s = self._clock.wall_s()
             sentence = f"{intent.who}: {intent.why or 'no reason given'}"
             entry = HistoryEntry(command.epoch, view.node, view.node, reason, wall_s, wall_s, 0.0, None, None, sentence)
-            self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
+            self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
-    def _tell_order(self, command: FinishOrder | RecoverGroup, view: View) -> None:
+    def _record_order(self, command: FinishOrder | RecoverGroup, view: View) -> None:
         """Write the history of an order that begins no epoch."""
-        order = self._closing.pop(type(command), None)
+        order = self._closing_orders.pop(type(command), None)
         if order is None or (isinstance(command, FinishOrder) and command.outcome is not IntentOutcome.DONE):
             return
         wall_s = self._clock.wall_s()
-        lost = _ordered_loss(order, None)
+        lost = _order_loss_bytes(order, None)
         entry = HistoryEntry(
             order.epoch, view.node, view.node, HistoryReason.LEASE_REWRITTEN, wall_s, wall_s, 0.0, None, lost, order.summary
         )
@@ -335,71 +337,71 @@ class GroupReporter:
             leader = self._holder or view.node
             sentence = f"{view.node} was rebuilt; {order.summary}"
             entry = replace(entry, leader=leader, previous_leader=leader, reason=HistoryReason.REINIT, sentence=sentence)
-        self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
+        self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
 
-    def _conclude(self, promoted: Promoted, view: View) -> None:
+    def _record_leader_change(self, promoted: CompletedPromotion, view: View) -> None:
         """Count a leader change and write it to the history, now that the new leader accepts writes."""
         self._promoted = None
-        succession = promoted.succession
+        takeover = promoted.takeover
         command = promoted.command
-        duration_s = self._without_writes_s(promoted)
-        self._metrics.failover_ended(view.group.name, succession.reason, FailoverOutcome.DONE, duration_s)
+        duration_s = self._outage_s(promoted)
+        self._metrics.failover_ended(view.group.name, takeover.reason, FailoverOutcome.DONE, duration_s)
         position = view.service.position
-        is_first = succession.previous_leader is None
+        is_first = takeover.previous_leader is None
         lost = 0 if is_first and command.sync_names is not None else self._lost_bytes(view)
         entry = HistoryEntry(
             epoch=command.epoch,
             leader=view.node,
-            previous_leader=succession.previous_leader,
-            reason=succession.reason,
+            previous_leader=takeover.previous_leader,
+            reason=takeover.reason,
             started_wall_s=promoted.ended_wall_s - duration_s,
             ended_wall_s=promoted.ended_wall_s,
             duration_s=duration_s,
             timeline=None if position is None else position.timeline,
-            lost_bytes=lost if succession.order is None else _ordered_loss(succession.order, lost),
-            sentence=f"{succession.sentence}{self.drill_note()}",
-            steps=() if succession.previous_leader is None else self._passage.steps(promoted.ended.after(-duration_s)),
-            moved_to=succession.moved_to,
+            lost_bytes=lost if takeover.order is None else _order_loss_bytes(takeover.order, lost),
+            sentence=f"{takeover.sentence}{self.drill_note()}",
+            steps=() if takeover.previous_leader is None else self._timeline.steps(promoted.ended.after(-duration_s)),
+            moved_to=takeover.moved_to,
         )
-        self._begin_to_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
-        if succession.previous_leader not in (None, view.node):
-            words = f"{view.node} replaced {succession.previous_leader} as the leader after {duration_s:.1f} s of downtime"
-        elif succession.order is not None:
-            words = f"{view.node} is the leader after {duration_s:.1f} s of downtime"
+        self._start_history_write(entry.epoch, partial(append, self._coordinator, view.group.name, entry))
+        if takeover.previous_leader not in (None, view.node):
+            message = f"{view.node} replaced {takeover.previous_leader} as the leader after {duration_s:.1f} s of downtime"
+        elif takeover.order is not None:
+            message = f"{view.node} is the leader after {duration_s:.1f} s of downtime"
         else:
             return
-        self._note(EventKind.LEADER_CHANGED, f"{words} ({entry.sentence})", promoted.ended, command.epoch)
+        self._note(EventKind.LEADER_CHANGED, f"{message} ({entry.sentence})", promoted.ended, command.epoch)
 
     def _lost_bytes(self, view: View) -> int | None:
         """Return how many acknowledged bytes were lost, or None if unknown.
 
         With `durability: async`, writes after the last renewal may be lost unnoticed, so finding no loss proves nothing.
         """
-        before = self._acknowledged
+        previous = self._acknowledged
         self._acknowledged = None
-        if before is None or view.service.position is None or view.lease.record is None:
+        if previous is None or view.service.position is None or view.lease.record is None:
             return None
-        lost = lost_bytes(before, view.service)
+        lost = lost_bytes(previous, view.service)
         return lost if lost or view.lease.record.sync_set is not None else None
 
-    def _begin_to_write(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
-        task = asyncio.create_task(self._write(epoch, write), name="write history")
-        self._writing.add(task)
-        task.add_done_callback(self._writing.discard)
+    def _start_history_write(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
+        task = asyncio.create_task(self._write_history(epoch, write), name="write history")
+        self._history_tasks.add(task)
+        task.add_done_callback(self._history_tasks.discard)
 
-    def _without_writes_s(self, promoted: Promoted) -> float:
+    def _outage_s(self, promoted: CompletedPromotion) -> float:
         """Return the duration of the write outage that the promotion ended.
 
         It counts from the last moment at which a member was seen to accept writes or, if this node did not see that, from the last change
         of the lease.
         """
-        gap = None if self.watch.writes is None else self.watch.writes.gap
-        began = promoted.succession.vacancy_began
-        if gap is not None and observer_elapsed_s(began, gap[1]) > 0:
-            began = gap[0]
-        return max(0.0, observer_elapsed_s(began, promoted.ended))
+        gap = None if self.watch.writes is None else self.watch.writes.last_outage
+        outage_start = promoted.takeover.outage_start
+        if gap is not None and observer_elapsed_s(outage_start, gap[1]) > 0:
+            outage_start = gap[0]
+        return max(0.0, observer_elapsed_s(outage_start, promoted.ended))
 
-    async def _write(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
+    async def _write_history(self, epoch: int, write: Callable[[], Awaitable[None]]) -> None:
         """Write to the history, with retries. The writes are idempotent, so one whose outcome is unknown can be repeated."""
         for attempts_left in reversed(range(HISTORY_ATTEMPTS)):
             try:
@@ -419,35 +421,35 @@ class GroupReporter:
         note(kind, None if view is None else view.group.name, epoch, sentence, boot_s=now.boot_ns / NANOSECONDS)
 
 
-def tell_signpost(audit: EventLog, group: str, news: EndpointEvent) -> None:
+def report_endpoint_event(audit: EventLog, group: str, event: EndpointEvent) -> None:
     """Record an event about a DNS record or proxy that points clients to the primary."""
-    audit.note(SIGNPOST_KINDS[news.happening], group, news.epoch, news.sentence, signpost=news.name)
+    audit.note(ENDPOINT_EVENT_KINDS[event.kind], group, event.epoch, event.sentence, signpost=event.name)
 
 
-def _succession(command: TakeLease | FormGroup, view: View, now: Instant) -> Succession:
+def _takeover_from(command: TakeLease | BootstrapGroup, view: View, now: Instant) -> Takeover:
     """Derive the circumstances of the new epoch from the lease record that is being replaced."""
-    before = view.lease.record
-    sight = view.lease.sight
-    previous = None if before is None else before.holder
-    reason = _reason(before, command, view.node)
-    asked = next((each for each in view.intents if each.kind is IntentKind.SWITCHOVER), None)
+    previous_record = view.lease.record
+    observed_lease = view.lease.observed_lease
+    previous_leader = None if previous_record is None else previous_record.holder
+    reason = _reason(previous_record, command, view.node)
+    request = next((intent for intent in view.intents if intent.kind is IntentKind.SWITCHOVER), None)
     sentence = command.record.cause
-    if reason is HistoryReason.SWITCHOVER and asked is not None:
-        sentence = f"{sentence}, requested by {asked.who}: {asked.why or 'no reason given'}"
-    return Succession(previous, reason, now if sight is None else sight.since, sentence)
+    if reason is HistoryReason.SWITCHOVER and request is not None:
+        sentence = f"{sentence}, requested by {request.who}: {request.why or 'no reason given'}"
+    return Takeover(previous_leader, reason, now if observed_lease is None else observed_lease.since, sentence)
 
 
-def _or_planned_move(succession: Succession, view: View) -> Succession:
+def _classify_planned_move(takeover: Takeover, view: View) -> Takeover:
     """Reclassify a lossless recovery into the other site as a switchover, so that a planned move does not count as a failover."""
-    order = succession.order
-    previous = succession.previous_leader
+    order = takeover.order
+    previous = takeover.previous_leader
     site = view.group.active_site
-    if order is None or order.loss is not None or order.request.assume_down or succession.reason is not HistoryReason.RECOVERED:
-        return succession
-    if site is None or previous is None or not view.group.are_apart(previous, view.node):
-        return succession
+    if order is None or order.loss is not None or order.request.assume_down or takeover.reason is not HistoryReason.RECOVERED:
+        return takeover
+    if site is None or previous is None or not view.group.are_in_different_sites(previous, view.node):
+        return takeover
     sentence = f"switchover from {previous} to site {site}, requested by {order.who}: {order.why or 'no reason given'}"
-    return replace(succession, reason=HistoryReason.SWITCHOVER, sentence=sentence, moved_to=site)
+    return replace(takeover, reason=HistoryReason.SWITCHOVER, sentence=sentence, moved_to=site)
 
 
 def _acknowledged_before(view: View, record: LeaseRecord) -> Acknowledged | None:
@@ -460,7 +462,7 @@ def _acknowledged_before(view: View, record: LeaseRecord) -> Acknowledged | None
     return Acknowledged(record.holder, record.wrote_to.timeline, record.wrote_to.lsn)
 
 
-def _ordered_loss(order: Order, measured_bytes: int | None) -> int | None:
+def _order_loss_bytes(order: Order, measured_bytes: int | None) -> int | None:
     """Return the bytes that an order lost, or None if unknown.
 
     Both figures are lower bounds, so a measurement of zero proves nothing if the plan showed a loss of unknown size.
@@ -471,10 +473,10 @@ def _ordered_loss(order: Order, measured_bytes: int | None) -> int | None:
 
 
 def _epoch_of(command: Command) -> int:
-    return command.record.epoch if isinstance(command, TakeLease | FormGroup | RecoverGroup) else command.epoch
+    return command.record.epoch if isinstance(command, TakeLease | BootstrapGroup | RecoverGroup) else command.epoch
 
 
-def _outcome(finished: Finished) -> ActionOutcome:
+def _outcome(finished: CommandResult) -> ActionOutcome:
     if finished.ok:
         return ActionOutcome.DONE
     if isinstance(finished.error, ActionTooLate):
@@ -482,13 +484,13 @@ def _outcome(finished: Finished) -> ActionOutcome:
     return ActionOutcome.TIMED_OUT if isinstance(finished.error, ActionTimeout) else ActionOutcome.FAILED
 
 
-def _reason(before: LeaseRecord | None, command: TakeLease | FormGroup, node: str) -> HistoryReason:
-    if before is None or isinstance(command, FormGroup):
+def _reason(previous_record: LeaseRecord | None, command: TakeLease | BootstrapGroup, node: str) -> HistoryReason:
+    if previous_record is None or isinstance(command, BootstrapGroup):
         return HistoryReason.FORMED
-    if before.heir is not None:
+    if previous_record.heir is not None:
         return HistoryReason.SWITCHOVER
-    if before.epoch in command.record.forced_epochs:
+    if previous_record.epoch in command.record.forced_epochs:
         return HistoryReason.FORCED
-    if before.is_vacant:
-        return HistoryReason.FENCED if before.fence_detail is not None else HistoryReason.CRASHED
-    return HistoryReason.RESUMED if before.holder == node else HistoryReason.EXPIRED
+    if previous_record.is_cleanly_released:
+        return HistoryReason.FENCED if previous_record.fence_detail is not None else HistoryReason.CRASHED
+    return HistoryReason.RESUMED if previous_record.holder == node else HistoryReason.EXPIRED

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason
+from agent.coordination.history import LEADER_CHANGES, HistoryEntry, HistoryReason
 
 
 def contradictions(entries: tuple[HistoryEntry, ...]) -> tuple[str, ...]:
@@ -13,40 +13,40 @@ def contradictions(entries: tuple[HistoryEntry, ...]) -> tuple[str, ...]:
     Epochs must increase, each must name its predecessor, and each promotion must have a higher timeline than the one before. A missing
     epoch is also reported; its leader may have died before it could write the entry.
     """
-    entries = tuple(entry for entry in entries if entry.reason in LED_ANEW)
-    alone = tuple(sentence for entry in entries for sentence in _of_one(entry))
-    return alone + tuple(sentence for before, after in pairwise(entries) for sentence in _of_two(before, after))
+    entries = tuple(entry for entry in entries if entry.reason in LEADER_CHANGES)
+    entry_problems = tuple(sentence for entry in entries for sentence in _entry_problems(entry))
+    return entry_problems + tuple(sentence for earlier, later in pairwise(entries) for sentence in _pair_problems(earlier, later))
 
 
-def _of_one(entry: HistoryEntry) -> tuple[str, ...]:
-    first = entry.reason is HistoryReason.FORMED
-    found = (
+def _entry_problems(entry: HistoryEntry) -> tuple[str, ...]:
+    is_bootstrap = entry.reason is HistoryReason.FORMED
+    findings = (
         (entry.epoch < 1, f"epoch {entry.epoch} is invalid; epochs start at 1"),
-        (first and entry.previous_leader is not None, f"epoch {entry.epoch} bootstrapped the group but names a previous leader"),
+        (is_bootstrap and entry.previous_leader is not None, f"epoch {entry.epoch} bootstrapped the group but names a previous leader"),
         (entry.duration_s < 0, f"epoch {entry.epoch} has a negative duration ({entry.duration_s} s)"),
     )
-    return tuple(sentence for wrong, sentence in found if wrong)
+    return tuple(sentence for is_violated, sentence in findings if is_violated)
 
 
-def _of_two(before: HistoryEntry, after: HistoryEntry) -> tuple[str, ...]:
-    if after.epoch <= before.epoch:
-        return (f"epoch {after.epoch} follows epoch {before.epoch}, but epochs must increase",)
-    if after.reason is HistoryReason.RECOVERED or after.moved_to:  # the coordinator may have lost any entry before it
+def _pair_problems(earlier: HistoryEntry, later: HistoryEntry) -> tuple[str, ...]:
+    if later.epoch <= earlier.epoch:
+        return (f"epoch {later.epoch} follows epoch {earlier.epoch}, but epochs must increase",)
+    if later.reason is HistoryReason.RECOVERED or later.moved_to:  # the coordinator may have lost any entry before it
         return ()
-    if after.epoch > before.epoch + 1 and after.reason is not HistoryReason.SENTINEL:
-        return (f"entries are missing between epoch {before.epoch} and epoch {after.epoch}",)
-    found = [
-        (after.reason is HistoryReason.FORMED, f"epoch {after.epoch} bootstrapped a group that already existed"),
+    if later.epoch > earlier.epoch + 1 and later.reason is not HistoryReason.SENTINEL:
+        return (f"entries are missing between epoch {earlier.epoch} and epoch {later.epoch}",)
+    findings = [
+        (later.reason is HistoryReason.FORMED, f"epoch {later.epoch} bootstrapped a group that already existed"),
         (
-            after.previous_leader != before.leader,
-            f"epoch {after.epoch} names {after.previous_leader} as the previous leader, but {before.leader} led epoch {before.epoch}",
+            later.previous_leader != earlier.leader,
+            f"epoch {later.epoch} names {later.previous_leader} as the previous leader, but {earlier.leader} led epoch {earlier.epoch}",
         ),
     ]
-    if before.timeline is not None and after.timeline is not None:
-        found.append(
+    if earlier.timeline is not None and later.timeline is not None:
+        findings.append(
             (
-                after.timeline <= before.timeline,
-                f"epoch {after.epoch} promoted to timeline {after.timeline} after timeline {before.timeline}, but timelines must increase",
+                later.timeline <= earlier.timeline,
+                f"epoch {later.epoch} promoted to timeline {later.timeline} after timeline {earlier.timeline}, but timelines must increase",
             )
         )
-    return tuple(sentence for wrong, sentence in found if wrong)
+    return tuple(sentence for is_violated, sentence in findings if is_violated)

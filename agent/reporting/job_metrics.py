@@ -12,12 +12,16 @@ Readings = Iterator[tuple[tuple[str, ...], float]]
 
 def running(document: StatusDocument) -> Readings:
     open_kinds = {(job.subject, job.kind) for job in document.jobs.open}
-    for key in sorted({*open_kinds, *((each.subject, each.kind) for each in document.jobs.kinds)}):
+    for key in sorted({*open_kinds, *((kind_status.subject, kind_status.kind) for kind_status in document.jobs.kinds)}):
         yield key, key in open_kinds
 
 
 def by_kind(value: Callable[[JobKindStatus], float | None], document: StatusDocument) -> Readings:
-    return (((each.subject, each.kind), number) for each in document.jobs.kinds if (number := value(each)) is not None)
+    return (
+        ((kind_status.subject, kind_status.kind), number)
+        for kind_status in document.jobs.kinds
+        if (number := value(kind_status)) is not None
+    )
 
 
 def last_duration_s(kind: JobKindStatus) -> float | None:
@@ -27,10 +31,10 @@ def last_duration_s(kind: JobKindStatus) -> float | None:
 
 def drill_result(name: str, document: StatusDocument) -> Readings:
     """Yield one value from the results of the last drill of each kind, if the drill got as far as measuring it."""
-    for each in document.jobs.kinds:
-        value = None if each.last is None or not each.kind.endswith("-drill") else each.last.results.get(name)
+    for kind_status in document.jobs.kinds:
+        value = None if kind_status.last is None or not kind_status.kind.endswith("-drill") else kind_status.last.results.get(name)
         if isinstance(value, (int, float)):
-            yield (each.subject, each.kind.removesuffix("-drill")), value
+            yield (kind_status.subject, kind_status.kind.removesuffix("-drill")), value
 
 
 def drill_objectives(document: StatusDocument) -> Readings:

@@ -78,8 +78,8 @@ class JobStatus:
     @property
     def result(self) -> str:
         """Return `sentence` with the outcome, for a job that has ended."""
-        word = "done" if self.outcome is JobOutcome.SUCCEEDED else str(self.outcome)
-        return self.sentence if self.sentence.startswith(word) else f"{word}: {self.sentence}".removesuffix(": ")
+        prefix = "done" if self.outcome is JobOutcome.SUCCEEDED else str(self.outcome)
+        return self.sentence if self.sentence.startswith(prefix) else f"{prefix}: {self.sentence}".removesuffix(": ")
 
 
 @dataclass(frozen=True, slots=True)

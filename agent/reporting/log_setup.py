@@ -24,12 +24,12 @@ from agent.toolkit.secrets import MASK, hide_secrets, is_secret_key
 LEVEL_VARIABLE = "QUORATE_LOG_LEVEL"
 LEVELS = {"debug": logging.DEBUG, "info": logging.INFO}
 """No higher level is offered, because the audit trail is logged at info."""
-MAX_TEXT = 2000
+MAX_TEXT_LENGTH = 2000
 MAX_FIELDS = 40
 MAX_ITEMS = 50
 MAX_DEPTH = 4
 QUEUE_LINES = 2000
-FLUSH_S = 1.0
+FLUSH_TIMEOUT_S = 1.0
 """How long the process waits at exit for the last lines to be written."""
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
@@ -40,32 +40,32 @@ EventDict = MutableMapping[str, Any]
 # ------------------------------------------------------------------ values
 
 
-def bound(value: object, depth: int = 0) -> object:
+def sanitize(value: object, depth: int = 0) -> object:
     """Convert a value to plain JSON values, masking secrets and truncating. Control characters are escaped, so an event is one line."""
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, Mapping) and depth < MAX_DEPTH:
         pairs = list(value.items())[:MAX_FIELDS]
-        return {str(name): MASK if _is_secret(str(name), item) else bound(item, depth + 1) for name, item in pairs}
+        return {str(name): MASK if _is_secret(str(name), item) else sanitize(item, depth + 1) for name, item in pairs}
     if isinstance(value, list | tuple | set | frozenset) and depth < MAX_DEPTH:
-        return [bound(item, depth + 1) for item in list(value)[:MAX_ITEMS]]
+        return [sanitize(item, depth + 1) for item in list(value)[:MAX_ITEMS]]
     text = str(value)
-    cut = text if len(text) <= MAX_TEXT else f"{text[:MAX_TEXT]}… ({len(text)} characters)"
-    return _CONTROL.sub(lambda found: f"\\x{ord(found[0]):02x}", hide_secrets(cut))
+    truncated = text if len(text) <= MAX_TEXT_LENGTH else f"{text[:MAX_TEXT_LENGTH]}… ({len(text)} characters)"
+    return _CONTROL.sub(lambda match: f"\\x{ord(match[0]):02x}", hide_secrets(truncated))
 
 
 def _is_secret(name: str, value: object) -> bool:
     return value is not None and not isinstance(value, bool) and is_secret_key(name)
 
 
-def _bound_values(_logger: object, _method: str, event: EventDict) -> EventDict:
+def _sanitize_event(_logger: object, _method: str, event: EventDict) -> EventDict:
     """Sanitize an event before it is rendered. A traceback keeps its line breaks and its end, which is the most informative part."""
     trace = event.pop("exception", None)
-    bounded = bound(dict(event))
-    assert isinstance(bounded, dict)
+    sanitized = sanitize(dict(event))
+    assert isinstance(sanitized, dict)
     if isinstance(trace, str):
-        bounded["exception"] = "\n".join(str(bound(line)) for line in trace[-MAX_TEXT:].splitlines())
-    return bounded
+        sanitized["exception"] = "\n".join(str(sanitize(line)) for line in trace[-MAX_TEXT_LENGTH:].splitlines())
+    return sanitized
 
 
 # ------------------------------------------------------------------ writing
@@ -79,7 +79,7 @@ class LineWriter:
     """
 
     def __init__(self, descriptor: int, limit: int = QUEUE_LINES) -> None:
-        self._descriptor = _copy_of(descriptor)
+        self._descriptor = _duplicate(descriptor)
         self._lines: queue.Queue[str] = queue.Queue(limit)
         self._dropped = 0
         self._thread = threading.Thread(target=self._run, name="log", daemon=True)
@@ -92,7 +92,7 @@ class LineWriter:
         except queue.Full:
             self._dropped += 1
 
-    def flush(self, timeout_s: float = FLUSH_S) -> bool:
+    def flush(self, timeout_s: float = FLUSH_TIMEOUT_S) -> bool:
         """Wait up to `timeout_s` until the queued lines are written, and return whether they are."""
         with self._lines.all_tasks_done:
             return self._lines.all_tasks_done.wait_for(lambda: not self._lines.unfinished_tasks, timeout_s)
@@ -102,11 +102,11 @@ class LineWriter:
             line = self._lines.get()
             dropped = self._dropped
             self._dropped = 0
-            complaint = f'{{"event": "log.dropped", "level": "warning", "lines": {dropped}}}\n' if dropped else ""
-            self._put(f"{complaint}{line}\n".encode("utf-8", "replace"))
+            drop_notice = f'{{"event": "log.dropped", "level": "warning", "lines": {dropped}}}\n' if dropped else ""
+            self._write_all(f"{drop_notice}{line}\n".encode("utf-8", "replace"))
             self._lines.task_done()
 
-    def _put(self, text: bytes) -> None:
+    def _write_all(self, text: bytes) -> None:
         """Write all of `text`. If that fails, for example because the reader is gone or the disk is full, only this line is lost."""
         while text and self._descriptor is not None:
             try:
@@ -117,7 +117,7 @@ class LineWriter:
                 return
 
 
-def _copy_of(descriptor: int) -> int | None:
+def _duplicate(descriptor: int) -> int | None:
     try:
         return os.dup(descriptor)
     except OSError:
@@ -136,7 +136,7 @@ class _Logger:
     debug = info = warning = error = critical = exception = msg
 
 
-class _FromLibraries(logging.Handler):
+class _LibraryLogHandler(logging.Handler):
     """Forwards the records of libraries that use `logging` as events named library.logged."""
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -167,14 +167,14 @@ def configure_logging(descriptor: int = 2) -> LineWriter:
             structlog.processors.add_log_level,
             structlog.processors.TimeStamper(fmt="iso", utc=True),
             structlog.processors.format_exc_info,
-            _bound_values,
+            _sanitize_event,
             renderer,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(LEVELS.get(level.lower(), logging.INFO)),
         logger_factory=lambda *_: _Logger(writer),
         cache_logger_on_first_use=False,
     )
-    logging.basicConfig(handlers=[_FromLibraries()], level=logging.WARNING, force=True)
+    logging.basicConfig(handlers=[_LibraryLogHandler()], level=logging.WARNING, force=True)
     atexit.register(writer.flush)
     if level.lower() not in LEVELS:  # a typo must not prevent the agent from starting
         structlog.get_logger().warning("log.level_ignored", sentence=f"{LEVEL_VARIABLE} is {level!r}; expected {' or '.join(LEVELS)}")

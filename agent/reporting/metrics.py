@@ -13,19 +13,19 @@ from enum import StrEnum
 from itertools import product
 from typing import NamedTuple
 
-from agent.coordination.history import LED_ANEW, HistoryReason
+from agent.coordination.history import LEADER_CHANGES, HistoryReason
 from agent.coordination.measured import Request, RequestOutcome
 from agent.decision.command import Command
 from agent.decision.group import FenceLayer
 from agent.reporting.exposition import Family, MetricType, content_type_for, histogram, series, write
-from agent.reporting.metric_table import TABLE, Counted, Shown
+from agent.reporting.metric_table import TABLE, RecordedMetric, StatusGauge
 from agent.reporting.status import StatusDocument
 from checks.base import Status
 
 Series = dict[tuple[str, ...], tuple[float, ...]]
 """Maps label values to the value of a gauge or counter, or to the counts of a histogram's buckets followed by its sum."""
-_COUNTED = {row.name: row for row in TABLE if isinstance(row, Counted)}
-_OWN_NAMES = frozenset(row.name + suffix for row in TABLE for suffix in ("", "_bucket", "_count", "_sum"))
+_RECORDED = {row.name: row for row in TABLE if isinstance(row, RecordedMetric)}
+_BUILTIN_NAMES = frozenset(row.name + suffix for row in TABLE for suffix in ("", "_bucket", "_count", "_sum"))
 
 
 class FailoverOutcome(StrEnum):
@@ -52,11 +52,11 @@ class CheckKey(NamedTuple):
     level: str
 
 
-def _shown(document: StatusDocument) -> Iterator[Family]:
+def _status_gauges(document: StatusDocument) -> Iterator[Family]:
     for row in TABLE:
-        if isinstance(row, Shown):
+        if isinstance(row, StatusGauge):
             lines = [series(row.name, zip(row.labels, labels, strict=True), value) for labels, value in row.read(document)]
-            yield Family(row.name, MetricType.GAUGE, row.sentence, lines)
+            yield Family(row.name, MetricType.GAUGE, row.help_text, lines)
 
 
 def _measurements(document: StatusDocument) -> Iterator[Family]:
@@ -65,39 +65,46 @@ def _measurements(document: StatusDocument) -> Iterator[Family]:
     for check in document.checks:
         for sample in check.measurements:
             lines.setdefault(sample.metric, []).append(series(sample.metric, (("check", check.name), *sample.labels.items()), sample.value))
-    for each in document.measurements:
-        if each.metric not in _OWN_NAMES:
-            yield Family(each.metric, MetricType.COUNTER if each.is_counter else MetricType.GAUGE, each.help, lines.get(each.metric, ()))
+    for description in document.measurements:
+        if description.metric not in _BUILTIN_NAMES:
+            yield Family(
+                description.metric,
+                MetricType.COUNTER if description.is_counter else MetricType.GAUGE,
+                description.help,
+                lines.get(description.metric, ()),
+            )
 
 
-def _counted_lines(row: Counted, values: Series) -> Iterator[str]:
+def _recorded_lines(row: RecordedMetric, values: Series) -> Iterator[str]:
     for labels, numbers in values.items():
-        named = zip(row.labels, labels, strict=True)
-        if row.of is MetricType.HISTOGRAM:
-            yield from histogram(row.name, named, row.bounds, numbers[:-1], numbers[-1])
+        label_pairs = zip(row.labels, labels, strict=True)
+        if row.metric_type is MetricType.HISTOGRAM:
+            yield from histogram(row.name, label_pairs, row.bounds, numbers[:-1], numbers[-1])
         else:
-            yield series(row.name, named, numbers[0])
+            yield series(row.name, label_pairs, numbers[0])
 
 
 class Metrics:
     """The agent's metrics. One thread updates them, while another may render them for a scrape."""
 
     def __init__(self) -> None:
-        self._series: dict[str, Series] = {name: {} if row.labels else {(): (0.0,)} for name, row in _COUNTED.items()}
+        self._series: dict[str, Series] = {name: {} if row.labels else {(): (0.0,)} for name, row in _RECORDED.items()}
         self._checks: frozenset[CheckKey] = frozenset()
         self._groups: frozenset[str] = frozenset()
 
     def exposition(self, document: StatusDocument, accept: str = "") -> tuple[bytes, str]:
         """Return the response to a scrape and its content type, in the format that the Accept header asks for."""
-        counted = (Family(name, row.of, row.sentence, _counted_lines(row, self._series[name].copy())) for name, row in _COUNTED.items())
+        recorded = (
+            Family(name, row.metric_type, row.help_text, _recorded_lines(row, self._series[name].copy())) for name, row in _RECORDED.items()
+        )
         content_type = content_type_for(accept)
-        return write((*_shown(document), *_measurements(document), *counted), content_type), content_type
+        return write((*_status_gauges(document), *_measurements(document), *recorded), content_type), content_type
 
-    def keep(self, checks: Iterable[CheckKey], groups: Iterable[str]) -> None:
+    def set_subjects(self, checks: Iterable[CheckKey], groups: Iterable[str]) -> None:
         """Keep series only for these checks and groups, starting new ones at zero. Call this after each configuration load."""
         self._checks &= frozenset(checks)
         self._groups &= frozenset(groups)
-        self._forget_others()
+        self._drop_removed_series()
         self._checks = frozenset(checks)
         self._groups = frozenset(groups)
         for key in self._checks:
@@ -107,12 +114,12 @@ class Metrics:
             for layer in FenceLayer:
                 self._add("quorate_fences_total", group, layer.value, amount=0)
             # Start at zero, so that Prometheus sees the first failover as an increase.
-            for reason, outcome in product(LED_ANEW, FailoverOutcome):
+            for reason, outcome in product(LEADER_CHANGES, FailoverOutcome):
                 self._add("quorate_failovers_total", group, reason.value, outcome.value, amount=0)
 
-    def _forget_others(self) -> None:
+    def _drop_removed_series(self) -> None:
         for row in TABLE:
-            if isinstance(row, Counted) and row.labels[:1] in {("check",), ("group",)}:
+            if isinstance(row, RecordedMetric) and row.labels[:1] in {("check",), ("group",)}:
                 for labels in tuple(self._series[row.name]):
                     if not (labels[:3] in self._checks if row.labels[0] == "check" else labels[0] in self._groups):
                         del self._series[row.name][labels]
@@ -138,10 +145,10 @@ class Metrics:
         if duration_s is not None:
             self._observe("quorate_failover_duration_seconds", group, value=duration_s)
 
-    def reloaded(self, wall_s: float, *, is_taken: bool) -> None:
+    def reloaded(self, wall_s: float, *, is_applied: bool) -> None:
         """Record that the configuration file was read at `wall_s`, and whether it was applied."""
-        self._set("quorate_config_last_reload_successful", value=is_taken)
-        if is_taken:
+        self._set("quorate_config_last_reload_successful", value=is_applied)
+        if is_applied:
             self._set("quorate_config_last_reload_success_timestamp_seconds", value=wall_s)
 
     def service_fenced(self, group: str, layer: FenceLayer) -> None:
@@ -154,30 +161,30 @@ class Metrics:
         if group in self._groups:
             self._observe("quorate_lease_renewal_seconds", group, value=duration_s)
 
-    def keep_channels(self, channels: Iterable[str]) -> None:
+    def set_channels(self, channels: Iterable[str]) -> None:
         """Keep series only for these notification channels, starting new ones at zero."""
         names = ("quorate_notifications_sent_total", "quorate_notifications_failed_total", "quorate_notifications_waiting")
-        kept = frozenset(channels)
+        configured = frozenset(channels)
         for name in names:
             for labels in tuple(self._series[name]):
-                if labels[0] not in kept:
+                if labels[0] not in configured:
                     del self._series[name][labels]
-            for channel in kept:
+            for channel in configured:
                 self._add(name, channel, amount=0)
 
     def notification_ended(self, channel: str, *, is_sent: bool) -> None:
         """Record an attempt to deliver a notification."""
         self._add(f"quorate_notifications_{'sent' if is_sent else 'failed'}_total", channel)
 
-    def notifications_wait(self, channel: str, count: int) -> None:
+    def notifications_queued(self, channel: str, count: int) -> None:
         """Record the number of notifications that are queued for the channel."""
         self._set("quorate_notifications_waiting", channel, value=count)
 
     def action_ended(self, command: type[Command], outcome: ActionOutcome, duration_s: float) -> None:
         """Record the outcome and duration of a command."""
-        self._observe("quorate_action_duration_seconds", _snake(command.stored_as), outcome.value, value=duration_s)
+        self._observe("quorate_action_duration_seconds", _snake_case(command.stored_as), outcome.value, value=duration_s)
 
-    def coordination_asked(self, request: Request, outcome: RequestOutcome, duration_s: float) -> None:
+    def coordination_request_ended(self, request: Request, outcome: RequestOutcome, duration_s: float) -> None:
         """Record the outcome and duration of a request to the coordinator."""
         self._observe("quorate_coordination_request_duration_seconds", request.value, outcome.value, value=duration_s)
 
@@ -188,12 +195,12 @@ class Metrics:
         self._series[name][labels] = (value,)
 
     def _observe(self, name: str, *labels: str, value: float) -> None:
-        bounds = _COUNTED[name].bounds
+        bounds = _RECORDED[name].bounds
         numbers = list(self._series[name].get(labels) or (0,) * (len(bounds) + 2))
         numbers[bisect_left(bounds, value)] += 1
         numbers[-1] += value
         self._series[name][labels] = tuple(numbers)
 
 
-def _snake(name: str) -> str:
+def _snake_case(name: str) -> str:
     return re.sub(r"(?<!^)(?=[A-Z])", "_", name).lower()

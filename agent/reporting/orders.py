@@ -77,12 +77,12 @@ def advised_step(group: str, advice: Advice) -> Step:
     preparing for it.
     """
     plan = plan_status(group, advice.plan)
-    if not advice.words:
+    if not advice.when_to_run:
         return Step(plan.refusal)
     if not plan.refusal:
-        return Step(advice.words, advice.command or plan.command, loss_text(plan.loss), plan.loss)
+        return Step(advice.when_to_run, advice.command or plan.command, loss_text(plan.loss), plan.loss)
     if plan.retry_after_s is not None:
-        return Step(advice.words, advice.command or plan.command, f"Not possible yet: {plan.refusal}")
+        return Step(advice.when_to_run, advice.command or plan.command, f"Not possible yet: {plan.refusal}")
     return Step(f"`quorate {advice.plan.request.kind.value}` would be refused now: {plan.refusal}")
 
 

@@ -10,20 +10,20 @@ from agent.reporting.status import MemberStatus, OtherCheck, OtherNode, StatusDo
 from agent.toolkit.instant import Instant
 
 
-def with_report(node: OtherNode, heard: ReceivedHealthReport | None, now: Instant) -> OtherNode:
+def with_report(node: OtherNode, received: ReceivedHealthReport | None, now: Instant) -> OtherNode:
     """Return `node` with its latest health report, unless that was written before this agent started."""
-    if heard is None or heard.at is None:
+    if received is None or received.received_at is None:
         return node
-    report = heard.bulletin
+    report = received.report
     checks = tuple(OtherCheck(name, c.status.value, c.for_s, c.sentence, c.severity, c.causes) for name, c in sorted(report.ill.items()))
-    return replace(node, heard_s=heard.age_s(now), version=report.version, healthy_checks=report.healthy_checks, checks=checks)
+    return replace(node, heard_s=received.age_s(now), version=report.version, healthy_checks=report.healthy_checks, checks=checks)
 
 
 def with_hosts(document: StatusDocument, addresses: Mapping[str, str]) -> StatusDocument:
     """Return `document` with the address and the agent's version of each member of its groups."""
     versions = {document.node: document.version} | {node.name: node.version for node in document.others}
 
-    def located(member: MemberStatus) -> MemberStatus:
+    def with_host(member: MemberStatus) -> MemberStatus:
         return replace(member, address=addresses.get(member.name, ""), agent_version=versions.get(member.name, member.agent_version))
 
-    return replace(document, groups=tuple(replace(group, members=tuple(map(located, group.members))) for group in document.groups))
+    return replace(document, groups=tuple(replace(group, members=tuple(map(with_host, group.members))) for group in document.groups))

@@ -15,7 +15,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 @dataclass(frozen=True, slots=True)
-class ServesAs:
+class UsableRoles:
     """The usable roles.
 
     `lag_bytes`: data that a replica's readers cannot see yet, received or not; None if unknown. `sentence` describes the role, or why there
@@ -29,33 +29,37 @@ class ServesAs:
     sentence: str
 
 
-def serves_as(view: View, now: Instant) -> ServesAs:
+def usable_roles(view: View, now: Instant) -> UsableRoles:
     """Return the roles in which clients can use the local service at `now`."""
     service = view.service
     record = view.lease.record
-    if service.seen is None or observer_elapsed_s(service.seen, now) > FRESH_PERIODS * view.group.renew_s:
-        return _nothing("the service has not been checked recently")
+    if service.polled_at is None or observer_elapsed_s(service.polled_at, now) > FRESH_PERIODS * view.group.renew_s:
+        return _no_role("the service has not been checked recently")
     if service.state is ServiceState.PRIMARY:
         if not lease_remaining_s(view, now):
-            return _nothing("the service accepts writes, but this node has no valid lease")
-        return ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the service accepts writes under a valid lease")
+            return _no_role("the service accepts writes, but this node has no valid lease")
+        return UsableRoles(
+            leader=True, replica=False, sync=False, lag_bytes=None, sentence="the service accepts writes under a valid lease"
+        )
     if service.state is not ServiceState.STANDBY:
-        return _nothing(f"the service is {service.state.value}")
-    if (own := view.members.get(view.node)) is not None and own.diverged is not None:
-        return _nothing("the service has diverged from the leader, and is kept read-only")
+        return _no_role(f"the service is {service.state.value}")
+    if (local_member := view.members.get(view.node)) is not None and local_member.diverged is not None:
+        return _no_role("the service has diverged from the leader, and is kept read-only")
     leader = leadership(view, now)[0] or (None if record is None else record.holder)
     if leader is None or service.upstream != leader or not service.receiving:
-        return _nothing("the service is a standby that is not streaming from the leader")
-    if service.replays_late:
-        return _nothing("the service is a delayed standby (recovery_min_apply_delay is set)")
+        return _no_role("the service is a standby that is not streaming from the leader")
+    if service.is_delayed:
+        return _no_role("the service is a delayed standby (recovery_min_apply_delay is set)")
     if view.group.members[view.node].noloadbalance:
-        return _nothing("the service is a standby that is configured with noloadbalance")
+        return _no_role("the service is a standby that is configured with noloadbalance")
     sync = record is not None and view.node in (record.sync_set or ())
-    unreceived = lag_bytes(view, view.node, leader)
-    behind = None if unreceived is None else unreceived + (service.replay_lag_bytes or 0)
+    unreceived_bytes = lag_bytes(view, view.node, leader)
+    total_lag_bytes = None if unreceived_bytes is None else unreceived_bytes + (service.replay_lag_bytes or 0)
     kind = "synchronous standby" if sync else "standby"
-    return ServesAs(leader=False, replica=True, sync=sync, lag_bytes=behind, sentence=f"the service is a streaming {kind} of {leader}")
+    return UsableRoles(
+        leader=False, replica=True, sync=sync, lag_bytes=total_lag_bytes, sentence=f"the service is a streaming {kind} of {leader}"
+    )
 
 
-def _nothing(sentence: str) -> ServesAs:
-    return ServesAs(leader=False, replica=False, sync=False, lag_bytes=None, sentence=sentence)
+def _no_role(sentence: str) -> UsableRoles:
+    return UsableRoles(leader=False, replica=False, sync=False, lag_bytes=None, sentence=sentence)

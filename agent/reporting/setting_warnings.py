@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.decision.quorum import is_fresh
-from agent.decision.settings import CONCEALED
+from agent.decision.settings import DIGEST_PREFIX
 from agent.decision.view import Inventory, View
 from agent.toolkit.instant import Instant
 
@@ -32,24 +32,28 @@ def differing_settings(members: Mapping[str, Inventory]) -> Mapping[str, Mapping
 
 def setting_warnings(group: str, members: Mapping[str, Inventory]) -> tuple[str, ...]:
     """Return a message for each member that needs a restart, and for each of the first few settings that differ."""
-    found = [
+    warnings = [
         f"{node} needs a restart to apply {', '.join(inventory.pending_restart)}. Run `quorate restart {group} {node}`"
         for node, inventory in members.items()
         if inventory.pending_restart
     ]
     differing = differing_settings(members)
     names = list(differing)
-    found += [f"{name} differs between members ({_values(differing[name])})" for name in names[:MAX_DETAILED]]
+    warnings += [f"{name} differs between members ({_format_values(differing[name])})" for name in names[:MAX_DETAILED]]
     if names[MAX_DETAILED:]:
-        found.append(f"more settings differ between members: {', '.join(names[MAX_DETAILED:])}")
+        warnings.append(f"more settings differ between members: {', '.join(names[MAX_DETAILED:])}")
     digests = {node: inventory.settings_digest for node, inventory in members.items() if inventory.settings_digest}
     if not names and len(set(digests.values())) > 1:
-        found.append(f"settings differ between members ({_values({node: CONCEALED + digest for node, digest in digests.items()})})")
-    return tuple(found)
+        warnings.append(
+            f"settings differ between members ({_format_values({node: DIGEST_PREFIX + digest for node, digest in digests.items()})})"
+        )
+    return tuple(warnings)
 
 
-def _values(by_node: Mapping[str, str]) -> str:
+def _format_values(by_node: Mapping[str, str]) -> str:
     """Format a setting's values like `pg1, pg2: 4MB; pg3: default`. Digests are shown as `value 1`, `value 2`."""
     nodes = {value: ", ".join(node for node in by_node if by_node[node] == value) for value in by_node.values()}
-    hidden = [value for value in nodes if value.startswith(CONCEALED)]
-    return "; ".join(f"{who}: {f'value {hidden.index(value) + 1}' if value in hidden else value}" for value, who in nodes.items())
+    hidden = [value for value in nodes if value.startswith(DIGEST_PREFIX)]
+    return "; ".join(
+        f"{node_names}: {f'value {hidden.index(value) + 1}' if value in hidden else value}" for value, node_names in nodes.items()
+    )

@@ -18,7 +18,7 @@ def running_primary(status: GroupStatus) -> str | None:
     return status.leader if status.leader in running else None
 
 
-def switchover_plan(status: GroupStatus, recovery: PlanStatus, there: set[str], *, is_order: bool) -> PlanStatus:
+def switchover_plan(status: GroupStatus, recovery: PlanStatus, site_nodes: set[str], *, is_order: bool) -> PlanStatus:
     """Return the plan for a switchover to the site with the nodes `site_nodes`.
 
     `recovery` names the best member of the site, if there is one, even if that recovery is refused.
@@ -31,8 +31,8 @@ def switchover_plan(status: GroupStatus, recovery: PlanStatus, there: set[str], 
         return _refused(recovery, f"a switchover must lose nothing, but {recovery.loss.sentence}. See: quorate status")
     if is_order or not recovery.node:
         return replace(recovery, warnings=(*recovery.warnings, *status.warnings))
-    node = next((heir for heir in status.heirs if heir in there), recovery.node)
-    problem = next((each.problem for each in status.members if each.name == node and node not in status.heirs), "")
+    node = next((candidate for candidate in status.heirs if candidate in site_nodes), recovery.node)
+    problem = next((member.problem for member in status.members if member.name == node and node not in status.heirs), "")
     steps = (f"Stop the primary on {status.leader} cleanly. Clients are disconnected.", f"Promote {node}.")
     refusal = problem and f"{node} cannot be promoted ({problem})"
     return PlanStatus(recovery.command, refusal, steps, status.warnings, None, needs_acceptance=False, token="", node=node)

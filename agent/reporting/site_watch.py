@@ -21,43 +21,43 @@ class SiteWatch:
         self._lag = lag
         self._current_as_of: dict[str, Instant] = {}
 
-    def look(self, view: View, now: Instant) -> None:
+    def observe(self, view: View, now: Instant) -> None:
         primary = _primary(view, now)
         for name in view.group.members if primary is not None else ():
             site = view.group.site_of(name) or ""
             member = view.members.get(name)
-            known = self._current_as_of.setdefault(site, now)
+            current_as_of = self._current_as_of.setdefault(site, now)
             if member is None or not is_fresh(member, view.group.renew_s, now):
                 continue
             if name == primary:
                 lag_s: float | None = 0.0
             else:
                 lag_s = self._lag.lag_s(member.position, now) if member.receiving else None
-            if lag_s is not None and lag_s < observer_elapsed_s(known, now):
+            if lag_s is not None and lag_s < observer_elapsed_s(current_as_of, now):
                 self._current_as_of[site] = now.after(-lag_s)
 
     def sites(self, view: View, now: Instant) -> tuple[SiteStatus, ...]:
         """Return the status of each site, the active one first."""
         assert view.group.sites is not None
-        found = (self._site(view, name, now) for name in {*view.group.sites.of.values()})
-        return tuple(sorted(found, key=lambda site: (not site.is_active, site.name)))
+        statuses = (self._site(view, name, now) for name in {*view.group.sites.of.values()})
+        return tuple(sorted(statuses, key=lambda site: (not site.is_active, site.name)))
 
     def _site(self, view: View, site: str, now: Instant) -> SiteStatus:
         group = view.group
         primary = _primary(view, now)
         assert group.sites is not None
         nodes = group.sites.nodes_in(site)
-        heard = [name for name in nodes if is_fresh(view.members.get(name), group.renew_s, now)]
+        reachable = [name for name in nodes if is_fresh(view.members.get(name), group.renew_s, now)]
         is_active = site == (group.active_site or group.site_of(leadership(view, now)[0] or ""))
         is_replicated = primary is not None and group.engine != "service"
         as_of = self._current_as_of.get(site) if is_replicated else None
-        streaming = (name for name in heard if is_replicated and (name == primary or view.members[name].receiving))
-        coordinator_up = sites.has_answered(view.coordination, group, now) if is_active else sites.is_reachable(view, now)
+        streaming = (name for name in reachable if is_replicated and (name == primary or view.members[name].receiving))
+        coordinator_up = sites.has_recent_read(view.coordination, group, now) if is_active else sites.is_standby_site_reachable(view, now)
         return SiteStatus(
             name=site,
             nodes=nodes,
             is_active=is_active,
-            is_reachable=bool(heard),
+            is_reachable=bool(reachable),
             lag_s=None if as_of is None else max(0.0, observer_elapsed_s(as_of, now)),
             lag_bytes=min((lag for name in streaming if (lag := lag_bytes(view, name, primary)) is not None), default=None),
             coordinator_up=None if view.standby_site is None else coordinator_up,
@@ -71,12 +71,19 @@ class SiteWatch:
         It counts as lost only once a failover inside it would have finished. The node must reach its own site's coordinator, because the
         fault may otherwise be its own. A group that was never bootstrapped has nothing to lose.
         """
-        own = view.standby_site
-        if own is None or view.node in view.group.voters or not sites.is_reachable(view, now) or not view.highest_epoch:
+        standby_site = view.standby_site
+        if (
+            standby_site is None
+            or view.node in view.group.voters
+            or not sites.is_standby_site_reachable(view, now)
+            or not view.highest_epoch
+        ):
             return None
-        heartbeats = (members[name].moved for members in (view.members, own.members) for name in view.group.voters if name in members)
-        signs = (own.coordination.since or now, *heartbeats, *view.seen_writing.values())
-        silent_s = min(observer_elapsed_s(sign, now) for sign in signs)
+        heartbeats = (
+            members[name].heartbeat_at for members in (view.members, standby_site.members) for name in view.group.voters if name in members
+        )
+        activity_times = (standby_site.coordination.connected_since or now, *heartbeats, *view.seen_writing.values())
+        silent_s = min(observer_elapsed_s(activity_at, now) for activity_at in activity_times)
         return silent_s if silent_s >= view.group.terms.takeover_wait_s else None
 
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agent.decision.command import (
+    BootstrapGroup,
     Command,
     FenceRemotely,
     FenceService,
     FollowLeader,
-    FormGroup,
     PromoteService,
     RecoverGroup,
     RejoinMode,
@@ -37,7 +37,7 @@ ROUTINE = frozenset(
 )
 """States that are part of normal operation. The others are logged as warnings."""
 
-_FACTS: Mapping[Situation, str] = {
+_STATE_TEXTS: Mapping[Situation, str] = {
     Situation.BLIND: "{node} cannot reach the coordinator",
     Situation.STRAY_PRIMARY: "{service} on {node} accepts writes without a lease",
     Situation.LATE: "the lease of {node} has expired, but {service} may still accept writes",
@@ -62,7 +62,7 @@ _ACTIONS: Mapping[type[Command], str] = {
     VacateLease: "releasing the lease",
     TakeLease: "taking the lease",
     RecoverGroup: "writing the new lease",
-    FormGroup: "creating the lease key",
+    BootstrapGroup: "creating the lease key",
     PromoteService: "promoting {it}",
     StartService: "starting {it} read-only",
 }
@@ -71,21 +71,21 @@ _ACTIONS: Mapping[type[Command], str] = {
 
 def state_report(view: View, decision: Decision) -> str:
     """Describe the state and the current action, for example `PostgreSQL on pg1 crashed; fencing it`."""
-    commands = (*decision.commands, *(flight.command for flight in view.in_flight))
-    fact = _fact(view, decision, commands)
+    commands = (*decision.commands, *(in_flight.command for in_flight in view.in_flight))
+    state = _state_text(view, decision, commands)
     service = service_name(view.group.engine)
     action = next((text for kind, text in _ACTIONS.items() if any(isinstance(command, kind) for command in decision.commands)), "")
-    is_local_subject = fact.startswith(f"{service} on {view.node} ") or f"but {service} " in fact
-    action = action.format(it="it" if is_local_subject else service) or _outlook(view, decision)
-    return f"{fact}; {action}" if action else fact
+    is_local_subject = state.startswith(f"{service} on {view.node} ") or f"but {service} " in state
+    action = action.format(it="it" if is_local_subject else service) or _next_development(view, decision)
+    return f"{state}; {action}" if action else state
 
 
 def is_routine(view: View, decision: Decision) -> bool:
     """Return whether the state is normal, and so needs no warning. That includes a primary that was stopped cleanly."""
-    return decision.situation in ROUTINE or (decision.situation is Situation.CRASHED and isinstance(_ended_by(view), StopService))
+    return decision.situation in ROUTINE or (decision.situation is Situation.CRASHED and isinstance(_stopping_command(view), StopService))
 
 
-def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
+def _state_text(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
     engine = view.group.engine
     record = view.lease.record
     situation = decision.situation
@@ -93,9 +93,9 @@ def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
     if situation is Situation.WAITING and decision.sync_wait is not None:
         return decision.sync_wait.sentence
     if situation is Situation.CRASHED:
-        return f"{service_name(engine)} on {view.node} {_how_it_ended(view, decision)}"
+        return f"{service_name(engine)} on {view.node} {_down_reason(view, decision)}"
     if situation is Situation.REJOINING or (situation is Situation.DIVERGED and any(isinstance(c, RejoinService) for c in commands)):
-        return _rejoining(view, holder, commands)
+        return _rejoin_text(view, holder, commands)
     if situation is Situation.DIVERGED and (diverged := decision.context.diverged) is not None:
         return f"{view.node} is kept read-only until `quorate reinit`, because {diverged.sentence}"
     if situation is Situation.RECOVERING and (recovery := decision.context.recovery) is not None:
@@ -103,45 +103,53 @@ def _fact(view: View, decision: Decision, commands: tuple[Command, ...]) -> str:
     if situation is Situation.BLIND and view.group.active_site is not None:
         return f"{view.node} cannot reach the coordinator of site {view.group.active_site}"
     names = {"node": view.node, "holder": holder, "service": service_name(engine), "primary": primary_name(engine)}
-    return _FACTS.get(situation, situation.sentence).format_map(names)
+    return _STATE_TEXTS.get(situation, situation.sentence).format_map(names)
 
 
-def _outlook(view: View, decision: Decision) -> str:
+def _next_development(view: View, decision: Decision) -> str:
     """Describe what happens next, for a node that takes no action itself."""
     record = view.lease.record
     if record is not None and record.paused and decision.situation is not Situation.RECOVERING:
         return "" if decision.situation is Situation.PAUSED else "the group is paused, so quorate takes no action"
-    if decision.situation is Situation.VACANT and record is not None and record.is_vacant:
+    if decision.situation is Situation.VACANT and record is not None and record.is_cleanly_released:
         return "an election can start now"
     if decision.situation is Situation.CALLED_UNUSABLE:
-        return "failing over" if decision.outlook.possible else "failover is not possible"
+        return "failing over" if decision.forecast.is_possible else "failover is not possible"
     return ""
 
 
-def _how_it_ended(view: View, decision: Decision) -> str:
+def _down_reason(view: View, decision: Decision) -> str:
     """Describe how the leader's service went down. The state is named `crashed` whatever the reason was."""
-    ended_by = _ended_by(view)
-    if ended_by is not None:
-        return f"was {'stopped' if isinstance(ended_by, StopService) else 'fenced'} ({ended_by.cause})"
-    if decision.context.is_late:
+    stopping_command = _stopping_command(view)
+    if stopping_command is not None:
+        return f"was {'stopped' if isinstance(stopping_command, StopService) else 'fenced'} ({stopping_command.cause})"
+    if decision.context.is_past_deadline:
         return "is down, and the lease has expired"
     is_paused = view.lease.record is not None and view.lease.record.paused
-    has_led = decision.memory.led_epoch is not None and view.tenure is not None and decision.memory.led_epoch == view.tenure.epoch
+    has_led = (
+        decision.memory.last_primary_epoch is not None
+        and view.held_lease is not None
+        and decision.memory.last_primary_epoch == view.held_lease.epoch
+    )
     return "crashed" if view.service.state is ServiceState.CRASHED or (has_led and not is_paused) else "is down"
 
 
-def _ended_by(view: View) -> StopService | FenceService | None:
+def _stopping_command(view: View) -> StopService | FenceService | None:
     """Return the command with which this agent stopped or fenced its service in this epoch, unless it has started the service since."""
     started = view.outcomes.get(StartService.stored_as)
-    since_start = (o for o in view.outcomes.values() if o.ok and (started is None or observer_elapsed_s(started.ended, o.ended) > 0))
-    for command in (*(flight.command for flight in view.in_flight), *(outcome.command for outcome in since_start)):
-        is_current = view.tenure is not None and command.epoch == view.tenure.epoch
+    since_start = (
+        result
+        for result in view.outcomes.values()
+        if result.ok and (started is None or observer_elapsed_s(started.ended_at, result.ended_at) > 0)
+    )
+    for command in (*(in_flight.command for in_flight in view.in_flight), *(outcome.command for outcome in since_start)):
+        is_current = view.held_lease is not None and command.epoch == view.held_lease.epoch
         if is_current and isinstance(command, StopService | FenceService) and command.cause not in CRASH_CAUSES:
             return command
     return None
 
 
-def _rejoining(view: View, leader: str, commands: tuple[Command, ...]) -> str:
+def _rejoin_text(view: View, leader: str, commands: tuple[Command, ...]) -> str:
     for command in commands:
         if isinstance(command, FollowLeader):
             return f"following the new primary {command.leader}; no rewind needed"
@@ -150,9 +158,9 @@ def _rejoining(view: View, leader: str, commands: tuple[Command, ...]) -> str:
         if isinstance(command, RejoinService):
             return f"reinitialising {view.node} with a full copy from the primary {command.leader}"
     local = state_text(view.group.engine, view.service.state, view.node)
-    seen = view.members.get(leader)
+    leader_member = view.members.get(leader)
     if leader == view.node:
         return f"{local}, and {leader} no longer holds a valid lease"
-    if seen is not None and seen.state is not ServiceState.PRIMARY:
-        return f"{view.node} is waiting for the leader, because {state_text(view.group.engine, seen.state, leader)}"
+    if leader_member is not None and leader_member.state is not ServiceState.PRIMARY:
+        return f"{view.node} is waiting for the leader, because {state_text(view.group.engine, leader_member.state, leader)}"
     return f"{local} and does not follow the leader {leader} yet"

@@ -38,7 +38,7 @@ class Role(StrEnum):
     WITNESS = "witness"
 
 
-def lasting(seconds: float) -> str:
+def format_elapsed(seconds: float) -> str:
     """Format a duration for display, like `42 s`, `5 min` or `3 h`."""
     if seconds < 120:
         return f"{seconds:.0f} s"
@@ -174,7 +174,7 @@ class HaStatus:
     """The available nodes of the primary cluster, then of the secondary. Empty if an older agent answered."""
 
     @property
-    def short(self) -> dict[str, object]:
+    def summary(self) -> dict[str, object]:
         """Return the fields that `quorate ha-status` prints."""
         return {"enabled": self.enabled, "primary": self.primary, "secondary": self.secondary, "gate_passed": self.gate_passed}
 
@@ -604,8 +604,8 @@ class StatusDocument:
     @property
     def verdicts(self) -> tuple[Verdict, ...]:
         """Return the verdicts of the groups and of the checks, the most urgent first."""
-        of_groups = (group.verdict for group in self.groups if group.verdict is not None)
-        return tuple(sorted((*of_groups, *self.check_verdicts), key=lambda verdict: urgency(verdict.level)))
+        group_verdicts = (group.verdict for group in self.groups if group.verdict is not None)
+        return tuple(sorted((*group_verdicts, *self.check_verdicts), key=lambda verdict: urgency(verdict.level)))
 
     def group(self, name: str) -> GroupStatus | None:
         return next((g for g in self.groups if g.name == name), None)
@@ -630,5 +630,5 @@ def from_json(text: bytes | str) -> StatusDocument:
         return _adapter().validate_json(text)
     except ValidationError as error:
         first = error.errors(include_url=False, include_input=False)[0]
-        place = ".".join(str(step) for step in first["loc"]) or "the top level"
-        raise StatusUnreadable(f"this version cannot read the status document (at {place}): {first['msg']}") from None
+        location = ".".join(str(step) for step in first["loc"]) or "the top level"
+        raise StatusUnreadable(f"this version cannot read the status document (at {location}): {first['msg']}") from None

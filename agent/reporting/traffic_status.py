@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from agent.policies.traffic import LastRollout
 
-CONFIRM_S = 15.0
+CONFIRM_TIMEOUT_S = 15.0
 """How long a rollout or an operator's change waits for every proxy to confirm the weights."""
 SETTLE_S = 5.0
 """A change that gives traffic to another side is confirmed again after this time, because a proxy checks only sides with traffic."""

@@ -21,19 +21,19 @@ def outage_verdict(status: TrafficStatus) -> Verdict | None:
 def _risk_verdict(status: TrafficStatus) -> Verdict | None:
     name = status.name
     if differing := [proxy for proxy in status.proxies if proxy.problem]:
-        why = "; ".join(f"{proxy.node}: {proxy.problem}" for proxy in differing)
+        reason = "; ".join(f"{proxy.node}: {proxy.problem}" for proxy in differing)
         step = Step("To see the weights of each proxy", f"quorate traffic {name}")
-        return Verdict(Level.FAIR, f"traffic {name}: a proxy may not have the wanted weights", why, step)
-    setting = f"quorate traffic {name} --set {','.join(f'{side}={weight}' for side, weight in status.weights.items()) or 'SIDE=100'}"
+        return Verdict(Level.FAIR, f"traffic {name}: a proxy may not have the wanted weights", reason, step)
+    set_command = f"quorate traffic {name} --set {','.join(f'{side}={weight}' for side, weight in status.weights.items()) or 'SIDE=100'}"
     if status.problem:
-        return Verdict(Level.FAIR, f"traffic {name} keeps its last weights", status.problem, Step("To store them again", setting))
+        return Verdict(Level.FAIR, f"traffic {name} keeps its last weights", status.problem, Step("To store them again", set_command))
     if status.has_fallen_back and status.weights.get(status.active or "") != 100:
-        why = f"the rollout has stopped, and all traffic returns to {status.active} as soon as that side is healthy"
-        return Verdict(Level.FAIR, f"traffic {name}: a rollback is pending", why, Step("To keep the present weights", setting))
+        reason = f"the rollout has stopped, and all traffic returns to {status.active} as soon as that side is healthy"
+        return Verdict(Level.FAIR, f"traffic {name}: a rollback is pending", reason, Step("To keep the present weights", set_command))
     if status.is_overridden:
-        why = f"{status.who} has set the weights, so an unhealthy side keeps its traffic"
+        reason = f"{status.who} has set the weights, so an unhealthy side keeps its traffic"
         step = Step("To follow the checks again", f"quorate traffic {name} --release")
-        return Verdict(Level.FAIR, f"traffic {name}: balance is overridden", why, step)
+        return Verdict(Level.FAIR, f"traffic {name}: balance is overridden", reason, step)
     if status.disk_problem:
         step = Step("Make the state directory writable. Otherwise a restart during a coordinator outage would apply older weights")
         return Verdict(Level.FAIR, f"traffic {name}: this node cannot save the weights", status.disk_problem, step)

@@ -16,7 +16,7 @@ from agent.decision.situation import Situation
 from agent.decision.view import RefusalCause, ServiceState
 from agent.decision.wording import primary_name
 from agent.reporting.orders import advised_step, plan_status
-from agent.reporting.status import GroupStatus, Level, MemberStatus, SiteStatus, Step, Verdict, WritesStatus, lasting
+from agent.reporting.status import GroupStatus, Level, MemberStatus, SiteStatus, Step, Verdict, WritesStatus, format_elapsed
 
 EXPLAIN = Step("To see why each member is not eligible", "quorate explain {group}")
 START_AGENTS = Step("{unreachable}", "systemctl start quorate-agent")
@@ -56,15 +56,15 @@ REMEDY_COMMANDS: Mapping[str, str] = MappingProxyType(
 )
 
 
-def judged(group: GroupStatus, asked: str, advice: Advice | None = None) -> GroupStatus:
+def with_verdict(group: GroupStatus, local_node: str, advice: Advice | None = None) -> GroupStatus:
     """Return the status with its verdict, as `local_node` sees it. `advice` is the operator command that fits the state, if any."""
     if group.writes is None:
         return group
-    if (lost := group.lost_site) is not None:
-        return replace(group, verdict=_with_orders(_site_lost(group, lost, advice), group))
-    verdict = _verdict(group, group.writes, asked)
-    verdict = _with_orders(verdict, group) if advice is None else _with_advice(verdict, group, asked, advice)
-    failing = None if verdict.level is Level.GOOD else _first_with_error(group, asked)
+    if (lost_site := group.lost_site) is not None:
+        return replace(group, verdict=_with_orders(_site_lost_verdict(group, lost_site, advice), group))
+    verdict = _verdict(group, group.writes, local_node)
+    verdict = _with_orders(verdict, group) if advice is None else _with_advice(verdict, group, local_node, advice)
+    failing = None if verdict.level is Level.GOOD else _first_with_error(group, local_node)
     if failing is not None:
         error = error_line(failing.name, failing.last_error)
         lines = (verdict.why, error) if verdict.why else (error,)
@@ -72,26 +72,26 @@ def judged(group: GroupStatus, asked: str, advice: Advice | None = None) -> Grou
     return replace(group, verdict=verdict)
 
 
-def _site_lost(group: GroupStatus, lost: SiteStatus, advice: Advice | None) -> Verdict:
+def _site_lost_verdict(group: GroupStatus, lost_site: SiteStatus, advice: Advice | None) -> Verdict:
     """Return the verdict for a lost site. It names a command even while that would be refused, because the operator is paged only once."""
-    survivor = next(site.name for site in group.sites if site is not lost)
-    words = f"If site {lost.name} is lost, and not only the link to it, recover in site {survivor}"
-    step = Step(words, f"quorate recover --site {survivor} --assume-down {lost.name}")
+    survivor = next(site.name for site in group.sites if site is not lost_site)
+    instruction = f"If site {lost_site.name} is lost, and not only the link to it, recover in site {survivor}"
+    step = Step(instruction, f"quorate recover --site {survivor} --assume-down {lost_site.name}")
     if advice is not None and advice.plan.request.assume_down:
         plan = plan_status(group.name, advice.plan)
         note = advised_step(group.name, advice).note or f"Not possible yet: {plan.refusal}"
-        step = Step(words, advice.command or plan.command, note, plan.loss)
-    sentence = f"{group.name}: ACTIVE SITE {lost.name} UNREACHABLE for {lasting(lost.lost_s or 0.0)}"
+        step = Step(instruction, advice.command or plan.command, note, plan.loss)
+    sentence = f"{group.name}: ACTIVE SITE {lost_site.name} UNREACHABLE for {format_elapsed(lost_site.lost_s or 0.0)}"
     return Verdict(Level.BAD, sentence, "the group is probably down, and two sites do not fail over automatically", step)
 
 
 def _with_orders(verdict: Verdict, group: GroupStatus) -> Verdict:
     """Recommend waiting if an order is running. A rebuild counts only for a warning, because it does not explain an outage."""
-    order = next((each for each in group.orders if each.kind != OrderKind.REINIT or verdict.level is Level.FAIR), None)
+    order = next((open_order for open_order in group.orders if open_order.kind != OrderKind.REINIT or verdict.level is Level.FAIR), None)
     return verdict if order is None else replace(verdict, step=Step(f"No action is needed yet. {order.who} is running `{order.command}`"))
 
 
-def _with_advice(verdict: Verdict, group: GroupStatus, asked: str, advice: Advice) -> Verdict:
+def _with_advice(verdict: Verdict, group: GroupStatus, local_node: str, advice: Advice) -> Verdict:
     """Replace the usual action with the advised operator command, unless a repair that loses no data should be tried first."""
     assert group.writes is not None
     step = advised_step(group.name, advice)
@@ -100,23 +100,23 @@ def _with_advice(verdict: Verdict, group: GroupStatus, asked: str, advice: Advic
         is_urgent = verdict.level is Level.BAD and group.writes.cause != RefusalCause.NO_STANDBY
         return replace(verdict, alternative=step) if is_urgent else replace(verdict, step=step)
     if verdict.level is Level.GOOD:  # only another node has noticed that the coordinator lost data
-        verdict = Verdict(Level.FAIR, _no_failover(group, group.writes), Situation.WENT_BACK.sentence)
-    failing = _first_with_error(group, asked)
-    fix = _fix_error(group, asked)
+        verdict = Verdict(Level.FAIR, _no_failover_text(group, group.writes), Situation.WENT_BACK.sentence)
+    failing = _first_with_error(group, local_node)
+    fix = _fix_error_step(group, local_node)
     if fix is not None and failing is not None and failing.name == group.leader and not group.paused and not request.assume_down:
         return replace(verdict, step=fix, alternative=step)
     if unreachable := [member.name for member in group.members if not member.is_reachable]:
-        first = f"First try to bring back {', '.join(unreachable)} (check the host, then: {START_AGENTS.command})"
-        step = replace(step, words=f"{first}. {step.words}")
+        first_advice = f"First try to bring back {', '.join(unreachable)} (check the host, then: {START_AGENTS.command})"
+        step = replace(step, words=f"{first_advice}. {step.words}")
     return replace(verdict, step=step)
 
 
-def _does(group: GroupStatus) -> str:
+def _serving_phrase(group: GroupStatus) -> str:
     return "is serving" if group.engine == "service" else "accepts writes"
 
 
-def _no_failover(group: GroupStatus, writes: WritesStatus) -> str:
-    return f"{group.name}: DEGRADED, failover is not possible ({primary_name(group.engine)}: {writes.node}, which {_does(group)})"
+def _no_failover_text(group: GroupStatus, writes: WritesStatus) -> str:
+    return f"{group.name}: DEGRADED, failover is not possible ({primary_name(group.engine)}: {writes.node}, which {_serving_phrase(group)})"
 
 
 def error_line(node: str, error: str) -> str:
@@ -124,74 +124,81 @@ def error_line(node: str, error: str) -> str:
     return f"last error on {node}: {error}"
 
 
-def _first_with_error(group: GroupStatus, asked: str) -> MemberStatus | None:
+def _first_with_error(group: GroupStatus, local_node: str) -> MemberStatus | None:
     """Return the member whose error most likely explains the verdict.
 
     Unhealthy members come first, and among them the leader, then this node.
     """
-    members = sorted(group.members, key=lambda member: (member.healthy, member.name != group.leader, member.name != asked))
+    members = sorted(group.members, key=lambda member: (member.healthy, member.name != group.leader, member.name != local_node))
     return next((member for member in members if member.last_error), None)
 
 
-def _verdict(group: GroupStatus, writes: WritesStatus, asked: str) -> Verdict:
-    does = _does(group)
+def _verdict(group: GroupStatus, writes: WritesStatus, local_node: str) -> Verdict:
+    serving_phrase = _serving_phrase(group)
     outage = "OUTAGE" if group.engine == "service" else "WRITE OUTAGE"
-    why = f"{writes.node}: {writes.sentence}" if writes.node else writes.sentence
+    cause = f"{writes.node}: {writes.sentence}" if writes.node else writes.sentence
     if writes.taken is None:
-        return Verdict(Level.UNKNOWN, f"{group.name}: UNKNOWN, {asked} cannot determine whether the group {does}", why, _step(group, asked))
+        return Verdict(
+            Level.UNKNOWN,
+            f"{group.name}: UNKNOWN, {local_node} cannot determine whether the group {serving_phrase}",
+            cause,
+            _recommended_step(group, local_node),
+        )
     if not writes.taken:
-        words = f"{group.name}: {outage} for {lasting(writes.for_s)}"
+        headline = f"{group.name}: {outage} for {format_elapsed(writes.for_s)}"
         if writes.cause in REMEDIES:
             return Verdict(
-                Level.BAD, words, why, Step(REMEDIES[writes.cause].format(node=writes.node), REMEDY_COMMANDS.get(writes.cause, ""))
+                Level.BAD, headline, cause, Step(REMEDIES[writes.cause].format(node=writes.node), REMEDY_COMMANDS.get(writes.cause, ""))
             )
-        return _nobody(group, words, why, asked)
+        return _outage_verdict(group, headline, cause, local_node)
     primary = f"{primary_name(group.engine)}: {writes.node}"
-    on = f"({primary}, which {does})"
+    primary_note = f"({primary}, which {serving_phrase})"
     problems = [f"{member.name}: {member.problem}" for member in group.members if not member.healthy]
     problem = "".join(problems[:1]) + (f" (and {len(problems) - 1} more)" if len(problems) > 1 else "")
     if group.blocking and group.paused:
-        return Verdict(Level.FAIR, f"{group.name}: PAUSED, automatic failover is off {on}", problem, _step(group, asked))
+        return Verdict(
+            Level.FAIR, f"{group.name}: PAUSED, automatic failover is off {primary_note}", problem, _recommended_step(group, local_node)
+        )
     if group.blocking:
-        return Verdict(Level.FAIR, _no_failover(group, writes), group.blocking[0], _step(group, asked))
+        return Verdict(Level.FAIR, _no_failover_text(group, writes), group.blocking[0], _recommended_step(group, local_node))
     if problem:
-        step = _fix_error(group, asked) or Step("For details", f"quorate explain {group.name}")
-        if unreachable := _unreachable(group):
+        step = _fix_error_step(group, local_node) or Step("For details", f"quorate explain {group.name}")
+        if unreachable := _unreachable_advice(group):
             step = Step(unreachable, START_AGENTS.command)
-        return Verdict(Level.FAIR, f"{group.name}: DEGRADED {on}", problem, step)
+        return Verdict(Level.FAIR, f"{group.name}: DEGRADED {primary_note}", problem, step)
     return Verdict(Level.GOOD, f"{group.name}: healthy ({primary})")
 
 
-def _nobody(group: GroupStatus, words: str, why: str, asked: str) -> Verdict:
+def _outage_verdict(group: GroupStatus, headline: str, cause: str, local_node: str) -> Verdict:
     if group.sync_wait is not None and not group.sync_wait.is_indefinite:
-        return Verdict(Level.BAD, words, why, WAIT_FOR_SYNC_SET)
+        return Verdict(Level.BAD, headline, cause, WAIT_FOR_SYNC_SET)
     if group.blocking:
-        step = Step(END_PAUSE, f"quorate resume {group.name}") if Blocker.PAUSED in group.blockers else _step(group, asked)
-        return Verdict(Level.BAD, words, f"{why}. Failover is blocked; {group.blocking[0]}", step)
-    heir = f"The failover candidate is {group.heirs[0]}" if group.heirs else "A new leader is being elected"
-    return Verdict(Level.BAD, words, f"{why}. {heir}", WAIT_FOR_FAILOVER)
+        step = Step(END_PAUSE, f"quorate resume {group.name}") if Blocker.PAUSED in group.blockers else _recommended_step(group, local_node)
+        return Verdict(Level.BAD, headline, f"{cause}. Failover is blocked; {group.blocking[0]}", step)
+    candidate_text = f"The failover candidate is {group.heirs[0]}" if group.heirs else "A new leader is being elected"
+    return Verdict(Level.BAD, headline, f"{cause}. {candidate_text}", WAIT_FOR_FAILOVER)
 
 
-def _step(group: GroupStatus, asked: str) -> Step:
+def _recommended_step(group: GroupStatus, local_node: str) -> Step:
     step = next((STEPS[name] for name in STEPS if name in group.blockers), EXPLAIN)
-    unreachable = _unreachable(group)
+    unreachable = _unreachable_advice(group)
     if step is START_AGENTS and not unreachable:
         step = EXPLAIN
-    if step is EXPLAIN and (fix := _fix_error(group, asked)):
+    if step is EXPLAIN and (fix := _fix_error_step(group, local_node)):
         return fix
-    known = {"group": group.name, "asked": asked, "unreachable": unreachable}
-    return Step(step.words.format_map(known), step.command.format_map(known))
+    variables = {"group": group.name, "asked": local_node, "unreachable": unreachable}
+    return Step(step.words.format_map(variables), step.command.format_map(variables))
 
 
-def _fix_error(group: GroupStatus, asked: str) -> Step | None:
+def _fix_error_step(group: GroupStatus, local_node: str) -> Step | None:
     """Return the action for a member whose service is down because of the error that the verdict quotes, if there is one."""
-    member = _first_with_error(group, asked)
+    member = _first_with_error(group, local_node)
     if member is None or member.state is not ServiceState.DOWN:
         return None
     return Step(f"Fix this error on {member.name}; quorate retries automatically. For the log there", "journalctl -u quorate-agent")
 
 
-def _unreachable(group: GroupStatus) -> str:
+def _unreachable_advice(group: GroupStatus) -> str:
     """Return the text that introduces the command to start the unreachable agents, or an empty string if all are reachable."""
     names = [member.name for member in group.members if not member.is_reachable]
     if len(names) > 1:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 
-from agent.decision.durability import SyncWait, refusal_of
+from agent.decision.durability import SyncWait, write_refusal
 from agent.decision.lease import LeaseState
 from agent.decision.quorum import FRESH_PERIODS, counted_votes, is_fresh
 from agent.decision.view import MemberView, ServiceState, View
@@ -17,126 +17,151 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class WriteObservation:
     """One observation of a member. `accepts_writes` is None if unknown. `node` is the member that accepts writes, or that should."""
 
-    taken: bool | None = field(kw_only=True)
+    accepts_writes: bool | None = field(kw_only=True)
     node: str | None
     at: Instant
     """The time to which the observation refers."""
     sentence: str = ""
     """Why `node` does not accept writes."""
-    stopped: Instant | None = None
+    stopped_at: Instant | None = None
     """When it stopped accepting writes, if its own agent saw that. A probe from another node knows only its own time."""
 
 
 @dataclass(frozen=True, slots=True)
-class Writes:
+class WriteAvailability:
     """The write availability according to all observations so far."""
 
-    taken: bool | None = field(kw_only=True)
+    accepts_writes: bool | None = field(kw_only=True)
     node: str | None
     since: Instant
     """When this state began. In an outage, it is the last moment at which a member was seen to accept writes."""
     sentence: str = ""
-    last: Instant | None = None
+    last_write_at: Instant | None = None
     """When a member was last seen to accept writes."""
-    gap: tuple[Instant, Instant] | None = None
+    last_outage: tuple[Instant, Instant] | None = None
     """The start and end of the last outage that has ended."""
 
 
-def step(before: Writes | None, seen: Sighting) -> Writes:
+def next_availability(previous: WriteAvailability | None, observation: WriteObservation) -> WriteAvailability:
     """Return the write availability after one more observation."""
-    last = None if before is None else before.last
-    gap = None if before is None else before.gap
-    if seen.taken:
-        is_same = before is not None and before.taken and before.node == seen.node
-        if last is not None and before is not None and not before.taken:
-            gap = last, seen.at
-        return Writes(seen.node, before.since if is_same and before is not None else seen.at, taken=True, last=seen.at, gap=gap)
-    if before is not None and before.taken and last is not None and seen.stopped is not None and observer_elapsed_s(last, seen.stopped) > 0:
-        last = seen.stopped
-    if before is not None and before.taken is seen.taken:
-        return replace(before, node=seen.node, sentence=seen.sentence)
-    since = seen.at if last is None or seen.taken is None else last
-    return Writes(seen.node, since, seen.sentence, last, gap, taken=seen.taken)
+    last_write_at = None if previous is None else previous.last_write_at
+    last_outage = None if previous is None else previous.last_outage
+    if observation.accepts_writes:
+        is_same = previous is not None and previous.accepts_writes and previous.node == observation.node
+        if last_write_at is not None and previous is not None and not previous.accepts_writes:
+            last_outage = last_write_at, observation.at
+        return WriteAvailability(
+            observation.node,
+            previous.since if is_same and previous is not None else observation.at,
+            accepts_writes=True,
+            last_write_at=observation.at,
+            last_outage=last_outage,
+        )
+    if (
+        previous is not None
+        and previous.accepts_writes
+        and last_write_at is not None
+        and observation.stopped_at is not None
+        and observer_elapsed_s(last_write_at, observation.stopped_at) > 0
+    ):
+        last_write_at = observation.stopped_at
+    if previous is not None and previous.accepts_writes is observation.accepts_writes:
+        return replace(previous, node=observation.node, sentence=observation.sentence)
+    since = observation.at if last_write_at is None or observation.accepts_writes is None else last_write_at
+    return WriteAvailability(
+        observation.node, since, observation.sentence, last_write_at, last_outage, accepts_writes=observation.accepts_writes
+    )
 
 
 # ------------------------------------------------------------------ a single observation
 
 
-def sighting(view: View, wait: SyncWait | None, now: Instant) -> Sighting:
+def observe_writes(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
     """Return the observation of the member that accepts writes at `now` or, if none does, of the one that should.
 
     A member other than the leader may accept writes too: during a pause, or before it is fenced.
     """
     record = view.lease.record
     holder = None if record is None or record.state is not LeaseState.HELD else record.holder
-    found = {name: _of(name, holder, view, wait, now) for name in sorted(view.group.members)}
-    taking = next((seen for seen in found.values() if seen.taken), None)
-    if taking is not None:
-        return taking
-    if holder in found:
-        return found[holder]
-    unheard = next((seen for seen in found.values() if seen.taken is None), None)
-    if unheard is not None and record is None:  # before bootstrap, an unreachable member may still be serving its clients
-        return unheard
-    return Sighting(None, now, "no member holds the lease", taken=False)
+    observations = {name: _observe_member(name, holder, view, wait, now) for name in sorted(view.group.members)}
+    accepting = next((observation for observation in observations.values() if observation.accepts_writes), None)
+    if accepting is not None:
+        return accepting
+    if holder in observations:
+        return observations[holder]
+    undetermined = next((observation for observation in observations.values() if observation.accepts_writes is None), None)
+    if undetermined is not None and record is None:  # before bootstrap, an unreachable member may still be serving its clients
+        return undetermined
+    return WriteObservation(None, now, "no member holds the lease", accepts_writes=False)
 
 
-def _of(name: str, holder: str | None, view: View, wait: SyncWait | None, now: Instant) -> Sighting:
+def _observe_member(name: str, holder: str | None, view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
     if name == view.node:
-        return _of_own(view, wait, now)
+        return _observe_local(view, wait, now)
     if name == holder:
-        return _of_holder(view, name, now)
+        return _observe_leader(view, name, now)
     member = view.members.get(name)
     if member is None or not is_fresh(member, view.group.renew_s, now):
-        return Sighting(name, now, "agent is unreachable", taken=None)
-    return _told(member, view.group.engine)
+        return WriteObservation(name, now, "agent is unreachable", accepts_writes=None)
+    return _from_heartbeat(member, view.group.engine)
 
 
-def _of_own(view: View, wait: SyncWait | None, now: Instant) -> Sighting:
+def _observe_local(view: View, wait: SyncWait | None, now: Instant) -> WriteObservation:
     service = view.service
     if service.state is ServiceState.UNKNOWN:
-        return Sighting(view.node, now, service.sentence or "the service has not been checked yet", taken=None)
+        return WriteObservation(view.node, now, service.sentence or "the service has not been checked yet", accepts_writes=None)
     if service.state is not ServiceState.PRIMARY:
-        return Sighting(view.node, now, state_text(view.group.engine, service.state), service.since, taken=False)
-    _, refuses = refusal_of(service, wait)
-    return Sighting(view.node, service.seen or now, refuses, taken=not refuses)
+        return WriteObservation(view.node, now, state_text(view.group.engine, service.state), service.since, accepts_writes=False)
+    _, refusal = write_refusal(service, wait)
+    return WriteObservation(view.node, service.polled_at or now, refusal, accepts_writes=not refusal)
 
 
-def _told(member: MemberView, engine: str) -> Sighting:
+def _from_heartbeat(member: MemberView, engine: str) -> WriteObservation:
     """Return the observation that the member's own agent reports."""
     if member.state is ServiceState.UNKNOWN:
-        return Sighting(member.name, member.moved, "the agent cannot determine the state of the service", taken=None)
+        return WriteObservation(
+            member.name, member.heartbeat_at, "the agent cannot determine the state of the service", accepts_writes=None
+        )
     if member.state is not ServiceState.PRIMARY:
-        return Sighting(member.name, member.moved, state_text(engine, member.state), member.moved, taken=False)
-    return Sighting(member.name, member.moved, member.refuses_writes, taken=not member.refuses_writes)
+        return WriteObservation(
+            member.name, member.heartbeat_at, state_text(engine, member.state), member.heartbeat_at, accepts_writes=False
+        )
+    return WriteObservation(member.name, member.heartbeat_at, member.write_refusal, accepts_writes=not member.write_refusal)
 
 
-def _of_holder(view: View, name: str, now: Instant) -> Sighting:
+def _observe_leader(view: View, name: str, now: Instant) -> WriteObservation:
     """Combine the report of the leader's agent with this node's own probe of the leader.
 
     A report that the leader refuses writes always counts. Otherwise the later observation counts, except that a failed probe outweighs the
     report if a quorum has voted against the leader.
     """
     member = view.members.get(name)
-    look = view.observation
+    probe = view.observation
     renew_s = view.group.renew_s
-    told = _told(member, view.group.engine) if member is not None and is_fresh(member, renew_s, now) else None
-    if look is None or look.node != name or look.writable is None or observer_elapsed_s(look.asked, now) > FRESH_PERIODS * renew_s + 1:
-        return told or Sighting(name, now, f"agent is unreachable, and {view.node} cannot probe the service", taken=None)
-    if told is not None and told.taken is False:
-        return told
-    if look.writable:
-        is_later = told is not None and observer_elapsed_s(look.asked, told.at) > 0
-        return told if told is not None and is_later else Sighting(name, look.asked, taken=True)
-    went_on = told is not None and observer_elapsed_s(look.since, told.at) > renew_s
-    if told is not None and went_on and not _is_called_down(view, now):
-        return told
-    return Sighting(name, look.asked, look.sentence, taken=False)
+    reported = _from_heartbeat(member, view.group.engine) if member is not None and is_fresh(member, renew_s, now) else None
+    if (
+        probe is None
+        or probe.node != name
+        or probe.writable is None
+        or observer_elapsed_s(probe.probed_at, now) > FRESH_PERIODS * renew_s + 1
+    ):
+        return reported or WriteObservation(
+            name, now, f"agent is unreachable, and {view.node} cannot probe the service", accepts_writes=None
+        )
+    if reported is not None and reported.accepts_writes is False:
+        return reported
+    if probe.writable:
+        is_later = reported is not None and observer_elapsed_s(probe.probed_at, reported.at) > 0
+        return reported if reported is not None and is_later else WriteObservation(name, probe.probed_at, accepts_writes=True)
+    has_reported_since = reported is not None and observer_elapsed_s(probe.since, reported.at) > renew_s
+    if reported is not None and has_reported_since and not _is_voted_out(view, now):
+        return reported
+    return WriteObservation(name, probe.probed_at, probe.sentence, accepts_writes=False)
 
 
-def _is_called_down(view: View, now: Instant) -> bool:
+def _is_voted_out(view: View, now: Instant) -> bool:
     record = view.lease.record
     return record is not None and len(counted_votes(record, view, now)) >= record.votes_needed

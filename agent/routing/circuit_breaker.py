@@ -9,11 +9,11 @@ from dataclasses import dataclass
 
 from agent.decision.view import CircuitState
 
-FIRST_PAUSE_S = 0.1
-LONGEST_PAUSE_S = 10.0
+FIRST_BACKOFF_S = 0.1
+MAX_BACKOFF_S = 10.0
 FAILURES_TO_OPEN = 7
 """Consecutive failures. With the backoff, they take at least six seconds."""
-REST_S = 10.0
+OPEN_DURATION_S = 10.0
 """A longer time would leave clients on the old leader. This rate is no higher than that of the polls of a healthy endpoint."""
 
 
@@ -24,28 +24,28 @@ class Circuit:
     state: CircuitState = CircuitState.CLOSED
     failures: int = 0
 
-    def begin(self) -> None:
+    def before_request(self) -> None:
         """Note that a request is about to be sent. An open circuit becomes half open."""
         if self.state is CircuitState.OPEN:
             self.state = CircuitState.HALF_OPEN
 
-    def succeed(self) -> None:
+    def record_success(self) -> None:
         """Close the circuit after a successful request."""
         self.state = CircuitState.CLOSED
         self.failures = 0
 
-    def fail(self) -> float:
+    def record_failure(self) -> float:
         """Count a failed request, and return the time to wait before the next one, without jitter."""
         self.failures += 1
         if self.failures < FAILURES_TO_OPEN:
-            return pause_s(self.failures)
+            return backoff_s(self.failures)
         self.state = CircuitState.OPEN
-        return REST_S
+        return OPEN_DURATION_S
 
 
-def pause_s(tries: int) -> float:
+def backoff_s(failures: int) -> float:
     """Return the delay after this many consecutive failures, which must be at least one."""
-    return min(LONGEST_PAUSE_S, FIRST_PAUSE_S * 2.0 ** min(tries - 1, 20))
+    return min(MAX_BACKOFF_S, FIRST_BACKOFF_S * 2.0 ** min(failures - 1, 20))
 
 
 def with_jitter(seconds: float, fraction: float) -> float:

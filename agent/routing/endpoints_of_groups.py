@@ -10,9 +10,9 @@ from pydantic import BaseModel
 
 from actions.base import ActionError, Guard
 from actions.endpoint import AnyEndpoint, EndpointEvent, EndpointState, Leader, LeaderEndpoint
-from actions.loading import Folder, known_kinds, load_kind
+from actions.loading import Package, known_kinds, load_kind
 from agent.configuration.engine_section import instance_of
-from agent.configuration.followers import applies_in, site_in
+from agent.configuration.followers import applies_in, site_of_node
 from agent.configuration.model import Configuration, FollowsLeaderEntry, Group
 from agent.decision.view import EndpointView
 from agent.routing.endpoints import LeaderEndpoints
@@ -22,30 +22,34 @@ EXTRAS: Mapping[str, str] = {"dns": "dns", "boto3": "route53"}
 """The quorate extra that installs each library."""
 
 
-def signposts_of(name: str, group: Group, site: str | None = None) -> tuple[AnyEndpoint, ...]:
+def build_endpoints(name: str, group: Group, site: str | None = None) -> tuple[AnyEndpoint, ...]:
     """Return the endpoints of a leader in `site`, in configuration order. One whose package is missing reports that on every use."""
     entries = enumerate(group.follows_leader)
-    return tuple(made for number, follower in entries for made in _made(f"groups.{name}.follows_leader[{number}]", follower, site))
+    return tuple(
+        endpoint for number, entry in entries for endpoint in _endpoints_of_entry(f"groups.{name}.follows_leader[{number}]", entry, site)
+    )
 
 
-def _made(place: str, follower: FollowsLeaderEntry, site: str | None) -> Iterator[AnyEndpoint]:
-    if follower.dns is not None and applies_in(site, follower.dns):
-        yield _signpost(place, "dns", load_kind(Folder.DNS, follower.dns.provider), follower.dns)
-    for kind in known_kinds(Folder.PROXIES):
-        if (options := getattr(follower, kind)) is not None and applies_in(site, options):
-            yield _signpost(place, kind, load_kind(Folder.PROXIES, kind), options)
+def _endpoints_of_entry(config_path: str, entry: FollowsLeaderEntry, site: str | None) -> Iterator[AnyEndpoint]:
+    if entry.dns is not None and applies_in(site, entry.dns):
+        yield _build_endpoint(config_path, "dns", load_kind(Package.DNS, entry.dns.provider), entry.dns)
+    for kind in known_kinds(Package.PROXIES):
+        if (options := getattr(entry, kind)) is not None and applies_in(site, options):
+            yield _build_endpoint(config_path, kind, load_kind(Package.PROXIES, kind), options)
 
 
-def _signpost(place: str, key: str, kind: type[AnyEndpoint], options: BaseModel) -> AnyEndpoint:
+def _build_endpoint(config_path: str, key: str, kind: type[AnyEndpoint], options: BaseModel) -> AnyEndpoint:
     try:
         return kind(options)
     except ImportError as error:
         package = (error.name or "").partition(".")[0]
-        needed = f"pip install 'quorate[{EXTRAS.get(package, package)}]'"
-        return Lacking(options, f"{key} of {place}", f"{place} requires the Python package {package}. Install it with {needed}")
+        install_command = f"pip install 'quorate[{EXTRAS.get(package, package)}]'"
+        return UnavailableEndpoint(
+            options, f"{key} of {config_path}", f"{config_path} requires the Python package {package}. Install it with {install_command}"
+        )
 
 
-class Lacking(LeaderEndpoint[BaseModel]):
+class UnavailableEndpoint(LeaderEndpoint[BaseModel]):
     """Placeholder for an updater whose package is missing. It reports the error instead of stopping the agent of a healthy leader."""
 
     def __init__(self, options: BaseModel, name: str, sentence: str) -> None:
@@ -64,21 +68,36 @@ class Lacking(LeaderEndpoint[BaseModel]):
         raise ActionError(self._sentence)
 
 
-def leader_here(configuration: Configuration, group: str, node: str) -> Leader:
+def local_leader(configuration: Configuration, group: str, node: str) -> Leader:
     """Return how clients reach the group's service on this node. The epoch is filled in at each election."""
-    of = configuration.groups[group]
-    return Leader(group, 0, node, configuration.nodes[node].address, instance_of(of, node).outer_port, site_in(configuration, of, node))
+    settings = configuration.groups[group]
+    return Leader(
+        group,
+        0,
+        node,
+        configuration.nodes[node].address,
+        instance_of(settings, node).external_port,
+        site_of_node(configuration, settings, node),
+    )
 
 
-async def signposts_here(
+async def local_endpoints(
     configuration: Configuration,
     node: str,
     clock: Clock,
-    tell: Callable[[str, EndpointEvent], None],
+    on_event: Callable[[str, EndpointEvent], None],
     group: str,
-    changed: Callable[[tuple[EndpointView, ...]], None],
+    on_change: Callable[[tuple[EndpointView, ...]], None],
 ) -> LeaderEndpoints | None:
     """Return the endpoints that `node` updates while it leads the group, or None if it has none. Libraries are imported in a thread."""
-    of = configuration.groups[group]
-    made = await asyncio.to_thread(signposts_of, group, of, site_in(configuration, of, node)) if node in of.members else ()
-    return LeaderEndpoints(made, leader_here(configuration, group, node), clock, changed, partial(tell, group)) if made else None
+    settings = configuration.groups[group]
+    endpoints = (
+        await asyncio.to_thread(build_endpoints, group, settings, site_of_node(configuration, settings, node))
+        if node in settings.members
+        else ()
+    )
+    return (
+        LeaderEndpoints(endpoints, local_leader(configuration, group, node), clock, on_change, partial(on_event, group))
+        if endpoints
+        else None
+    )

@@ -18,14 +18,14 @@ class HookSpec:
     timeout_s: float
 
 
-class HookMemory(Protocol):
+class HookRunStore(Protocol):
     """Persistent record of the last event for which the hooks ran."""
 
     @property
-    def told(self) -> LastHookRun | None:
+    def last_hook_run(self) -> LastHookRun | None:
         """The last event for which the hooks ran."""
         ...
 
-    async def note_told(self, epoch: int, role: HookRole) -> None:
+    async def note_hook_run(self, epoch: int, role: HookRole) -> None:
         """Record that the hooks ran successfully."""
         ...

@@ -18,18 +18,18 @@ import structlog
 
 from actions.base import ActionError, ActionTooLate, Guard, Lifetime
 from agent.decision.view import VipView
-from agent.decision.vips import PROBE_FRESH_S, PROBE_HELD_S
+from agent.decision.vips import PROBE_FRESH_S, PROBE_INTERVAL_S
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import observer_elapsed_s
 
 log = structlog.get_logger()
 
-BURST_S = (0.1, 0.4, 1.0)
+ANNOUNCE_BURST_S = (0.1, 0.4, 1.0)
 """The delays between the announcements that follow the first, for hosts that missed one."""
-ANNOUNCE_EVERY_S = 60.0
+ANNOUNCE_INTERVAL_S = 60.0
 """The interval of later announcements, which repair a neighbour's lost or wrong cache entry."""
 
-RIVAL_KEPT_S = 2 * PROBE_HELD_S
+CONFLICT_TTL_S = 2 * PROBE_INTERVAL_S
 
 
 class VipDriver(Protocol):
@@ -45,15 +45,15 @@ class VipDriver(Protocol):
         """The address, such as `192.0.2.100/24`, if the watchdog can remove it on its own."""
         ...
 
-    async def points_here(self) -> bool:
+    async def is_present(self) -> bool:
         """Return whether it is fully or partly assigned to this host. Read-only."""
         ...
 
-    async def rival(self) -> str | None:
+    async def probe_conflict(self) -> str | None:
         """Probe for an address conflict. Returns the other host, or None if there is none or none is possible."""
         ...
 
-    async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
+    async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
         """Assign it to this host. The caller has just probed for conflicts."""
         ...
 
@@ -61,7 +61,7 @@ class VipDriver(Protocol):
         """Extend its lifetime. Returns False and changes nothing if it is not assigned to this host."""
         ...
 
-    async def drop(self) -> None:
+    async def remove(self) -> None:
         """Remove it from this host."""
         ...
 
@@ -73,147 +73,151 @@ class VipDriver(Protocol):
 class Vips:
     """The VIPs and routes of one group on this node. `on_change` is called whenever their known state changes."""
 
-    def __init__(self, followers: tuple[VipDriver, ...], clock: Clock, changed: Callable[[tuple[VipView, ...]], None]) -> None:
-        self._followers = followers
+    def __init__(self, drivers: tuple[VipDriver, ...], clock: Clock, on_change: Callable[[tuple[VipView, ...]], None]) -> None:
+        self._drivers = drivers
         self._clock = clock
-        self._changed = changed
-        self._known = {follower.name: VipView(follower.name) for follower in followers}
+        self._on_change = on_change
+        self._views = {driver.name: VipView(driver.name) for driver in drivers}
         self._lock = asyncio.Lock()
         self._announcing: dict[str, asyncio.Task[None]] = {}
 
     @property
     def addresses(self) -> tuple[str, ...]:
         """The addresses that the watchdog removes when the deadline passes."""
-        return tuple(follower.address for follower in self._followers if follower.address is not None)
+        return tuple(driver.address for driver in self._drivers if driver.address is not None)
 
     # ------------------------------------------------------------------ polling and probing
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Check which VIPs and routes are assigned to this host. If a check fails, the state is unknown and the error is recorded."""
         async with self._lock:
-            for follower in self._followers:
-                self._forget_rival(follower.name)
+            for driver in self._drivers:
+                self._expire_conflict(driver.name)
                 try:
-                    self._note(follower, present=await follower.points_here())
+                    self._set_presence(driver, present=await driver.is_present())
                 except ActionError as error:
-                    self._note(follower, present=None, sentence=str(error))
+                    self._set_presence(driver, present=None, sentence=str(error))
 
-    def _forget_rival(self, name: str) -> None:
+    def _expire_conflict(self, name: str) -> None:
         """Forget an old address conflict. A leader probes repeatedly, so only the result of a former leader becomes this stale."""
-        known = self._known[name]
-        if known.rival and known.asked is not None and observer_elapsed_s(known.asked, self._clock.now()) > RIVAL_KEPT_S:
-            self._set(replace(known, rival="", sentence=""))
+        view = self._views[name]
+        if view.conflicting_mac and view.probed_at is not None and observer_elapsed_s(view.probed_at, self._clock.now()) > CONFLICT_TTL_S:
+            self._set_view(replace(view, conflicting_mac="", sentence=""))
 
-    async def ask(self) -> None:
+    async def probe_all(self) -> None:
         """Probe all addresses for conflicts. Raises ActionError if the network cannot be probed."""
-        for follower in self._followers:
-            await self._ask(follower)
+        for driver in self._drivers:
+            await self._probe(driver)
 
-    async def _ask(self, follower: VipDriver) -> str:
-        rival = await follower.rival() or ""
-        before = self._known[follower.name]
-        sentence = f"{follower.name} is in use by another host ({rival})" if rival else ""
-        self._set(replace(before, rival=rival, asked=self._clock.now(), sentence=sentence))
-        return rival
+    async def _probe(self, driver: VipDriver) -> str:
+        other_host = await driver.probe_conflict() or ""
+        previous = self._views[driver.name]
+        sentence = f"{driver.name} is in use by another host ({other_host})" if other_host else ""
+        self._set_view(replace(previous, conflicting_mac=other_host, probed_at=self._clock.now(), sentence=sentence))
+        return other_host
 
     # ------------------------------------------------------------------ assigning and removing
 
-    async def raise_all(self, guard: Guard, lifetime: Lifetime) -> tuple[str, ...]:
+    async def assign_all(self, guard: Guard, lifetime: Lifetime) -> tuple[str, ...]:
         """Assign each missing VIP or route that no other host is using. Return the names of those that were skipped for a conflict.
 
         Raises ActionTooLate if the lease has ended. Other errors do not stop the loop; the first ActionError is raised at the end.
         """
-        blocked: list[str] = []
-        failed: list[ActionError] = []
-        for follower in self._followers:
-            if self._known[follower.name].present is True:
+        conflicts: list[str] = []
+        errors: list[ActionError] = []
+        for driver in self._drivers:
+            if self._views[driver.name].present is True:
                 continue
             try:
                 guard.permit()
-                if not self._was_just_asked(follower) and await self._ask(follower):
-                    blocked.append(follower.name)
+                if not self._has_fresh_probe(driver) and await self._probe(driver):
+                    conflicts.append(driver.name)
                     continue
                 async with self._lock:
-                    await follower.raise_here(guard, lifetime)
-                    self._note(follower, present=True)
+                    await driver.assign(guard, lifetime)
+                    self._set_presence(driver, present=True)
             except ActionTooLate:
                 raise
             except ActionError as error:
-                self._set(replace(self._known[follower.name], sentence=str(error)))
-                failed.append(error)
-        if failed:
-            raise failed[0]
-        return tuple(blocked)
+                self._set_view(replace(self._views[driver.name], sentence=str(error)))
+                errors.append(error)
+        if errors:
+            raise errors[0]
+        return tuple(conflicts)
 
-    def _was_just_asked(self, follower: VipDriver) -> bool:
-        known = self._known[follower.name]
-        return not known.rival and known.asked is not None and observer_elapsed_s(known.asked, self._clock.now()) < PROBE_FRESH_S
+    def _has_fresh_probe(self, driver: VipDriver) -> bool:
+        view = self._views[driver.name]
+        return (
+            not view.conflicting_mac
+            and view.probed_at is not None
+            and observer_elapsed_s(view.probed_at, self._clock.now()) < PROBE_FRESH_S
+        )
 
     async def renew(self, lifetime: Lifetime) -> None:
         """Extend the lifetime of the assigned VIPs. Never raises: one that cannot be renewed expires, and the next poll detects that."""
-        if not any(known.present for known in self._known.values()):
+        if not any(view.present for view in self._views.values()):
             return
         async with self._lock:
-            for follower in self._followers:
-                if self._known[follower.name].present is not True:
+            for driver in self._drivers:
+                if self._views[driver.name].present is not True:
                     continue
                 try:
-                    self._note(follower, present=await follower.renew(lifetime))
+                    self._set_presence(driver, present=await driver.renew(lifetime))
                 except ActionTooLate:
-                    self._note(follower, present=False)
+                    self._set_presence(driver, present=False)
                 except ActionError as error:
-                    log.warning("route.not_renewed", route=follower.name, reason=str(error))
-                    self._set(replace(self._known[follower.name], sentence=str(error)))
+                    log.warning("route.not_renewed", route=driver.name, reason=str(error))
+                    self._set_view(replace(self._views[driver.name], sentence=str(error)))
 
-    async def drop_all(self) -> None:
+    async def remove_all(self) -> None:
         """Remove all VIPs and routes, regardless of what assigned them. If any removal fails, raise the first ActionError at the end."""
-        failed: list[ActionError] = []
+        errors: list[ActionError] = []
         async with self._lock:
-            for follower in self._followers:
-                self._hush(follower.name)
+            for driver in self._drivers:
+                self._stop_announcing(driver.name)
                 try:
-                    await follower.drop()
-                    self._note(follower, present=False)
+                    await driver.remove()
+                    self._set_presence(driver, present=False)
                 except ActionError as error:
-                    self._set(replace(self._known[follower.name], sentence=str(error)))
-                    failed.append(error)
-        if failed:
-            raise failed[0]
+                    self._set_view(replace(self._views[driver.name], sentence=str(error)))
+                    errors.append(error)
+        if errors:
+            raise errors[0]
 
     async def close(self) -> None:
         """Stop the announcements. Assigned VIPs remain until their lifetime expires."""
         for name in tuple(self._announcing):
-            self._hush(name)
+            self._stop_announcing(name)
 
     # ------------------------------------------------------------------ state
 
-    def _note(self, follower: VipDriver, *, present: bool | None, sentence: str = "") -> None:
+    def _set_presence(self, driver: VipDriver, *, present: bool | None, sentence: str = "") -> None:
         """Record whether a VIP is assigned. If it is, announce it, even if an earlier run of the agent or an operator assigned it."""
-        before = self._known[follower.name]
-        self._set(replace(before, present=present, sentence=sentence or (before.sentence if before.rival else "")))
+        previous = self._views[driver.name]
+        self._set_view(replace(previous, present=present, sentence=sentence or (previous.sentence if previous.conflicting_mac else "")))
         if present is not True:
-            self._hush(follower.name)
-        elif follower.name not in self._announcing:
-            self._announcing[follower.name] = asyncio.create_task(self._announce(follower), name=f"announce {follower.name}")
+            self._stop_announcing(driver.name)
+        elif driver.name not in self._announcing:
+            self._announcing[driver.name] = asyncio.create_task(self._announce_loop(driver), name=f"announce {driver.name}")
 
-    def _set(self, known: VipView) -> None:
-        if self._known[known.name] != known:
-            self._known[known.name] = known
-            self._changed(tuple(self._known.values()))
+    def _set_view(self, view: VipView) -> None:
+        if self._views[view.name] != view:
+            self._views[view.name] = view
+            self._on_change(tuple(self._views.values()))
 
-    def _hush(self, name: str) -> None:
+    def _stop_announcing(self, name: str) -> None:
         task = self._announcing.pop(name, None)
         if task is not None:
             task.cancel()
 
-    async def _announce(self, follower: VipDriver) -> None:
+    async def _announce_loop(self, driver: VipDriver) -> None:
         """Repeat the announcement that was made on assignment.
 
         The VIP is checked before each one, because this host may have been frozen and fenced in the meantime.
         """
-        pauses = iter(BURST_S)
+        delays = iter(ANNOUNCE_BURST_S)
         while True:
-            await asyncio.sleep(next(pauses, ANNOUNCE_EVERY_S))
+            await asyncio.sleep(next(delays, ANNOUNCE_INTERVAL_S))
             with contextlib.suppress(ActionError):
-                if await follower.points_here():
-                    await follower.announce()
+                if await driver.is_present():
+                    await driver.announce()

@@ -17,18 +17,18 @@ from agent.toolkit.errors import ConfigurationError
 
 def build_vips(name: str, group: Group, node: str, site: str | None = None) -> tuple[VipDriver, ...]:
     """Return the VIPs that `node` in `site` holds while it leads. Raises ConfigurationError if the package they need is missing."""
-    entries = [follower.vip for follower in group.follows_leader if follower.vip is not None and applies_in(site, follower.vip)]
+    entries = [entry.vip for entry in group.follows_leader if entry.vip is not None and applies_in(site, entry.vip)]
     try:
-        return tuple(route for options in entries for route in _made(options, name, node))
+        return tuple(driver for options in entries for driver in _build_drivers(options, name, node))
     except ImportError as error:
-        missing = (
+        message = (
             f"groups.{name}.follows_leader: a vip requires the Python package {error.name or 'pyroute2'}. Install it with pip install "
             "'quorate[net]'"
         )
-        raise ConfigurationError((missing,)) from None
+        raise ConfigurationError((message,)) from None
 
 
-def _made(options: Options, group: str, node: str) -> Iterator[VipDriver]:
+def _build_drivers(options: Options, group: str, node: str) -> Iterator[VipDriver]:
     """Yield a driver for each address and then for each route, because a route needs its source address."""
     from actions.vip.address import NetlinkVip, Vip  # noqa: PLC0415 - imported only if a VIP is configured
 
@@ -43,7 +43,7 @@ def _made(options: Options, group: str, node: str) -> Iterator[VipDriver]:
     else:
         from agent.routing.gateway_route import GatewayRoute  # noqa: PLC0415
 
-        carriers = tuple(NetlinkVip(Vip(address, options.interface, options.label)) for address in options.addresses)
-        yield from carriers
+        netlink_vips = tuple(NetlinkVip(Vip(address, options.interface, options.label)) for address in options.addresses)
+        yield from netlink_vips
         for route in options.routes:
-            yield GatewayRoute(route, next(carrier for carrier in carriers if carrier.vip.address.version == route.version))
+            yield GatewayRoute(route, next(vip for vip in netlink_vips if vip.vip.address.version == route.version))

@@ -9,18 +9,18 @@ from pathlib import Path
 from typing import Any
 
 from agent.configuration.document import UnreadableDocument, read_document
-from agent.configuration.loader import lines_of, read_text
+from agent.configuration.loader import format_problems, read_text
 from agent.setup import catalogue, defaults, here, neighbours, sources
-from agent.setup.draft import CANDIDACY, Draft, below, listed
-from agent.setup.reading import SECRETS_FOLDER, WILDCARDS, Keys, Remark, ThisHost, Value, host_and_port, name_of
+from agent.setup.draft import PER_MEMBER_KEYS, Draft, as_list, subsections
+from agent.setup.reading import SECRETS_DIR, WILDCARDS, Keys, Remark, ThisHost, Value, host_and_port, to_name
 from agent.setup.redis_here import RunningRedis, read_redis, running_redis
 from agent.toolkit.errors import ConfigurationError, UsageError
 
 Server = here.RunningPostgres | RunningRedis
 _GROUP: Keys = {"members": {"*": {}}, "postgres": {login: {} for login in defaults.LOGINS}, "redis": {}, "sentinel": {}, "service": {}}
-SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
+ANSWER_SECTIONS: Mapping[str, Any] = {"coordination": {"*": {}}, "nodes": {"*": {}}, "checks": {}, "groups": {"*": _GROUP}}
 """The sections of the answers that this module extends, and that must therefore be mappings. The rest is validated with the file."""
-NAME_MORE = "add the others with --member NAME=ADDRESS, --from or --answers"
+ADD_MEMBERS_HINT = "add the others with --member NAME=ADDRESS, --from or --answers"
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,56 +39,60 @@ class InitOptions:
     vip: str | None = None
 
 
-def found(wishes: InitOptions) -> tuple[Draft, Server | None]:
+def discover(options: InitOptions) -> tuple[Draft, Server | None]:
     """Build a draft from the source files, or else from the local server. Return it with that server, if the server is a member.
 
     Raises ConfigurationError or ServerUnavailable.
     """
     draft = Draft()
-    host = ThisHost(wishes.node, None if wishes.address is None else _host("--address", wishes.address))
-    for path in wishes.sources:
+    host = ThisHost(options.node, None if options.address is None else _parse_host("--address", options.address))
+    for path in options.sources:
         readings = sources.read(path, host)
         if any(draft.has_group_of(reading) for reading in readings.values()):  # only a group's first file is this host's
             readings = sources.read(path, replace(host, is_source=False))
         for source, reading in readings.items():
-            draft.take(reading, source)
-    draft.settle()
-    said: Keys = {"files": draft.keys, "answers": {} if wishes.answers is None else _answers(wishes.answers)}
-    engines = [*_values(said, "engine")]
+            draft.merge(reading, source)
+    draft.finalise()
+    described: Keys = {"files": draft.keys, "answers": {} if options.answers is None else _read_answers(options.answers)}
+    engines = [*_find_values(described, "engine")]
     if not engines:
-        server = _the_one(wishes)
+        server = _select_server(options)
         if isinstance(server, RunningRedis):
-            draft.take(read_redis(server, host.name, host.address), "the running Redis")
+            draft.merge(read_redis(server, host.name, host.address), "the running Redis")
         else:
-            draft.take(here.read_postgres(server, host.name, host.address), "the running Postgres")
-        if wishes.port is None and wishes.data_dir is None:
-            neighbours.add(draft, host.name, server.port)
+            draft.merge(here.read_postgres(server, host.name, host.address), "the running Postgres")
+        if options.port is None and options.data_dir is None:
+            neighbours.add_neighbours(draft, host.name, server.port)
         return draft, server
-    data_dirs = [wishes.data_dir] if wishes.data_dir else _values(said, "data_dir")
-    named = {Path(os.path.realpath(str(place))) for place in data_dirs}
-    beside = next((each for each in here.running_postgres() if each.data_dir in named), None) if "postgres" in engines else None
-    if beside is not None:
-        beside = replace(beside, password=draft.secrets.get("admin.password"))
-        _add_server(draft, beside)
-    return draft, beside
+    data_dirs = [options.data_dir] if options.data_dir else _find_values(described, "data_dir")
+    real_data_dirs = {Path(os.path.realpath(str(data_dir))) for data_dir in data_dirs}
+    local_server = (
+        next((running for running in here.running_postgres() if running.data_dir in real_data_dirs), None)
+        if "postgres" in engines
+        else None
+    )
+    if local_server is not None:
+        local_server = replace(local_server, password=draft.secrets.get("admin.password"))
+        _add_server(draft, local_server)
+    return draft, local_server
 
 
-def _the_one(wishes: InitOptions) -> Server:
+def _select_server(options: InitOptions) -> Server:
     """Return the local server to configure. Postgres has precedence over Redis, and a Sentinel over the servers that it monitors."""
-    postgres = [each for each in here.running_postgres() if wishes.data_dir is None or each.data_dir == wishes.data_dir.resolve()]
-    redis = running_redis() if wishes.data_dir is None else ()
-    kinds: tuple[Sequence[Server], ...] = (postgres, [each for each in redis if each.is_sentinel], redis)
+    postgres = [server for server in here.running_postgres() if options.data_dir is None or server.data_dir == options.data_dir.resolve()]
+    redis = running_redis() if options.data_dir is None else ()
+    kinds: tuple[Sequence[Server], ...] = (postgres, [server for server in redis if server.is_sentinel], redis)
     for kind in kinds:
-        servers = [each for each in kind if wishes.port in (None, each.port)]
+        servers = [server for server in kind if options.port in (None, server.port)]
         if len(servers) > 1:
-            raise here.NotHere(
-                f"several servers are running on this host (ports {', '.join(str(each.port) for each in servers)}); select one with --port"
+            raise here.ServerUnavailable(
+                f"several servers are running on this host (ports {', '.join(str(server.port) for server in servers)}); select one with --port"
             )
         if servers:
             return servers[0]
-    where = (f" in {wishes.data_dir}" if wishes.data_dir else "") + (f" on port {wishes.port}" if wishes.port else "")
-    todo = "Start the primary, run this command as root, or describe the setup with --from or --answers"
-    raise here.NotHere(f"found no running Postgres, Redis or Sentinel{where} that this user can inspect. {todo}")
+    criteria = (f" in {options.data_dir}" if options.data_dir else "") + (f" on port {options.port}" if options.port else "")
+    advice = "Start the primary, run this command as root, or describe the setup with --from or --answers"
+    raise here.ServerUnavailable(f"found no running Postgres, Redis or Sentinel{criteria} that this user can inspect. {advice}")
 
 
 def _add_server(draft: Draft, server: here.RunningPostgres) -> None:
@@ -96,92 +100,92 @@ def _add_server(draft: Draft, server: here.RunningPostgres) -> None:
     for name, group in list(draft.groups().items()):
         if group["engine"] != "postgres":
             continue
-        section = below(group, "postgres")
+        section = subsections(group, "postgres")
         members = [
             member
-            for member in below(group, "members").values()
+            for member in subsections(group, "members").values()
             if Path(os.path.realpath(str(member.get("data_dir") or section.get("data_dir") or server.data_dir))) == server.data_dir
         ]
         try:
-            places = here.places_of(server)
+            paths = here.server_paths(server)
             replication = here.read_replication(server, name)
-        except here.NotHere as error:
+        except here.ServerUnavailable as error:
             draft.remarks.append(
                 (name, Remark("config_file and socket_dir", f"check these values, which could not be detected because {error}"))
             )
             continue
         for member in members:
-            member.update({key: value for key, value in places.items() if key not in member})
+            member.update({key: value for key, value in paths.items() if key not in member})
         if members and group.get("durability") != "sync":
-            draft.take(replication, "the running Postgres")
+            draft.merge(replication, "the running Postgres")
 
 
-def complete(draft: Draft, wishes: InitOptions, folder: Path) -> None:
+def complete(draft: Draft, options: InitOptions, secrets_dir: Path) -> None:
     """Add the options and answers, which override the sources, and then the defaults. Raises ConfigurationError or UsageError."""
     imported = [*draft.groups()]
-    _add_nodes(draft, wishes)
-    if wishes.consul:
-        urls: list[Value] = [url if "://" in url else f"http://{url}" for url in wishes.consul]
+    _add_nodes(draft, options)
+    if options.consul:
+        urls: list[Value] = [url if "://" in url else f"http://{url}" for url in options.consul]
         overlay(draft.keys, {"coordination": {"consul": {"url": urls[0] if len(urls) == 1 else urls}}})
-    if wishes.vip is not None:
+    if options.vip is not None:
         for group in draft.groups().values():
-            group["follows_leader"] = [*listed(group, "follows_leader"), {"vip": {"address": wishes.vip}}]
-    if wishes.answers is not None:
-        _apply_answers(draft, _answers(wishes.answers))
+            group["follows_leader"] = [*as_list(group, "follows_leader"), {"vip": {"address": options.vip}}]
+    if options.answers is not None:
+        _apply_answers(draft, _read_answers(options.answers))
     for name, group in draft.groups().items():
         if "engine" not in group or not group.get("members"):
             others = ", ".join(other for other in draft.groups() if other != name) or "none"
             raise ConfigurationError(
-                (f"{wishes.answers}: groups.{name}: a new group needs `engine` and `members` (existing groups: {others})",)
+                (f"{options.answers}: groups.{name}: a new group needs `engine` and `members` (existing groups: {others})",)
             )
-        members = below(group, "members")
+        members = subsections(group, "members")
         if len(members) == 1:
             effect = "clients cannot follow a failover" if group["engine"] == "sentinel" else "failover is not possible"
-            draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only member, so {effect}; {NAME_MORE}")))
+            draft.remarks.append((name, Remark("members", f"{next(iter(members))} is the only member, so {effect}; {ADD_MEMBERS_HINT}")))
         if name in imported:
-            _review(draft, name, group)
-    neighbours.add_redis_directories(draft, wishes.node)
-    draft.say_once()
-    defaults.add(draft, folder)
-    catalogue.add(draft, wishes.node)
-    draft.keys = _with_secrets_in(draft.keys, {f"{SECRETS_FOLDER}/{name}": f"{folder}/{name}" for name in draft.secrets})
+            _review_imported_group(draft, name, group)
+    neighbours.add_redis_directories(draft, options.node)
+    draft.hoist_shared_keys()
+    defaults.add_defaults(draft, secrets_dir)
+    catalogue.add_checks(draft, options.node)
+    draft.keys = _relocate_secrets(draft.keys, {f"{SECRETS_DIR}/{name}": f"{secrets_dir}/{name}" for name in draft.secrets})
 
 
-def _add_nodes(draft: Draft, wishes: InitOptions) -> None:
+def _add_nodes(draft: Draft, options: InitOptions) -> None:
     """Add the hosts of --member and --witness. A node that a source has at the same address gets the given name."""
-    named: set[str] = set()
-    for option, pairs in (("--member", wishes.members), ("--witness", wishes.witnesses)):
-        for name, host in (_pair(option, each) for each in pairs):
+    added_names: set[str] = set()
+    for option, pairs in (("--member", options.members), ("--witness", options.witnesses)):
+        for name, host in (_parse_node_option(option, entry) for entry in pairs):
             if len(draft.groups()) != 1:
                 raise UsageError(
                     f"{option} requires exactly one group, but there are {len(draft.groups())}; assign {name} to a group in --answers"
                 )
             (group,) = draft.groups().values()
-            draft.call(host, name, keep=named | (below(group, "members").keys() if option == "--witness" else set()))
-            named.add(name)
+            draft.name_node_at(host, name, keep=added_names | (subsections(group, "members").keys() if option == "--witness" else set()))
+            added_names.add(name)
             node = draft.nodes().setdefault(name, {})
             if node.get("address") != host:
                 node.pop("api", None)
                 node["address"] = host
-            members = below(group, "members")
+            members = subsections(group, "members")
             if option == "--witness":
-                group["witnesses"] = [*(each for each in listed(group, "witnesses") if each != name), name]
+                group["witnesses"] = [*(entry for entry in as_list(group, "witnesses") if entry != name), name]
             elif name not in members:  # it is assumed to have the first member's paths and port
-                members[name] = {key: value for key, value in next(iter(members.values()), {}).items() if key not in CANDIDACY}
+                members[name] = {key: value for key, value in next(iter(members.values()), {}).items() if key not in PER_MEMBER_KEYS}
 
 
 def _apply_answers(draft: Draft, answers: Keys) -> None:
     """Merge the answers into the draft. A key that they set for a whole group also replaces the detected values of its members."""
     for name, group in draft.groups().items():
-        for key in below(below(answers, "groups").get(name, {}).copy(), str(group["engine"])):
-            for member in below(group, "members").values():
+        for key in subsections(subsections(answers, "groups").get(name, {}).copy(), str(group["engine"])):
+            for member in subsections(group, "members").values():
                 member.pop(key, None)
     overlay(draft.keys, answers)
 
 
-def _review(draft: Draft, name: str, group: Keys) -> None:
+def _review_imported_group(draft: Draft, name: str, group: Keys) -> None:
     """Report what no source has stated about an imported group, and remove the permanent slots of its own members."""
-    members = below(group, "members")
+    members = subsections(group, "members")
     for member in (member for member in members if "address" not in draft.nodes().get(member, {})):
         sentence = f"unknown; set it with --address or --member {member}=ADDRESS"
         if len(draft.nodes()) > 1:
@@ -196,10 +200,10 @@ def _review(draft: Draft, name: str, group: Keys) -> None:
     section = group.get("postgres")
     if isinstance(section, dict) and "keep_slots" in section:
         # Patroni names a member's slot after the member. Nothing would use it any more, so it would retain WAL without end.
-        own = {member.replace("-", "_") for member in members}
-        slots = [str(slot) for slot in listed(section, "keep_slots")]
-        section["keep_slots"] = [slot for slot in slots if slot not in own]
-        if dropped := [slot for slot in slots if slot in own]:
+        member_slots = {member.replace("-", "_") for member in members}
+        slots = [str(slot) for slot in as_list(section, "keep_slots")]
+        section["keep_slots"] = [slot for slot in slots if slot not in member_slots]
+        if dropped := [slot for slot in slots if slot in member_slots]:
             draft.remarks.append((name, Remark(f"slots {', '.join(dropped)}", "not kept, because quorate creates its own for members")))
         if len(dropped) < len(slots):
             sentence = "each retains WAL until it is read, so remove any that belongs to a member of this group"
@@ -216,48 +220,48 @@ def overlay(keys: Keys, other: Mapping[str, Value]) -> None:
             keys[key] = value
 
 
-def _with_secrets_in(value: Keys, moved: Mapping[str, str]) -> Keys:
+def _relocate_secrets(value: Keys, new_paths: Mapping[str, str]) -> Keys:
     """Return a copy of the tree in which each secret's path is replaced as `new_paths` specifies."""
 
-    def anew(each: Value) -> Value:
-        if isinstance(each, dict):
-            return {key: anew(below) for key, below in each.items()}
-        if isinstance(each, list):
-            return [anew(below) for below in each]
-        return moved.get(each, each) if isinstance(each, str) else each
+    def relocate(item: Value) -> Value:
+        if isinstance(item, dict):
+            return {key: relocate(child) for key, child in item.items()}
+        if isinstance(item, list):
+            return [relocate(child) for child in item]
+        return new_paths.get(item, item) if isinstance(item, str) else item
 
-    return {key: anew(each) for key, each in value.items()}
+    return {key: relocate(item) for key, item in value.items()}
 
 
-def _answers(path: Path) -> Keys:
+def _read_answers(path: Path) -> Keys:
     try:
         document = read_document(read_text(path), os.environ)
     except UnreadableDocument as error:
         raise ConfigurationError((f"{path}:{error.line}: {error.sentence}",)) from None
     if document.problems:
-        raise ConfigurationError(lines_of(str(path), document, document.problems))
-    if (place := next(_no_sections(document.values, SECTIONS), None)) is not None:
-        raise ConfigurationError((f"{path}: {place or 'the file'}: expected keys and values, as in quorate.yaml",))
+        raise ConfigurationError(format_problems(str(path), document, document.problems))
+    if (path_in_file := next(_non_mapping_paths(document.values, ANSWER_SECTIONS), None)) is not None:
+        raise ConfigurationError((f"{path}: {path_in_file or 'the file'}: expected keys and values, as in quorate.yaml",))
     return document.values  # type: ignore[return-value]  # a tree of strings, numbers, lists and mappings
 
 
-def _no_sections(value: object, shape: Mapping[str, Any], place: str = "") -> Iterator[str]:
+def _non_mapping_paths(value: object, shape: Mapping[str, Any], path: str = "") -> Iterator[str]:
     if not isinstance(value, dict):
-        yield place
+        yield path
         return
-    for key, each in value.items():
-        if (inner := shape.get(key, shape.get("*"))) is not None:
-            yield from _no_sections(each, inner, f"{place}.{key}".lstrip("."))
+    for key, child in value.items():
+        if (child_shape := shape.get(key, shape.get("*"))) is not None:
+            yield from _non_mapping_paths(child, child_shape, f"{path}.{key}".lstrip("."))
 
 
-def _pair(option: str, text: str) -> tuple[str, str]:
-    name, sign, host = text.partition("=")
-    if not sign or not host or name_of(name) != name:
+def _parse_node_option(option: str, text: str) -> tuple[str, str]:
+    name, separator, host = text.partition("=")
+    if not separator or not host or to_name(name) != name:
         raise UsageError(f"{option} {text}: expected NAME=ADDRESS, such as pg2=192.0.2.12")
-    return name, _host(option, host)
+    return name, _parse_host(option, host)
 
 
-def _host(option: str, text: str) -> str:
+def _parse_host(option: str, text: str) -> str:
     try:
         host, _ = host_and_port(text, 0, option)
     except ConfigurationError as error:
@@ -267,8 +271,8 @@ def _host(option: str, text: str) -> str:
     return host
 
 
-def _values(keys: Value, name: str) -> Iterable[Value]:
+def _find_values(keys: Value, name: str) -> Iterable[Value]:
     """Yield the value of every key with this name, at any depth."""
     if isinstance(keys, dict):
         for key, value in keys.items():
-            yield from [value] if key == name else _values(value, name)
+            yield from [value] if key == name else _find_values(value, name)

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from psycopg.conninfo import make_conninfo
 
-from agent.setup.draft import DEFAULT_PORTS, Draft, below, listed
+from agent.setup.draft import DEFAULT_PORTS, Draft, as_list, subsections
 from agent.setup.postgres_safety import TLS_FILES
-from agent.setup.reading import LONGEST_NAME, Keys, Remark, Value, host_and_port, name_of
+from agent.setup.reading import MAX_NAME_LENGTH, Keys, Remark, Value, host_and_port, to_name
 from agent.setup.sentinel import SENTINEL_PORT
 
 ALIVE: Keys = {"level": "liveness", "every": "1s", "fall": 1}
@@ -28,30 +28,30 @@ Checks = Iterator[tuple[str, Keys]]
 """Yields the suffix of each check's name, and the check's keys."""
 
 
-def add(draft: Draft, node: str) -> None:
+def add_checks(draft: Draft, node: str) -> None:
     """Add the checks. `node` is this host's. A check that the answers define under the same name is kept as it is."""
     added: dict[str, Keys] = {}
     for name, group in draft.groups().items():
         if group["engine"] in DEFAULT_PORTS:
-            for member in below(group, "members"):
-                _put(added, f"{member}-{name}", member, _of_member(draft, name, member, is_local=member == node))
+            for member in subsections(group, "members"):
+                _add_checks(added, f"{member}-{name}", member, _member_checks(draft, name, member, is_local=member == node))
         if group["engine"] == "sentinel":
             _add_sentinels(added, draft, name)
     for name, keys in draft.neighbours.items():
         if node in draft.nodes():
-            _put(added, f"{node}-{name}", node, _of_neighbour(keys))
-    if "consul" in below(draft.keys, "coordination"):  # the URL, the token and TLS are the coordinator's
+            _add_checks(added, f"{node}-{name}", node, _neighbour_checks(keys))
+    if "consul" in subsections(draft.keys, "coordination"):  # the URL, the token and TLS are the coordinator's
         added["consul"] = {"type": "consul", "level": "readiness", "severity": "warning", "every": "15s"}
     for name, check in added.items():
-        below(draft.keys, "checks").setdefault(name, check)
+        subsections(draft.keys, "checks").setdefault(name, check)
 
 
-def _put(added: dict[str, Keys], prefix: str, node: str, checks: Checks) -> None:
+def _add_checks(added: dict[str, Keys], prefix: str, node: str, checks: Checks) -> None:
     """Add the checks of one server under unique names.
 
     Its deep check is skipped while the server is down, so that the outage is reported once.
     """
-    base = prefix = name_of(prefix)[: LONGEST_NAME - len("-999-alive")]
+    base = prefix = to_name(prefix)[: MAX_NAME_LENGTH - len("-999-alive")]
     number = 1
     while f"{prefix}-alive" in added or f"{prefix}-disk" in added:
         number += 1
@@ -61,14 +61,14 @@ def _put(added: dict[str, Keys], prefix: str, node: str, checks: Checks) -> None
         added[f"{prefix}-{suffix}"] = {**check, "on": [node], **requires}
 
 
-def _of_member(draft: Draft, name: str, member: str, *, is_local: bool) -> Checks:
+def _member_checks(draft: Draft, name: str, member: str, *, is_local: bool) -> Checks:
     """Yield the checks of one member.
 
     With several members, a failure is only a warning, because the group's own alerts page for a write outage.
     """
     group = draft.groups()[name]
     engine = str(group["engine"])
-    members = below(group, "members")
+    members = subsections(group, "members")
     keys: Keys = {**_section(group, engine), **members[member]}
     # The node's own address, because the server may listen on no other, as under Patroni.
     host = keys.get("address") or draft.nodes().get(member, {}).get("address", "127.0.0.1")
@@ -77,9 +77,11 @@ def _of_member(draft: Draft, name: str, member: str, *, is_local: bool) -> Check
     standbys = 0 if len(members) == 1 else 1
     if engine == "postgres":
         login = _section(keys, "monitor")
-        dsn = f"host={host} port={port} {_parameters(login, keys)}"
+        dsn = f"host={host} port={port} {_dsn_parameters(login, keys)}"
         password = {key: value for key, value in login.items() if key != "user"}
-        yield from _pair({"type": "postgres", "dsn": dsn, **password}, severity, {"min_standbys": standbys, "slow_after": SLOW_QUERY})
+        yield from _liveness_and_deep(
+            {"type": "postgres", "dsn": dsn, **password}, severity, {"min_standbys": standbys, "slow_after": SLOW_QUERY}
+        )
     else:
         if engine == "sentinel":
             if name not in draft.redis_access:
@@ -87,22 +89,22 @@ def _of_member(draft: Draft, name: str, member: str, *, is_local: bool) -> Check
                 return
             access = draft.redis_access[name]
             keys = {"monitor": access, **({"tls": keys["tls"]} if "tls" in keys else {}), **access}
-        server: Keys = {"type": "redis", "host": host, "port": port, **_access(_section(keys, "monitor"), keys.get("tls"))}
-        yield from _pair(server, severity, {"min_replicas": standbys})
+        server: Keys = {"type": "redis", "host": host, "port": port, **_access_keys(_section(keys, "monitor"), keys.get("tls"))}
+        yield from _liveness_and_deep(server, severity, {"min_replicas": standbys})
     if "data_dir" in keys:
-        yield from _of_storage(Path(str(keys["data_dir"])), is_local=is_local)
+        yield from _storage_checks(Path(str(keys["data_dir"])), is_local=is_local)
     elif engine == "sentinel":
         draft.remarks.append((name, Remark("checks", "none for disk space, because Redis is not running here; add storage checks")))
 
 
-def _of_neighbour(keys: Keys) -> Checks:
+def _neighbour_checks(keys: Keys) -> Checks:
     server = {key: value for key, value in keys.items() if key != "data_dir"}
     if keys["type"] == "tcp":
         yield "alive", server
         return
-    yield from _pair(server, str(keys["severity"]), {})
+    yield from _liveness_and_deep(server, str(keys["severity"]), {})
     if "data_dir" in keys:
-        yield from _of_storage(Path(str(keys["data_dir"])), is_local=True)
+        yield from _storage_checks(Path(str(keys["data_dir"])), is_local=True)
 
 
 def _add_sentinels(added: dict[str, Keys], draft: Draft, name: str) -> None:
@@ -110,19 +112,19 @@ def _add_sentinels(added: dict[str, Keys], draft: Draft, name: str) -> None:
     group = draft.groups()[name]
     section = _section(group, "sentinel")
     node_at = {keys.get("address"): node for node, keys in reversed(draft.nodes().items())}
-    for number, address in enumerate(listed(section, "sentinels"), 1):
+    for number, address in enumerate(as_list(section, "sentinels"), 1):
         host, port = host_and_port(str(address), SENTINEL_PORT, f"groups.{name}.sentinel.sentinels")
-        server: Keys = {"type": "sentinel", "host": host, "port": port, **_access(section, section.get("tls"))}
-        checks = _pair(server, "warning", {"master": section.get("master", "mymaster"), "severity": "critical"})
-        _put(added, f"{name}-sentinel{number}", node_at.get(host) or next(iter(below(group, "members"))), checks)
+        server: Keys = {"type": "sentinel", "host": host, "port": port, **_access_keys(section, section.get("tls"))}
+        checks = _liveness_and_deep(server, "warning", {"master": section.get("master", "mymaster"), "severity": "critical"})
+        _add_checks(added, f"{name}-sentinel{number}", node_at.get(host) or next(iter(subsections(group, "members"))), checks)
 
 
-def _pair(server: Keys, severity: str, deep: Keys) -> Checks:
+def _liveness_and_deep(server: Keys, severity: str, deep: Keys) -> Checks:
     yield "alive", {**server, **ALIVE, "severity": severity}
     yield "deep", {**server, **DEEP, "severity": severity, **deep}
 
 
-def _of_storage(data_dir: Path, *, is_local: bool) -> Checks:
+def _storage_checks(data_dir: Path, *, is_local: bool) -> Checks:
     """Yield the storage checks for a data directory, and for its WAL if that is on another file system.
 
     Only this host's mount points are known. WAL is checked through pg_wal, which exists on every member wherever it links to.
@@ -136,20 +138,20 @@ def _of_storage(data_dir: Path, *, is_local: bool) -> Checks:
 
 
 def _section(keys: Keys, name: str) -> Keys:
-    found = keys.get(name)
-    return found if isinstance(found, dict) else {}
+    value = keys.get(name)
+    return value if isinstance(value, dict) else {}
 
 
-def _access(login: Keys, tls: Value | None) -> Keys:
+def _access_keys(login: Keys, tls: Value | None) -> Keys:
     """Return the credentials and TLS keys of a Redis or Sentinel check. A check accepts a user only with a password."""
     keys = {key: login[key] for key in LOGIN_KEYS if key in login} if login.keys() & {"password", "password_file"} else {}
     return keys | ({"tls": True, **tls} if isinstance(tls, dict) else {})
 
 
-def _parameters(login: Keys, keys: Keys) -> str:
+def _dsn_parameters(login: Keys, keys: Keys) -> str:
     """Return the part of a connection string that has the user, the database and the postgres.tls settings."""
     parameters = {"user": str(login.get("user", "quorate")), "dbname": str(keys.get("database", "postgres"))}
     if isinstance(tls := keys.get("tls"), dict):
         parameters["sslmode"] = str(tls.get("mode", "verify-full"))
-        parameters |= {theirs: str(tls[ours]) for theirs, ours in TLS_FILES.items() if ours in tls}
+        parameters |= {parameter: str(tls[key]) for parameter, key in TLS_FILES.items() if key in tls}
     return make_conninfo("", **parameters)

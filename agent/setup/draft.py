@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from agent.setup.reading import Keys, Reading, Remark, Value
+from agent.setup.reading import ImportResult, Keys, Remark, Value
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.words import clean
 
-Place = tuple[str, ...]
+KeyPath = tuple[str, ...]
 
-ADDED_UP = frozenset({"sentinels", "witnesses", "health", "keep_slots", "url"})
+UNION_KEYS = frozenset({"sentinels", "witnesses", "health", "keep_slots", "url"})
 """Lists that are united, because each source may know only a part. For example, each Patroni member may use its own Consul agent."""
-CANDIDACY = ("priority", "nofailover", "nosync", "noloadbalance")
+PER_MEMBER_KEYS = ("priority", "nofailover", "nosync", "noloadbalance")
 """Keys of a member that never apply to other members."""
-NAMESAKE_SUFFIX = "-address"
+NAME_CLASH_SUFFIX = "-address"
 """Appended to the name of a keepalived group that has the same name as a database group."""
 DEFAULT_PORTS = {"postgres": 5432, "redis": 6379, "sentinel": 6379}
 DEFAULT_PRIORITY = 100
-HIGHEST_PRIORITY = 1000
+MAX_PRIORITY = 1000
 
 
 @dataclass(slots=True)
@@ -35,15 +35,15 @@ class Draft:
     """By Sentinel group: the credentials for its Redis servers, and their `data_dir` if it is known."""
     neighbours: dict[str, Keys] = field(default_factory=dict)
     """By name: the check keys of this host's servers that belong to no group."""
-    _origins: dict[Place, str] = field(default_factory=dict)
+    _origins: dict[KeyPath, str] = field(default_factory=dict)
     _unnamed: set[str] = field(default_factory=set)
-    _group_wide: dict[str, list[tuple[int, Reading, str]]] = field(default_factory=dict)
+    _group_wide: dict[str, list[tuple[int, ImportResult, str]]] = field(default_factory=dict)
 
-    def take(self, reading: Reading, source: str) -> None:
+    def merge(self, reading: ImportResult, source: str) -> None:
         """Merge another source. Raises ConfigurationError where it contradicts an earlier one."""
-        self._separate_namesakes(reading)
+        self._resolve_name_clashes(reading)
         self._match_nodes(reading)
-        self.keys = self._merged(self.keys, reading.keys, (), source)
+        self.keys = self._merge_keys(self.keys, reading.keys, (), source)
         for name, secret in reading.secrets.items():
             if self.secrets.setdefault(name, secret) != secret:
                 first = self._origins[("secret", name)]
@@ -54,93 +54,93 @@ class Draft:
         for group, (authority, settings) in reading.group_wide.items():
             self._group_wide.setdefault(group, []).append((authority, settings, source))
 
-    def has_group_of(self, reading: Reading) -> bool:
+    def has_group_of(self, reading: ImportResult) -> bool:
         """Return whether an earlier source described one of the reading's groups, so that the two belong to different members."""
-        known = self.groups() if "groups" in self.keys else {}
+        groups = self.groups() if "groups" in self.keys else {}
         return any(
-            known.get(each, {}).get("engine") == group["engine"]
-            for name, group in below(reading.keys, "groups").items()
-            for each in (name, name + NAMESAKE_SUFFIX)
+            groups.get(candidate, {}).get("engine") == group["engine"]
+            for name, group in subsections(reading.keys, "groups").items()
+            for candidate in (name, name + NAME_CLASH_SUFFIX)
         )
 
-    def settle(self) -> None:
+    def finalise(self) -> None:
         """Resolve what depends on all sources together. Call it after the last one. Raises ConfigurationError."""
         for candidates in self._group_wide.values():
             highest = max(authority for authority, _, _ in candidates)
             for authority, settings, source in candidates:
                 if authority == highest:
-                    self.take(settings, source)
+                    self.merge(settings, source)
         for name, group in self.groups().items():
-            for witness in listed(group, "witnesses"):
-                below(group, "members").pop(str(witness), None)
-            self._fit_priorities(name, below(group, "members"))
-        self.join_addresses()
+            for witness in as_list(group, "witnesses"):
+                subsections(group, "members").pop(str(witness), None)
+            self._rescale_priorities(name, subsections(group, "members"))
+        self.attach_vips_to_database()
 
-    def _fit_priorities(self, group: str, members: Mapping[str, Keys]) -> None:
+    def _rescale_priorities(self, group: str, members: Mapping[str, Keys]) -> None:
         priorities = {name: value for name, member in members.items() if isinstance(value := member.get("priority"), int)}
         high = sorted({value for value in priorities.values() if value > DEFAULT_PRIORITY})
-        if high and high[-1] > HIGHEST_PRIORITY:
-            step = max((HIGHEST_PRIORITY - DEFAULT_PRIORITY) // len(high), 1)
+        if high and high[-1] > MAX_PRIORITY:
+            step = max((MAX_PRIORITY - DEFAULT_PRIORITY) // len(high), 1)
             scaled = {value: DEFAULT_PRIORITY + step * rank for rank, value in enumerate(high, 1)}
             for name, value in priorities.items():
                 members[name]["priority"] = scaled.get(value, value)
-            self.remarks.append((group, Remark("priority", f"rescaled to at most {HIGHEST_PRIORITY}, in the same order")))
+            self.remarks.append((group, Remark("priority", f"rescaled to at most {MAX_PRIORITY}, in the same order")))
 
-    def _separate_namesakes(self, reading: Reading) -> None:
+    def _resolve_name_clashes(self, reading: ImportResult) -> None:
         """Rename a keepalived group that has the name of a database group, as is common for the instance that moves the database's VIP."""
         if "groups" not in self.keys or "groups" not in reading.keys:
             return
-        ours = self.groups()
-        theirs = below(reading.keys, "groups")
-        for name in [name for name in theirs if name in ours and "engine" in theirs[name]]:
-            new = name + NAMESAKE_SUFFIX
-            if ours[name]["engine"] == "service" != theirs[name]["engine"]:
-                ours[new] = ours.pop(name)
+        existing = self.groups()
+        incoming = subsections(reading.keys, "groups")
+        for name in [name for name in incoming if name in existing and "engine" in incoming[name]]:
+            new = name + NAME_CLASH_SUFFIX
+            if existing[name]["engine"] == "service" != incoming[name]["engine"]:
+                existing[new] = existing.pop(name)
                 self._group_wide[new] = self._group_wide.pop(name, [])
                 for _, settings, _ in self._group_wide[new]:
                     _rename_group(settings, name, new)
-            elif theirs[name]["engine"] == "service" != ours[name]["engine"]:
+            elif incoming[name]["engine"] == "service" != existing[name]["engine"]:
                 _rename_group(reading, name, new)
 
-    def _match_nodes(self, reading: Reading) -> None:
+    def _match_nodes(self, reading: ImportResult) -> None:
         """Give a host one name in all sources. A name that a source states replaces one that was derived from the address."""
         if "nodes" not in reading.keys:
             return
-        known = _only_node_by_address(self.keys)
+        node_by_address = _only_node_by_address(self.keys)
         unnamed = set(reading.unnamed)
         for address, name in _only_node_by_address(reading.keys).items():
-            old = known.get(address, name)
+            old = node_by_address.get(address, name)
             if name in unnamed and _rename_node(reading.keys, name, old):
                 unnamed = unnamed - {name} | {old}
             elif old in self._unnamed:
                 _rename_node(self.keys, old, name)
-        stated = below(reading.keys, "nodes").keys() - unnamed
+        stated = subsections(reading.keys, "nodes").keys() - unnamed
         self._unnamed = (self._unnamed | (unnamed - self.nodes().keys())) - stated
 
-    def _merged(self, one: Keys, other: Keys, place: Place, source: str) -> Keys:
-        whole = dict(one)
+    def _merge_keys(self, base: Keys, other: Keys, path: KeyPath, source: str) -> Keys:
+        merged = dict(base)
         for key, value in other.items():
-            here = (*place, key)
-            before = whole.get(key)
-            if isinstance(value, dict) and isinstance(before, dict | None):
-                whole[key] = self._merged(before or {}, value, here, source)
-            elif before is None or before == value:
-                whole[key] = value
-                self._origins.setdefault(here, source)
-            elif key in ADDED_UP:
-                whole[key] = [*dict.fromkeys(map(str, (*listed(one, key), *listed(other, key))))]
+            key_path = (*path, key)
+            existing = merged.get(key)
+            if isinstance(value, dict) and isinstance(existing, dict | None):
+                merged[key] = self._merge_keys(existing or {}, value, key_path, source)
+            elif existing is None or existing == value:
+                merged[key] = value
+                self._origins.setdefault(key_path, source)
+            elif key in UNION_KEYS:
+                merged[key] = [*dict.fromkeys(map(str, (*as_list(base, key), *as_list(other, key))))]
             elif key == "durability":
-                whole[key] = "sync"
-                self.remarks.append((place[-1], Remark(key, "sync, because one of the sources replicates synchronously")))
+                merged[key] = "sync"
+                self.remarks.append((path[-1], Remark(key, "sync, because one of the sources replicates synchronously")))
             elif key == "follows_leader":
-                whole[key] = self._common_followers(listed(one, key), listed(other, key), here, source)
+                merged[key] = self._common_routing(as_list(base, key), as_list(other, key), key_path, source)
             else:
-                first = self._origins.get(here, "an earlier file")
-                values = f"conflicting values, {clean(str(before), 80)} in {first} and {clean(str(value), 80)} in {source}"
-                raise ConfigurationError((f"{'.'.join(here)}: {values}; make them agree in a copy of one file",))
-        return whole
+                first = self._origins.get(key_path, "an earlier file")
+                values = f"conflicting values, {clean(str(existing), 80)} in {first} and {clean(str(value), 80)} in {source}"
+                raise ConfigurationError((f"{'.'.join(key_path)}: {values}; make them agree in a copy of one file",))
+        return merged
 
-    def _common_followers(self, first: list[Value], other: list[Value], place: Place, source: str) -> list[Value]:
+    def _common_routing(self, first: list[Value], other: list[Value], path: KeyPath, source: str) -> list[Value]:
         """Return one `follows_leader` list for all members.
 
         Hosts often differ only in the name of the interface, which quorate can detect by itself.
@@ -149,27 +149,27 @@ class Draft:
             return first or other
         if (common := [*map(_without_interface, first)]) == [*map(_without_interface, other)]:
             sentence = "differs between the hosts; each will use the interface that has an address in the VIP's network"
-            self.remarks.append((source, Remark(f"interface of {place[1]}", sentence, is_warning=True)))
+            self.remarks.append((source, Remark(f"interface of {path[1]}", sentence, is_warning=True)))
             return common
         sentence = (
-            f"not imported, because they differ from those in {self._origins.get(place, 'an earlier file')}, which apply to all members"
+            f"not imported, because they differ from those in {self._origins.get(path, 'an earlier file')}, which apply to all members"
         )
-        self.remarks.append((source, Remark(f"addresses and scripts of {place[1]}", sentence, is_warning=True)))
+        self.remarks.append((source, Remark(f"addresses and scripts of {path[1]}", sentence, is_warning=True)))
         return first
 
     def groups(self) -> dict[str, Keys]:
-        return below(self.keys, "groups")
+        return subsections(self.keys, "groups")
 
     def nodes(self) -> dict[str, Keys]:
-        return below(self.keys, "nodes")
+        return subsections(self.keys, "nodes")
 
-    def call(self, address: str, name: str, keep: Collection[str] = ()) -> None:
+    def name_node_at(self, address: str, name: str, keep: Collection[str] = ()) -> None:
         """Rename the only node at this address, unless its name is in `keep`."""
         old = _only_node_by_address(self.keys).get(address, name)
         if old not in keep:
             _rename_node(self.keys, old, name)
 
-    def join_addresses(self) -> None:
+    def attach_vips_to_database(self) -> None:
         """If there is exactly one database, keepalived's VIPs and scripts follow its leader instead of forming groups of their own."""
         databases = [name for name, group in self.groups().items() if group["engine"] != "service"]
         if len(databases) != 1:
@@ -178,12 +178,12 @@ class Draft:
         count = len(self.groups())
         obsolete = set()
         for name, group in list(self.groups().items()):
-            if group["engine"] == "service" and "unit" not in below(group, "service"):
-                followers = [*listed(database, "follows_leader"), *listed(group, "follows_leader")]
-                database["follows_leader"] = followers
+            if group["engine"] == "service" and "unit" not in subsections(group, "service"):
+                routing = [*as_list(database, "follows_leader"), *as_list(group, "follows_leader")]
+                database["follows_leader"] = routing
                 del self.groups()[name]
-                for check in listed(dict(below(group, "service")), "health"):
-                    below(self.keys, "checks").pop(str(check), None)
+                for check in as_list(dict(subsections(group, "service")), "health"):
+                    subsections(self.keys, "checks").pop(str(check), None)
                     obsolete.add(f"vrrp_script {check}")
                     self.remarks.append(
                         (name, Remark(str(check), "skipped, because quorate knows the leader and needs no script to find it"))
@@ -191,24 +191,24 @@ class Draft:
                 self.remarks.append((name, Remark(name, f"the addresses of this instance now follow the leader of {databases[0]}")))
         if len(self.groups()) < count:
             self._remove_unused_nodes()
-            self.remarks = [(source, remark) for source, remark in self.remarks if remark.what not in obsolete]
+            self.remarks = [(source, remark) for source, remark in self.remarks if remark.setting not in obsolete]
 
     def _remove_unused_nodes(self) -> None:
         """Remove the nodes that no group uses any longer."""
-        used = {node for each in self.groups().values() for node in (*below(each, "members"), *listed(each, "witnesses"))}
+        used = {node for group in self.groups().values() for node in (*subsections(group, "members"), *as_list(group, "witnesses"))}
         for node in [node for node in self.nodes() if node not in used]:
             del self.nodes()[node]
 
-    def say_once(self) -> None:
+    def hoist_shared_keys(self) -> None:
         """Move the keys that all members of a group share into the engine's section, and omit a default port."""
         for group in self.groups().values():
             engine = str(group["engine"])
-            members = below(group, "members")
+            members = subsections(group, "members")
             section = group.setdefault(engine, {})
             assert isinstance(section, dict)
             first: Keys = dict(next(iter(members.values()), {}))
             for key, value in first.items():
-                if key not in CANDIDACY and all(member.get(key) == value for member in members.values()):
+                if key not in PER_MEMBER_KEYS and all(member.get(key) == value for member in members.values()):
                     section[key] = value
                     for member in members.values():
                         del member[key]
@@ -218,57 +218,57 @@ class Draft:
                 del group[engine]
 
 
-def below(keys: Keys, name: str) -> dict[str, Keys]:
+def subsections(keys: Keys, name: str) -> dict[str, Keys]:
     """Return the mapping of sections under key `name`, and add an empty one if it is missing."""
-    found = keys.setdefault(name, {})
-    assert isinstance(found, dict)
-    return found  # type: ignore[return-value]  # sections of quorate.yaml are mappings
+    value = keys.setdefault(name, {})
+    assert isinstance(value, dict)
+    return value  # type: ignore[return-value]  # sections of quorate.yaml are mappings
 
 
 def _only_node_by_address(keys: Keys) -> dict[str, str]:
     """Return the node name for each address that has exactly one node."""
     names: dict[str, list[str]] = {}
-    for name, node in below(keys, "nodes").items():
+    for name, node in subsections(keys, "nodes").items():
         if "address" in node:
             names.setdefault(str(node["address"]), []).append(name)
-    return {address: each[0] for address, each in names.items() if len(each) == 1}
+    return {address: nodes[0] for address, nodes in names.items() if len(nodes) == 1}
 
 
 def _rename_node(keys: Keys, old: str, new: str) -> bool:
     """Rename the node, unless the new name has an address already. A node of that name without an address is the same node."""
-    if old == new or "address" in below(keys, "nodes").get(new, {}):
+    if old == new or "address" in subsections(keys, "nodes").get(new, {}):
         return False
 
     def rename(parent: Keys, section: str) -> None:
         renamed: dict[str, Keys] = {}
-        for name, entry in below(parent, section).items():
+        for name, entry in subsections(parent, section).items():
             renamed.setdefault(new if name == old else name, {}).update(entry)
         parent[section] = {**renamed}
 
     rename(keys, "nodes")
-    for group in below(keys, "groups").values():
-        if old in below(group, "members"):
+    for group in subsections(keys, "groups").values():
+        if old in subsections(group, "members"):
             rename(group, "members")
         if "witnesses" in group:
-            group["witnesses"] = [new if each == old else each for each in listed(group, "witnesses")]
+            group["witnesses"] = [new if witness == old else witness for witness in as_list(group, "witnesses")]
     return True
 
 
-def _rename_group(reading: Reading, old: str, new: str) -> None:
-    groups = below(reading.keys, "groups")
+def _rename_group(reading: ImportResult, old: str, new: str) -> None:
+    groups = subsections(reading.keys, "groups")
     groups[new] = groups.pop(old)
     if old in reading.group_wide:
         reading.group_wide[new] = reading.group_wide.pop(old)
         _rename_group(reading.group_wide[new][1], old, new)
 
 
-def _without_interface(follower: Value) -> Value:
-    if isinstance(follower, dict) and isinstance(vip := follower.get("vip"), dict):
+def _without_interface(entry: Value) -> Value:
+    if isinstance(entry, dict) and isinstance(vip := entry.get("vip"), dict):
         return {"vip": {key: value for key, value in vip.items() if key not in ("interface", "label")}}
-    return follower
+    return entry
 
 
-def listed(keys: Keys, name: str) -> list[Value]:
+def as_list(keys: Keys, name: str) -> list[Value]:
     """Return the value of a key as a list."""
-    found = keys.get(name, [])
-    return found if isinstance(found, list) else [found]
+    value = keys.get(name, [])
+    return value if isinstance(value, list) else [value]

@@ -21,35 +21,35 @@ from agent.configuration.instances import Postgres
 from agent.configuration.model import Configuration, Group
 from agent.coordination.coordinator import Coordinator
 from agent.coordination.values import ConsentValue, decode
-from agent.decision.lease import formation_key, group_folder, lease_key
+from agent.decision.lease import bootstrap_key, group_prefix, lease_key
 from agent.decision.transaction import Entry
 from agent.engines.instances import login_of
 from agent.engines.postgres.configured import instance_and_upstreams
 from agent.setup import postgres_rights
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
-from agent.toolkit.files import sync_folder
+from agent.toolkit.files import sync_directory
 from agent.toolkit.mounts import missing_mount
 from agent.watchdog.process import kill_tree
 from agent.wiring import open_coordinator
 
-WAIT_S = 300
-LOOK_S = 0.5
-ANSWER_S = 10
+TIMEOUT_S = 300
+POLL_INTERVAL_S = 0.5
+REQUEST_TIMEOUT_S = 10
 SETTINGS = """
 listen_addresses = '*'
 port = {port}
 unix_socket_directories = '{sockets}'
 unix_socket_permissions = 0700  # pg_hba.conf trusts all socket connections, so only the server's user may connect
 """
-LOGINS = """\
+PG_HBA = """\
 local  all          all       trust
 host   all          all  all  scram-sha-256
 host   replication  all  all  scram-sha-256
 """
 
 
-async def create(configuration: Configuration, group: str, node: str, tell: Callable[[str], None]) -> str:
+async def create(configuration: Configuration, group: str, node: str, report: Callable[[str], None]) -> str:
     """Create the database if this is the group's first member and no member has data.
 
     Return a message that says what was done, or why nothing was. Raises QuorateError.
@@ -62,7 +62,7 @@ async def create(configuration: Configuration, group: str, node: str, tell: Call
     try:
         if is_cluster(instance.data_dir):
             if is_cluster(instance.data_dir.parent):
-                tell(f"warning: {instance.data_dir.parent} contains another PostgreSQL cluster, which the group does not use")
+                report(f"warning: {instance.data_dir.parent} contains another PostgreSQL cluster, which the group does not use")
             return f"{instance.data_dir} already contains a database and was left unchanged"
         if mount := missing_mount(instance.data_dir):
             raise QuorateError(f"{mount} is in /etc/fstab but is not mounted. Mount it")
@@ -74,9 +74,11 @@ async def create(configuration: Configuration, group: str, node: str, tell: Call
                 "the database can only be created by the Postgres system user, with its configuration in data_dir; on Debian, use "
                 "pg_createcluster"
             )
-        if why := await ask_coordinator(configuration, group, lambda entries: why_not_new(entries, group, upstreams), tell):
-            return f"nothing to create because {why}; {node} takes a base backup from the primary"
-        await _make(instance, postgres_of(section, node))
+        if reason := await poll_coordinator(
+            configuration, group, lambda entries: reason_group_is_not_new(entries, group, upstreams), report
+        ):
+            return f"nothing to create because {reason}; {node} takes a base backup from the primary"
+        await _create_cluster(instance, postgres_of(section, node))
     except (ActionError, OSError, psycopg.Error) as error:
         raise QuorateError(f"cannot create a database in {instance.data_dir}: {' '.join(str(error).split())}") from None
     return f"created a database with quorate's roles in {instance.data_dir}"
@@ -92,80 +94,86 @@ def first_member(section: Group, default: str) -> str:
     return next((name for name, member in section.members.items() if member.priority and not member.nofailover), default)
 
 
-def why_not_new(entries: Mapping[str, Entry], group: str, others: Collection[str]) -> str:
+def reason_group_is_not_new(entries: Mapping[str, Entry], group: str, others: Collection[str]) -> str:
     """Return why the group is not new, or "" if it never had a lease and all other members confirm that they have no data.
 
     Raises CoordinationError while a member has not reported.
     """
     if lease_key(group) in entries:
         return f"{group} is already bootstrapped"
-    said = {name: decode(ConsentValue, entries[key].value) for name in others if (key := formation_key(group, name)) in entries}
-    if owner := next((name for name, word in said.items() if word is not None and word.system_identifier), None):
+    confirmations = {name: decode(ConsentValue, entries[key].value) for name in others if (key := bootstrap_key(group, name)) in entries}
+    if owner := next(
+        (name for name, confirmation in confirmations.items() if confirmation is not None and confirmation.system_identifier), None
+    ):
         return f"{owner} has data"
-    if silent := [name for name in others if said.get(name) is None]:
-        raise CoordinationError(f"no agent has reported yet whether there is data on {' and '.join(silent)}")
+    if unreported := [name for name in others if confirmations.get(name) is None]:
+        raise CoordinationError(f"no agent has reported yet whether there is data on {' and '.join(unreported)}")
     return ""
 
 
-async def ask_coordinator(
-    configuration: Configuration, group: str, why_not: Callable[[Mapping[str, Entry]], str], tell: Callable[[str], None]
+async def poll_coordinator(
+    configuration: Configuration, group: str, find_obstacle: Callable[[Mapping[str, Entry]], str], report: Callable[[str], None]
 ) -> str:
     """Return the result of `find_obstacle` for the group's keys. Retry for up to TIMEOUT_S while it raises CoordinationError."""
     coordinator = await open_coordinator(configuration, SystemClock())
     try:
-        return await _ask(coordinator, group, why_not, tell)
+        return await _poll(coordinator, group, find_obstacle, report)
     finally:
         await coordinator.close()
 
 
-async def _ask(coordinator: Coordinator, group: str, why_not: Callable[[Mapping[str, Entry]], str], tell: Callable[[str], None]) -> str:
-    hindrance = ""
+async def _poll(
+    coordinator: Coordinator, group: str, find_obstacle: Callable[[Mapping[str, Entry]], str], report: Callable[[str], None]
+) -> str:
+    last_error = ""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(WAIT_S):
+        async with asyncio.timeout(TIMEOUT_S):
             while True:
                 try:
-                    return why_not((await coordinator.read(group_folder(group), ANSWER_S)).entries)
+                    return find_obstacle((await coordinator.read(group_prefix(group), REQUEST_TIMEOUT_S)).entries)
                 except CoordinationError as error:
-                    if str(error) != hindrance:
-                        hindrance = str(error)
-                        tell(f"waiting: {hindrance}")
-                await asyncio.sleep(LOOK_S)
-    raise CoordinationError(f"no database was created within {WAIT_S} s: {hindrance}")
+                    if str(error) != last_error:
+                        last_error = str(error)
+                        report(f"waiting: {last_error}")
+                await asyncio.sleep(POLL_INTERVAL_S)
+    raise CoordinationError(f"no database was created within {TIMEOUT_S} s: {last_error}")
 
 
-async def _make(final: PostgresInstance, section: Postgres) -> None:
+async def _create_cluster(final: PostgresInstance, section: Postgres) -> None:
     """Create the cluster in a staging directory next to data_dir, without a TCP listener, and rename it when it is complete."""
     if final.data_dir.exists() and any(final.data_dir.iterdir()):
         raise ActionError("the directory has no database, but is not empty. Empty it, or use a subdirectory as data_dir")
-    draft = final.data_dir.with_name(f"{final.data_dir.name}.quorate.new")
-    instance = replace(final, data_dir=draft)
-    where = ("-D", str(draft))
-    await asyncio.to_thread(kill_tree, str(draft), os.geteuid(), ANSWER_S)  # left over from an interrupted run
-    shutil.rmtree(draft, ignore_errors=True)
-    await _run(instance, "initdb", *where, "-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums")
-    with (draft / "postgresql.conf").open("a", encoding="utf-8") as file:
+    staging_dir = final.data_dir.with_name(f"{final.data_dir.name}.quorate.new")
+    instance = replace(final, data_dir=staging_dir)
+    data_dir_args = ("-D", str(staging_dir))
+    await asyncio.to_thread(kill_tree, str(staging_dir), os.geteuid(), REQUEST_TIMEOUT_S)  # left over from an interrupted run
+    shutil.rmtree(staging_dir, ignore_errors=True)
+    await _run(
+        instance, "initdb", *data_dir_args, "-U", instance.admin.user, "-A", "trust", "-E", "UTF8", "--locale=C.UTF-8", "--data-checksums"
+    )
+    with (staging_dir / "postgresql.conf").open("a", encoding="utf-8") as file:
         file.write(SETTINGS.format(port=instance.port, sockets=str(instance.socket_dir).replace("'", "''")))
-    (draft / "pg_hba.conf").write_text(LOGINS, encoding="utf-8")
-    await _run(instance, "pg_ctl", "start", "-w", *where, "-l", str(instance.log_file), "-o", "-c listen_addresses=")
+    (staging_dir / "pg_hba.conf").write_text(PG_HBA, encoding="utf-8")
+    await _run(instance, "pg_ctl", "start", "-w", *data_dir_args, "-l", str(instance.log_file), "-o", "-c listen_addresses=")
     try:
-        await asyncio.to_thread(_make_roles, instance, section)
+        await asyncio.to_thread(_create_roles, instance, section)
     finally:
-        await _run(instance, "pg_ctl", "stop", "-w", *where)
-    await _run(instance, "initdb", "--sync-only", *where)
-    draft.rename(final.data_dir)
-    sync_folder(draft.parent)
+        await _run(instance, "pg_ctl", "stop", "-w", *data_dir_args)
+    await _run(instance, "initdb", "--sync-only", *data_dir_args)
+    staging_dir.rename(final.data_dir)
+    sync_directory(staging_dir.parent)
     await _run(final, "pg_controldata", "-D", str(final.data_dir))
 
 
-def _make_roles(instance: PostgresInstance, section: Postgres) -> None:
-    with psycopg.connect(instance.local_conninfo, autocommit=True, client_encoding="UTF8", connect_timeout=ANSWER_S) as connection:
-        postgres_rights.make_role(connection, instance.admin, "LOGIN", ())
-        for key, rights in postgres_rights.RIGHTS.items():
+def _create_roles(instance: PostgresInstance, section: Postgres) -> None:
+    with psycopg.connect(instance.local_conninfo, autocommit=True, client_encoding="UTF8", connect_timeout=REQUEST_TIMEOUT_S) as connection:
+        postgres_rights.create_or_update_role(connection, instance.admin, "LOGIN", ())
+        for key, privileges in postgres_rights.PRIVILEGES.items():
             if (login := getattr(section, key)) is not None:
-                postgres_rights.make_role(connection, login_of(login), *rights)
+                postgres_rights.create_or_update_role(connection, login_of(login), *privileges)
 
 
 async def _run(instance: PostgresInstance, program: str, *arguments: str) -> None:
-    done = await run(instance, program, *arguments, timeout_s=WAIT_S)
-    if done.code != 0:
-        raise ActionError(done.last_words)
+    result = await run(instance, program, *arguments, timeout_s=TIMEOUT_S)
+    if result.code != 0:
+        raise ActionError(result.error_line)

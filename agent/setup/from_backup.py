@@ -27,7 +27,7 @@ from agent.coordination.values import MemberValue, decode
 from agent.decision.lease import lease_key, member_key
 from agent.decision.transaction import Entry
 from agent.engines.postgres.backups import claim_of, group_logins, stanza_of
-from agent.setup.first_postgres import ask_coordinator, first_member, why_not_new
+from agent.setup.first_postgres import first_member, poll_coordinator, reason_group_is_not_new
 from agent.setup.stanza_takeover import Takeover
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, QuorateError, UsageError
@@ -35,7 +35,7 @@ from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.mounts import missing_mount
 from agent.toolkit.time_text import format_time
 
-QUIET_S = 2.0
+PROGRESS_INTERVAL_S = 2.0
 """The shortest interval between two progress lines."""
 COPY_SETTINGS = {"archive_mode": "off", "max_logical_replication_workers": "0"}
 """A copy must neither archive into the original's stanza, nor consume the changes that the original subscribes to."""
@@ -60,39 +60,41 @@ class Request:
         return self.target.wall_s
 
 
-async def create(configuration: Configuration, group: str, node: str, request: Request, tell: Callable[[str], None]) -> str:
+async def create(configuration: Configuration, group: str, node: str, request: Request, report: Callable[[str], None]) -> str:
     """Restore the group's first database, and return a message on what was restored and what to do next. Raises QuorateError."""
     _check_usage(configuration, group, node, request)
     section = configuration.groups[group]
     stanza = stanza_of(configuration, group, node)
     has_lease = False
 
-    def why_not(entries: Mapping[str, Entry]) -> str:
+    def find_obstacle(entries: Mapping[str, Entry]) -> str:
         nonlocal has_lease
         has_lease = lease_key(group) in entries
         others = [name for name in section.members if name != node]
-        return _who_has_data(entries, group, section.members) if has_lease else why_not_new(entries, group, others)
+        return _reason_data_exists(entries, group, section.members) if has_lease else reason_group_is_not_new(entries, group, others)
 
     async def require_no_data() -> None:
         await asyncio.to_thread(_require_empty, stanza.instance)
-        if why := await ask_coordinator(configuration, group, why_not, tell):
-            raise ActionError(f"{why}. To restore a running group, use `quorate restore`")
+        if reason := await poll_coordinator(configuration, group, find_obstacle, report):
+            raise ActionError(f"{reason}. To restore a running group, use `quorate restore`")
 
-    takeover = None if request.is_copy else Takeover(stanza, claim_of(configuration, group, SystemClock().wall_s()), tell)
+    takeover = None if request.is_copy else Takeover(stanza, claim_of(configuration, group, SystemClock().wall_s()), report)
     try:
         await asyncio.to_thread(_require_empty, stanza.instance)
-        with alone(stanza.instance.data_dir.parent):
+        with restore_lock(stanza.instance.data_dir.parent):
             await require_no_data()
             if takeover is not None:
                 await takeover.begin(is_known_lost=has_lease)
-            restored, faults = await _restore(stanza, request, group_logins(configuration, group, node), require_no_data, takeover, tell)
+            restored, problems = await _restore(
+                stanza, request, group_logins(configuration, group, node), require_no_data, takeover, report
+            )
     except (ActionError, OSError) as error:
         raise QuorateError(f"cannot restore {group} into {stanza.instance.data_dir}: {error}") from None
-    lines = (*restored, *([COPY_NOTE] if request.is_copy else []), next_step(group, node, has_lease=has_lease))
-    if faults:
+    lines = (*restored, *([COPY_NOTE] if request.is_copy else []), next_step_hint(group, node, has_lease=has_lease))
+    if problems:
         for line in lines:
-            tell(line)
-        raise QuorateError(f"the data was installed, but {'; '.join(faults)}")
+            report(line)
+        raise QuorateError(f"the data was installed, but {'; '.join(problems)}")
     return "\n".join(lines)
 
 
@@ -108,14 +110,14 @@ def _check_usage(configuration: Configuration, group: str, node: str, request: R
         raise UsageError(f"--to: {format_time(request.target_wall_s)} is in the future; leave it out to restore everything")
 
 
-def next_step(group: str, node: str, *, has_lease: bool) -> str:
+def next_step_hint(group: str, node: str, *, has_lease: bool) -> str:
     if has_lease:
         return f"The coordinator still knows the lost group. To form it again: quorate recover {group} --to {node} --restored"
     return f"The group forms when all its agents are running. To watch it: quorate status {group}"
 
 
 @contextlib.contextmanager
-def alone(directory: Path) -> Iterator[None]:
+def restore_lock(directory: Path) -> Iterator[None]:
     """Lock the directory against a second restore, which would delete the first one's staged copy."""
     handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -128,7 +130,7 @@ def alone(directory: Path) -> Iterator[None]:
         os.close(handle)
 
 
-def _who_has_data(entries: Mapping[str, Entry], group: str, members: Collection[str]) -> str:
+def _reason_data_exists(entries: Mapping[str, Entry], group: str, members: Collection[str]) -> str:
     """Return a message that names a member with data, or "" if none has any. For a group that the coordinator still knows.
 
     Raises CoordinationError while a member has not reported.
@@ -149,7 +151,7 @@ def _require_empty(instance: PostgresInstance) -> None:
         raise ActionError(f"{mount} is in /etc/fstab but is not mounted. Mount it")
     if not os.access(data_dir.parent, os.W_OK):
         raise ActionError(f"{data_dir.parent} does not exist or is not writable. Create it, and run this as the Postgres system user")
-    if data_dir.exists() and {entry.name for entry in data_dir.iterdir()} - {"lost+found", rejoin.INNER_STAGING}:
+    if data_dir.exists() and {entry.name for entry in data_dir.iterdir()} - {"lost+found", rejoin.STAGING_NAME}:
         raise ActionError("the directory is not empty. Move its files elsewhere or, to restore a running group, use `quorate restore`")
 
 
@@ -159,7 +161,7 @@ async def _restore(
     logins: Sequence[Login],
     require_no_data: Callable[[], Awaitable[None]],
     takeover: Takeover | None,
-    tell: Callable[[str], None],
+    report: Callable[[str], None],
 ) -> tuple[list[str], list[str]]:
     """Restore and install the backup. Return the lines that describe it, and the problems with the restored data.
 
@@ -168,17 +170,17 @@ async def _restore(
     instance = stanza.instance
     data_dir = stanza.instance.data_dir
     search = Search(request.target, request.repository, request.timeline, request.backup)
-    source = await find_source(stanza, search, tell)
+    source = await find_source(stanza, search, report)
     if await asyncio.to_thread(data_dir.is_mount):
         await asyncio.to_thread(require_space, data_dir, staged_bytes(source.backup.size_bytes) + RESERVE_BYTES, "the restored data")
-    stage = Stage(stanza, data_dir.with_name(f"{data_dir.name}.quorate-restore"), Supervision(progress_lines(tell)))
+    stage = Stage(stanza, data_dir.with_name(f"{data_dir.name}.quorate-restore"), Supervision(progress_reporter(report)))
     try:
-        staged = await restore_best(stage, search, source, source.highest_timeline, tell, maps_tablespaces=False)
+        staged = await restore_best(stage, search, source, source.highest_timeline, report, maps_tablespaces=False)
         source = staged.source
         wal_dir = await stanza.wal_directory(source.repository, source.backup.label)
         missing = await missing_roles(stage, logins)
         for role in await set_logins(stage, logins):
-            tell(f"the role {role} got its present password")
+            report(f"the role {role} got its present password")
         await stage.finish(source.highest_timeline)
         await require_no_data()  # again, because a restore takes long
         if takeover is not None:
@@ -193,32 +195,32 @@ async def _restore(
     lines = [f"restored backup {source.backup.label} from repository {source.repository} into {data_dir}; {last}"]
     if wal_dir and not await asyncio.to_thread((data_dir / places.WAL).is_symlink):
         lines.append(f"WARNING: pg_wal was a link to {wal_dir}, and is now in the data directory. See docs/restore.md to move it back")
-    faults = [f"{error}. If it was being dropped, restore again with an earlier --to" for error in staged.unreadable.values()]
-    faults += [f"the role {role} is not in the backup. Create it, because quorate needs it" for role in missing]
-    return lines, faults
+    problems = [f"{error}. If it was being dropped, restore again with an earlier --to" for error in staged.unreadable.values()]
+    problems += [f"the role {role} is not in the backup. Create it, because quorate needs it" for role in missing]
+    return lines, problems
 
 
 def _install(instance: PostgresInstance, staged: Path, settings: Mapping[str, str]) -> None:
     """Move the staged data into place. It keeps the backup's configuration files, which `settings` override as ALTER SYSTEM would."""
     files.write_auto_conf(staged, [*files.read_auto_conf(staged), *(files.setting_line(*setting) for setting in settings.items())])
     files.write_role_settings(staged, {**standby_settings(instance, None), "synchronous_standby_names": ""})
-    files.write_durably(install.hand_over(instance, staged) / rejoin.COMPLETE, b"")
+    files.write_durably(install.move_to_staging(instance, staged) / rejoin.COMPLETE_MARKER, b"")
     if instance.data_dir.stat().st_mode & 0o027:  # Postgres refuses a directory that others can use
         instance.data_dir.chmod(0o700)
     install.swap(instance)
 
 
-def progress_lines(tell: Callable[[str], None]) -> Callable[[str, float | None], None]:
+def progress_reporter(report: Callable[[str], None]) -> Callable[[str, float | None], None]:
     clock = SystemClock()
     last_line = ""
-    last_told = clock.now()
+    last_reported_at = clock.now()
 
     def progress(text: str, fraction: float | None) -> None:
-        nonlocal last_line, last_told
+        nonlocal last_line, last_reported_at
         line = f"{text}, {fraction:.0%}" if fraction else text
-        if line != last_line and (not last_line or observer_elapsed_s(last_told, clock.now()) >= QUIET_S):
+        if line != last_line and (not last_line or observer_elapsed_s(last_reported_at, clock.now()) >= PROGRESS_INTERVAL_S):
             last_line = line
-            last_told = clock.now()
-            tell(line)
+            last_reported_at = clock.now()
+            report(line)
 
     return progress

@@ -15,16 +15,16 @@ import psycopg
 
 from agent.configuration.section import NAME_PATTERN
 from agent.setup.postgres_safety import put_synchronous
-from agent.setup.reading import Keys, Reading, name_at
+from agent.setup.reading import ImportResult, Keys, name_for_host
 from agent.toolkit.errors import QuorateError
 
 PROC = Path("/proc")
-ANSWER_S = 5
+QUERY_TIMEOUT_S = 5
 GROUP = "pg-main"
 SUPERUSER = "postgres"
 
 
-class NotHere(QuorateError):
+class ServerUnavailable(QuorateError):
     """The requested server is not running on this host, or rejects the connection."""
 
 
@@ -43,7 +43,7 @@ class RunningPostgres:
 
 def running_postgres() -> tuple[RunningPostgres, ...]:
     """Return the Postgres servers on this host. A postmaster is a process whose working directory has a postmaster.pid with its pid."""
-    found = {}
+    servers = {}
     for process in PROC.iterdir():
         if process.name.isdecimal():
             with contextlib.suppress(OSError, ValueError, IndexError):
@@ -52,18 +52,18 @@ def running_postgres() -> tuple[RunningPostgres, ...]:
                 if lines[0] == process.name:
                     program = Path(os.readlink(process / "exe"))  # noqa: PTH115
                     sockets = str(data_dir / lines[4]) if lines[4] else "localhost"
-                    found[data_dir] = RunningPostgres(data_dir, program.parent, int(lines[3]), sockets, process.stat().st_uid)
-    return tuple(found[data_dir] for data_dir in sorted(found))
+                    servers[data_dir] = RunningPostgres(data_dir, program.parent, int(lines[3]), sockets, process.stat().st_uid)
+    return tuple(servers[data_dir] for data_dir in sorted(servers))
 
 
 @contextlib.contextmanager
 def session(server: RunningPostgres, database: str = "postgres") -> Iterator[psycopg.Connection]:
     """Connect as a superuser over the Unix socket, trying `postgres` and then the system user's name. Raises ServerUnavailable."""
-    own = os.geteuid()
-    why = ""
+    original_euid = os.geteuid()
+    first_error = ""
     for user in dict.fromkeys((SUPERUSER, pwd.getpwuid(server.owner_uid).pw_name)):
         try:
-            if own == 0:
+            if original_euid == 0:
                 os.seteuid(server.owner_uid)  # for peer authentication, which checks the client's uid
             connection = psycopg.connect(
                 host=server.socket_dir,
@@ -71,26 +71,26 @@ def session(server: RunningPostgres, database: str = "postgres") -> Iterator[psy
                 user=user,
                 password=server.password,
                 dbname=database,
-                connect_timeout=ANSWER_S,
+                connect_timeout=QUERY_TIMEOUT_S,
                 autocommit=True,
                 client_encoding="UTF8",  # else a database in SQL_ASCII, the default with the C locale, returns bytes
             )
         except psycopg.Error as error:
-            why = why or " ".join(str(error).split())
+            first_error = first_error or " ".join(str(error).split())
             continue
         finally:
-            os.seteuid(own)
+            os.seteuid(original_euid)
         with connection:
-            connection.execute(f"SET statement_timeout = '{ANSWER_S}s'")
+            connection.execute(f"SET statement_timeout = '{QUERY_TIMEOUT_S}s'")
             try:
                 yield connection
             except psycopg.Error as error:
-                raise NotHere(f"Postgres in {server.data_dir} returned an error: {' '.join(str(error).split())}") from None
+                raise ServerUnavailable(f"Postgres in {server.data_dir} returned an error: {' '.join(str(error).split())}") from None
         return
-    raise NotHere(f"Postgres in {server.data_dir} refused the connection via {server.socket_dir}: {why}")
+    raise ServerUnavailable(f"Postgres in {server.data_dir} refused the connection via {server.socket_dir}: {first_error}")
 
 
-def places_of(server: RunningPostgres) -> Keys:
+def server_paths(server: RunningPostgres) -> Keys:
     """Return the keys for the server's data, socket, program and configuration paths. Raises ServerUnavailable."""
     with session(server) as connection:
         ((config_file,),) = connection.execute("SHOW config_file").fetchall()
@@ -102,11 +102,11 @@ def places_of(server: RunningPostgres) -> Keys:
     return keys
 
 
-def read_replication(server: RunningPostgres, group: str) -> Reading:
+def read_replication(server: RunningPostgres, group: str) -> ImportResult:
     """Import the group's durability from whether the server replicates synchronously. Raises ServerUnavailable."""
     with session(server) as connection:
         ((names, is_standby),) = connection.execute("SELECT current_setting('synchronous_standby_names'), pg_is_in_recovery()").fetchall()
-    reading = Reading()
+    reading = ImportResult()
     if names:
         put_synchronous(reading, group, "synchronous_standby_names")
     elif not is_standby:  # the primary may have a different setting
@@ -114,7 +114,7 @@ def read_replication(server: RunningPostgres, group: str) -> Reading:
     return reading
 
 
-def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Reading:
+def read_postgres(server: RunningPostgres, node: str, address: str | None) -> ImportResult:
     """Import the primary and the standbys that stream from it.
 
     Raises ServerUnavailable, also if the server is a standby, because only the primary knows all members.
@@ -125,10 +125,10 @@ def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Re
             " current_setting('wal_log_hints') = 'on' OR current_setting('data_checksums') = 'on'"
         ).fetchone()
         assert row is not None
-        is_standby, listens, can_rewind = row
+        is_standby, listen_addresses, can_rewind = row
         if is_standby:
             leader = connection.execute("SELECT sender_host FROM pg_stat_wal_receiver").fetchone()
-            raise NotHere(
+            raise ServerUnavailable(
                 f"the local Postgres is a standby of {leader[0] if leader else 'another server'}; run `quorate init` on the primary's host"
             )
         standbys = connection.execute(
@@ -136,12 +136,12 @@ def read_postgres(server: RunningPostgres, node: str, address: str | None) -> Re
             " WHERE state = 'streaming' AND client_addr IS NOT NULL AND application_name NOT IN ('pg_basebackup', 'pg_receivewal')"
         ).fetchall()
     reading = read_replication(server, GROUP)
-    keys: Keys = {**places_of(server), "port": server.port}
+    keys: Keys = {**server_paths(server), "port": server.port}
     reading.put(("groups", GROUP, "engine"), "postgres")
-    own_address = address or own_address_towards(standbys[0][1] if standbys else None)
-    for name, host in ((node, own_address), *((_name_of_standby(*each), each[1]) for each in standbys)):
+    local_address = address or local_address_towards(standbys[0][1] if standbys else None)
+    for name, host in ((node, local_address), *((_name_of_standby(*standby), standby[1]) for standby in standbys)):
         reading.put(("groups", GROUP, "members", reading.new_entry("nodes", name, {"address": host})), dict(keys))
-    if listens in ("localhost", "127.0.0.1", ""):
+    if listen_addresses in ("localhost", "127.0.0.1", ""):
         reading.remark(
             "listen_addresses", "other hosts cannot reach this Postgres. Run ALTER SYSTEM SET listen_addresses = '*' and restart it"
         )
@@ -160,16 +160,16 @@ def _name_of_standby(application: str, address: str) -> str:
 
     Many standbys share a default name, such as walreceiver or 15/main.
     """
-    is_own = re.fullmatch(NAME_PATTERN, application) and application not in ("walreceiver", "main")
-    return application if is_own else name_at(address)
+    is_usable = re.fullmatch(NAME_PATTERN, application) and application not in ("walreceiver", "main")
+    return application if is_usable else name_for_host(address)
 
 
-def own_address_towards(other: str | None) -> str:
+def local_address_towards(peer: str | None) -> str:
     """Return the local address that this host uses to reach `peer`. No packet is sent. Raises ServerUnavailable."""
     try:
-        family, kind, _, _, target = socket.getaddrinfo(other or "192.0.2.1", 9, type=socket.SOCK_DGRAM)[0]
-        with socket.socket(family, kind) as tried:
-            tried.connect(target)
-            return str(tried.getsockname()[0])
+        family, kind, _, _, target = socket.getaddrinfo(peer or "192.0.2.1", 9, type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, kind) as udp_socket:
+            udp_socket.connect(target)
+            return str(udp_socket.getsockname()[0])
     except OSError:
-        raise NotHere("cannot determine the address of this host; set it with --address") from None
+        raise ServerUnavailable("cannot determine the address of this host; set it with --address") from None

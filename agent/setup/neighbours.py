@@ -11,8 +11,8 @@ from pathlib import Path
 from actions.instance_process import all_pids
 from agent.configuration.loader import read_text
 from agent.setup import here, redis_here
-from agent.setup.draft import Draft, below
-from agent.setup.reading import SECRETS_FOLDER, Keys, Remark, with_port
+from agent.setup.draft import Draft, subsections
+from agent.setup.reading import SECRETS_DIR, Keys, Remark, with_port
 from agent.toolkit.errors import ConfigurationError
 
 SOURCE = "this host"
@@ -22,39 +22,39 @@ POOLER_PORT = 6432
 def add_redis_directories(draft: Draft, node: str) -> None:
     """Add the data directory of the local Redis to each Sentinel group and assume it for all members, since Sentinel does not know it."""
     for name, access in draft.redis_access.items():
-        port = below(draft.groups()[name], "members").get(node, {}).get("port")
+        port = subsections(draft.groups()[name], "members").get(node, {}).get("port")
         for server in () if port is None else redis_here.running_redis():
             if server.port == port and server.data_dir is not None:
                 access["data_dir"] = str(server.data_dir)
 
 
-def add(draft: Draft, node: str, port: int) -> None:
+def add_neighbours(draft: Draft, node: str, port: int) -> None:
     """Add this host's other servers, apart from the one on `port` from which the groups were derived."""
-    covered = {port, *(below(group, "members").get(node, {}).get("port") for group in draft.groups().values())}
+    covered = {port, *(subsections(group, "members").get(node, {}).get("port") for group in draft.groups().values())}
     for postgres in here.running_postgres():
         if postgres.port not in covered:
             draft.remarks.append((SOURCE, Remark(f"Postgres on port {postgres.port}", "not monitored, because it has no role for quorate")))
     for server in redis_here.running_redis():
         if server.port not in covered:
             try:
-                draft.neighbours[f"{'sentinel' if server.is_sentinel else 'redis'}-{server.port}"] = _of_redis(draft, server)
-            except here.NotHere as error:
+                draft.neighbours[f"{'sentinel' if server.is_sentinel else 'redis'}-{server.port}"] = _redis_check_keys(draft, server)
+            except here.ServerUnavailable as error:
                 draft.remarks.append((SOURCE, Remark(f"port {server.port}", f"not monitored: {error}", is_warning=True)))
     for host, pooler_port in running_poolers():  # the pooler has its own users, so only the port can be checked
         draft.neighbours[f"pgbouncer-{pooler_port}"] = {"type": "tcp", "address": with_port(host, pooler_port), "severity": "critical"}
 
 
-def _of_redis(draft: Draft, server: redis_here.RunningRedis) -> Keys:
+def _redis_check_keys(draft: Draft, server: redis_here.RunningRedis) -> Keys:
     """Return the keys for the checks of this server. Raises ServerUnavailable."""
     keys: Keys = {"type": "sentinel" if server.is_sentinel else "redis", "host": server.host, "port": server.port}
     try:
-        facts = redis_here.ask(server, None)
-    except here.NotHere:
+        facts = redis_here.query_server(server, None)
+    except here.ServerUnavailable:
         if not (password := os.environ.get(redis_here.PASSWORD_VARIABLE)):
             raise
-        facts = redis_here.ask(server, password)
+        facts = redis_here.query_server(server, password)
         draft.secrets["redis.password"] = password
-        keys["password_file"] = f"{SECRETS_FOLDER}/redis.password"
+        keys["password_file"] = f"{SECRETS_DIR}/redis.password"
     if server.is_sentinel:
         return keys | {"severity": "warning", "master": redis_here.first_master(facts).get("name", "mymaster")}
     return keys | {"severity": "critical" if facts["role"] == "master" else "warning", "data_dir": facts["dir"]}
@@ -66,14 +66,14 @@ def running_poolers() -> Iterator[tuple[str, int]]:
         process = here.PROC / str(pid)
         with contextlib.suppress(OSError, ConfigurationError):
             if (process / "comm").read_bytes() == b"pgbouncer\n":
-                words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
-                for file in (word for word in words if word.endswith(".ini")):
-                    yield from _listener(read_text(Path(process, "cwd", file)))
+                args = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
+                for file in (argument for argument in args if argument.endswith(".ini")):
+                    yield from _listen_address(read_text(Path(process, "cwd", file)))
 
 
-def _listener(text: str) -> Iterator[tuple[str, int]]:
+def _listen_address(text: str) -> Iterator[tuple[str, int]]:
     settings: dict[str, str] = dict(re.findall(r"^[ \t]*(listen_addr|listen_port)[ \t]*=[ \t]*([^\s,;]+)", text, re.MULTILINE))
     host = settings.get("listen_addr", "")
     port = settings.get("listen_port", str(POOLER_PORT))
     if host and re.fullmatch("[0-9]{1,5}", port):
-        yield redis_here.EVERYWHERE.get(host, host), int(port)
+        yield redis_here.LOOPBACK_FOR_WILDCARD.get(host, host), int(port)

@@ -8,17 +8,17 @@ from collections.abc import Mapping
 from agent.configuration.document import Tree
 from agent.setup import patroni_cluster
 from agent.setup.postgres_safety import POSTGRES_PORT, TLS_PARAMETERS, put_tls
-from agent.setup.reading import WILDCARDS, Reading, ThisHost, host_and_port, name_of, with_port
+from agent.setup.reading import WILDCARDS, ImportResult, ThisHost, host_and_port, to_name, with_port
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 
 API_PORT = 8008
-CONSUL = "quorate uses Consul instead; run a Consul server on three hosts (docs/install.md)"
+USE_CONSUL = "quorate uses Consul instead; run a Consul server on three hosts (docs/install.md)"
 LOGINS = {"replication": "replication", "rewind": "rewind", "admin": "superuser"}
 
-INSTEAD: Mapping[str, str] = {
-    **patroni_cluster.POSTGRESQL_INSTEAD,
-    **dict.fromkeys(("etcd", "etcd3", "zookeeper", "exhibitor", "kubernetes", "raft"), CONSUL),
+REMARKS: Mapping[str, str] = {
+    **patroni_cluster.POSTGRESQL_REMARKS,
+    **dict.fromkeys(("etcd", "etcd3", "zookeeper", "exhibitor", "kubernetes", "raft"), USE_CONSUL),
     "namespace": "not imported; quorate stores all keys under coordination.consul.prefix",
     "consul": "not imported; if it is needed to reach Consul, set it in coordination.consul",
     "restapi.authentication": "not imported; the API requires a token from api.tokens_file instead",
@@ -26,7 +26,7 @@ INSTEAD: Mapping[str, str] = {
         (f"bootstrap.{key}" for key in ("initdb", "method", "post_init", "post_bootstrap", "users")),
         "used only to create a cluster; quorate adopts the existing one",
     ),
-    "bootstrap.pg_hba": patroni_cluster.HBA,
+    "bootstrap.pg_hba": patroni_cluster.HBA_REMARK,
     **dict.fromkeys(("tags.replicatefrom", "tags.nostream", "tags.clonefrom"), "not imported; every standby streams from the primary"),
     "log": "not imported; the agent logs to standard error",
     "ctl": "not needed; `quorate` has its own options",
@@ -41,10 +41,10 @@ WARNINGS: Mapping[str, str] = {
 }
 
 
-def read(tree: Mapping[str, Tree], host: ThisHost) -> Reading:
+def read(tree: Mapping[str, Tree], host: ThisHost) -> ImportResult:
     """Import one member's file. Raises ConfigurationError with one line that names the setting."""
     settings = Settings(tree)
-    reading = Reading()
+    reading = ImportResult()
     if settings.has("citus"):
         raise settings.error("citus", "a Citus cluster is not supported, because quorate does not update its coordinator after a failover")
     scope = settings.text("scope")
@@ -59,7 +59,7 @@ def read(tree: Mapping[str, Tree], host: ThisHost) -> Reading:
     if name is None:
         reading.remark("name", f"not set, so the member is named {host.name}; use --node for another name")
     group = reading.new_entry("groups", scope, {"engine": "postgres"})
-    node = name_of(name or host.name)
+    node = to_name(name or host.name)
     reading.group_wide[group] = patroni_cluster.read(settings, group, data_dir)
     _read_addresses(settings, reading, group, node, host)
     _read_paths(settings, reading, ("groups", group, "members", node), data_dir)
@@ -68,11 +68,11 @@ def read(tree: Mapping[str, Tree], host: ThisHost) -> Reading:
     _read_logins(settings, reading, group)
     _read_consul(settings, reading, group)
     patroni_cluster.read_postgresql(settings, reading, group)
-    reading.remark_rest(settings, INSTEAD, WARNINGS)
+    reading.report_unread(settings, REMARKS, WARNINGS)
     return reading
 
 
-def _read_addresses(settings: Settings, reading: Reading, group: str, node: str, host: ThisHost) -> None:
+def _read_addresses(settings: Settings, reading: ImportResult, group: str, node: str, host: ThisHost) -> None:
     address, port = _endpoint(settings, "postgresql", POSTGRES_PORT)
     api_address, api_port = _endpoint(settings, "restapi", API_PORT)
     address = address or host.source_address or api_address
@@ -85,16 +85,16 @@ def _read_addresses(settings: Settings, reading: Reading, group: str, node: str,
 
 def _endpoint(settings: Settings, section: str, port: int) -> tuple[str | None, int]:
     """Return the address and port that other hosts connect to. The address is None if the file has only a wildcard."""
-    listed = [host_and_port(each, port, f"{section}.listen") for each in settings.texts(f"{section}.listen")]
-    hosts = sorted((host for host, _ in listed), key=lambda host: host in ("127.0.0.1", "::1", "localhost") or host in WILDCARDS)
-    port = listed[-1][1] if listed else port  # one port follows the list of addresses
+    listen_addresses = [host_and_port(entry, port, f"{section}.listen") for entry in settings.texts(f"{section}.listen")]
+    hosts = sorted((host for host, _ in listen_addresses), key=lambda host: host in ("127.0.0.1", "::1", "localhost") or host in WILDCARDS)
+    port = listen_addresses[-1][1] if listen_addresses else port  # one port follows the list of addresses
     if connect := settings.text(f"{section}.connect_address"):
         address, port = host_and_port(connect, port, f"{section}.connect_address")
         hosts = [address]
     return None if not hosts or any(host in WILDCARDS for host in hosts) else hosts[0], port
 
 
-def _read_paths(settings: Settings, reading: Reading, member: tuple[str, ...], data_dir: str) -> None:
+def _read_paths(settings: Settings, reading: ImportResult, member: tuple[str, ...], data_dir: str) -> None:
     reading.put((*member, "data_dir"), posixpath.normpath(data_dir))
     if bin_dir := settings.text("postgresql.bin_dir"):
         reading.put((*member, "bin_dir"), posixpath.normpath(bin_dir))
@@ -103,7 +103,7 @@ def _read_paths(settings: Settings, reading: Reading, member: tuple[str, ...], d
     reading.put((*member, "socket_dir"), patroni_cluster.socket_dir(settings, data_dir))
 
 
-def _read_tags(settings: Settings, reading: Reading, member: tuple[str, ...]) -> None:
+def _read_tags(settings: Settings, reading: ImportResult, member: tuple[str, ...]) -> None:
     nofailover = settings.flag("tags.nofailover")
     priority = settings.number("tags.failover_priority", 1)
     if nofailover or priority <= 0:
@@ -121,7 +121,7 @@ def _read_tags(settings: Settings, reading: Reading, member: tuple[str, ...]) ->
     settings.skip_if_off("tags.clonefrom", "tags.nostream")
 
 
-def _read_watchdog(settings: Settings, reading: Reading, node: str) -> None:
+def _read_watchdog(settings: Settings, reading: ImportResult, node: str) -> None:
     device = settings.text("watchdog.device")
     mode = (settings.text("watchdog.mode") or ("automatic" if device else "off")).lower()
     if mode.startswith(("auto", "require")):
@@ -130,37 +130,37 @@ def _read_watchdog(settings: Settings, reading: Reading, node: str) -> None:
         reading.warn("watchdog.mode", "the device is used, but a member on which it cannot be opened may still become the leader")
 
 
-def _read_logins(settings: Settings, reading: Reading, group: str) -> None:
+def _read_logins(settings: Settings, reading: ImportResult, group: str) -> None:
     section = "postgresql.authentication" if settings.has("postgresql.authentication") else "postgresql"  # as in Patroni before 1.0
     connections = {}
-    for ours, theirs in LOGINS.items():
-        if settings.has(place := f"{section}.{theirs}"):
-            user = settings.text(f"{place}.username") or ("postgres" if ours == "admin" else None)
-            reading.put(("groups", group, "postgres", ours), reading.login(ours, user, settings.verbatim(f"{place}.password")))
-            connections[place] = {
+    for login_key, patroni_key in LOGINS.items():
+        if settings.has(path := f"{section}.{patroni_key}"):
+            user = settings.text(f"{path}.username") or ("postgres" if login_key == "admin" else None)
+            reading.put(("groups", group, "postgres", login_key), reading.login(login_key, user, settings.verbatim(f"{path}.password")))
+            connections[path] = {
                 name: value
                 for name in TLS_PARAMETERS
-                if (value := (settings.verbatim if name == "sslpassword" else settings.text)(f"{place}.{name}"))
+                if (value := (settings.verbatim if name == "sslpassword" else settings.text)(f"{path}.{name}"))
             }
     put_tls(reading, group, connections)
 
 
-def _read_consul(settings: Settings, reading: Reading, group: str) -> None:
+def _read_consul(settings: Settings, reading: ImportResult, group: str) -> None:
     if not settings.has("consul"):
         return
-    place = ("coordination", "consul")
+    path = ("coordination", "consul")
     url = settings.text("consul.url")
     if url is None:
         host, port = host_and_port(settings.text("consul.host") or "127.0.0.1", settings.number("consul.port", 8500), "consul.host")
         url = f"{(settings.text('consul.scheme') or 'http').lower()}://{with_port(host, port)}"
-    reading.put((*place, "url"), url)
+    reading.put((*path, "url"), url)
     if token := settings.verbatim("consul.token"):
-        reading.put((*place, "token_file"), reading.keep_secret("consul.token", token))
+        reading.put((*path, "token_file"), reading.store_secret("consul.token", token))
     if url.startswith("https:"):
         cert = settings.text("consul.cert")
-        reading.put((*place, "ca_file"), settings.text("consul.cacert"))
-        reading.put((*place, "cert"), cert)
-        reading.put((*place, "key"), settings.text("consul.key") or cert)  # the certificate's file may contain the key
+        reading.put((*path, "ca_file"), settings.text("consul.cacert"))
+        reading.put((*path, "cert"), cert)
+        reading.put((*path, "key"), settings.text("consul.key") or cert)  # the certificate's file may contain the key
         if settings.flag("consul.verify") is False:
             reading.remark("consul.verify", "quorate always verifies Consul's certificate; set coordination.consul.ca_file")
     if settings.flag("consul.register_service"):

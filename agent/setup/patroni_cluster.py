@@ -13,8 +13,8 @@ from pathlib import Path
 
 from agent.configuration.document import UnreadableDocument, read_foreign_document
 from agent.configuration.loader import read_text
-from agent.setup.postgres_safety import PAUSE, put_synchronous
-from agent.setup.reading import NOT_IMPORTED, Reading, Value
+from agent.setup.postgres_safety import PAUSE_HINT, put_synchronous
+from agent.setup.reading import NOT_IMPORTED, ImportResult, Value
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.units import format_size
@@ -23,13 +23,13 @@ DYNAMIC_FILE = "patroni.dynamic.json"
 DEFAULTS, BOOTSTRAP, CURRENT = range(3)
 """The sources of the settings, in order of increasing authority."""
 ROLES = ("primary", "replica", "standby_leader")
-IN_FILES = "not imported; Postgres keeps reading these from the files that Patroni wrote"
-HBA = "not imported; pg_hba.conf stays in effect, and must also admit quorate's roles (docs/install.md#postgres)"
+KEPT_IN_FILES = "not imported; Postgres keeps reading these from the files that Patroni wrote"
+HBA_REMARK = "not imported; pg_hba.conf stays in effect, and must also admit quorate's roles (docs/install.md#postgres)"
 
-POSTGRESQL_INSTEAD: Mapping[str, str] = {
-    **dict.fromkeys(("postgresql.parameters", "postgresql.pg_ident", "postgresql.custom_conf"), IN_FILES),
+POSTGRESQL_REMARKS: Mapping[str, str] = {
+    **dict.fromkeys(("postgresql.parameters", "postgresql.pg_ident", "postgresql.custom_conf"), KEPT_IN_FILES),
     **dict.fromkeys(("postgresql.use_unix_socket", "postgresql.use_unix_socket_repl"), ""),
-    "postgresql.pg_hba": HBA,
+    "postgresql.pg_hba": HBA_REMARK,
     "postgresql.pgpass": "not needed; each password is stored in its own file",
     "postgresql.create_replica_methods": "not imported; new members are always created with pg_basebackup",
     "postgresql.pg_ctl_timeout": "not imported; see postgres.start_timeout and postgres.stop_timeout",
@@ -46,24 +46,24 @@ POSTGRESQL_WARNINGS: Mapping[str, str] = {
     "postgresql.pre_promote": "this script no longer runs before a promotion; see remote_fence",
     "postgresql.before_stop": "this script no longer runs before Postgres stops",
 }
-INSTEAD: Mapping[str, str] = {
-    **POSTGRESQL_INSTEAD,
+REMARKS: Mapping[str, str] = {
+    **POSTGRESQL_REMARKS,
     "retry_timeout": "not needed; a leader that cannot renew its lease contacts the other agents, and steps down when ttl expires",
     **dict.fromkeys(("primary_stop_timeout", "master_stop_timeout"), "not imported; see postgres.stop_timeout"),
     "ignore_slots": "not needed; quorate drops only its own slots",
 }
 WARNINGS: Mapping[str, str] = {
     **POSTGRESQL_WARNINGS,
-    "pause": f"Patroni is paused, but {PAUSE}",
+    "pause": f"Patroni is paused, but {PAUSE_HINT}",
 }
 
 
-def read(local: Settings, group: str, data_dir: str) -> tuple[int, Reading]:
+def read(local: Settings, group: str, data_dir: str) -> tuple[int, ImportResult]:
     """Import the most authoritative copy of the settings, and return its authority with the result.
 
     `local` is patroni.yml. Raises ConfigurationError.
     """
-    reading = Reading()
+    reading = ImportResult()
     path = Path(data_dir, DYNAMIC_FILE)
     initial = local.section("bootstrap.dcs")
     try:
@@ -96,16 +96,16 @@ def read(local: Settings, group: str, data_dir: str) -> tuple[int, Reading]:
     read_postgresql(settings, reading, group)
     reading.put(("groups", group, "postgres", "socket_dir"), socket_dir(settings, data_dir))
     settings.skip_if_off("pause")
-    reading.remark_rest(settings, INSTEAD, WARNINGS)
+    reading.report_unread(settings, REMARKS, WARNINGS)
     return authority, reading
 
 
-def read_postgresql(settings: Settings, reading: Reading, group: str) -> None:
+def read_postgresql(settings: Settings, reading: ImportResult, group: str) -> None:
     """Read the keys of a `postgresql` section that decide whether data can be lost."""
     for parameters in ("parameters", "parameters_primary"):
-        place = f"postgresql.{parameters}.synchronous_standby_names"
-        if settings.verbatim(place):
-            put_synchronous(reading, group, settings.prefix + place)
+        path = f"postgresql.{parameters}.synchronous_standby_names"
+        if settings.verbatim(path):
+            put_synchronous(reading, group, settings.prefix + path)
     for name in ("use_pg_rewind", "remove_data_directory_on_rewind_failure", "remove_data_directory_on_diverged_timelines"):
         if settings.flag(f"postgresql.{name}") is False:
             reading.warn(
@@ -121,7 +121,7 @@ def socket_dir(settings: Settings, data_dir: str) -> str | None:
     return posixpath.normpath(posixpath.join(data_dir, directories[0])) if directories else None
 
 
-def _read_durability(settings: Settings, reading: Reading, group: str) -> None:
+def _read_durability(settings: Settings, reading: ImportResult, group: str) -> None:
     is_quorum = (settings.text("synchronous_mode") or "").lower() == "quorum"
     count = settings.number("synchronous_node_count", 1)
     is_strict = settings.flag("synchronous_mode_strict")
@@ -141,16 +141,16 @@ def _read_durability(settings: Settings, reading: Reading, group: str) -> None:
         )
 
 
-def _read_slots(settings: Settings, reading: Reading, group: str) -> None:
+def _read_slots(settings: Settings, reading: ImportResult, group: str) -> None:
     physical: dict[str, None] = {}
     for section in ("slots", "permanent_slots", "permanent_replication_slots"):
         for name, definition in settings.section(section).items():
-            place = f"{settings.prefix}{section}.{name}"
-            slot = Settings(definition if isinstance(definition, dict) else {}, f"{place}.")
+            path = f"{settings.prefix}{section}.{name}"
+            slot = Settings(definition if isinstance(definition, dict) else {}, f"{path}.")
             if slot.has("plugin") or (slot.text("type") or "physical").lower() != "physical":
-                reading.warn(place, "quorate does not keep logical slots, so a failover loses this one; see docs/status.md#warnings")
+                reading.warn(path, "quorate does not keep logical slots, so a failover loses this one; see docs/status.md#warnings")
             elif slot.text("cluster_type") == "standby" or not re.fullmatch("[a-z0-9_]{1,63}", name):
-                reading.warn(place, f"{NOT_IMPORTED}, because the name is invalid or the slot is only for a standby cluster")
+                reading.warn(path, f"{NOT_IMPORTED}, because the name is invalid or the slot is only for a standby cluster")
             else:
                 physical[name] = None
     names: list[Value] = [*physical]

@@ -12,7 +12,7 @@ from agent.toolkit.words import clean
 
 REFERENCE = re.compile(r"\$\{[A-Za-z_]\w*+(?::-[^{}]*+)?\}", re.ASCII)
 """An environment variable, as quorate.yaml and Compose write it."""
-LONGEST_VALUE = 4096
+MAX_VALUE_LENGTH = 4096
 
 _TEMPLATE = re.compile(r"\{\{[^{}]*+\}\}|\{%[-+]?\s*+(?:if|for|set|include|extends|raw)\b|<%[-= ]")
 _FORMAT_ARGUMENT = re.compile(r"\b(?:docker|podman|kubectl) ")
@@ -26,17 +26,17 @@ def refuse_template(text: str) -> None:
             raise ConfigurationError((f"line {number}: the file is a template; render it first, or pass the file that is installed",))
 
 
-def resolved(value: str, place: str) -> str:
+def resolve_placeholders(value: str, location: str) -> str:
     """Return the value with `${NAME}` replaced from the environment. Raises ConfigurationError for any placeholder that remains."""
-    if len(value) > LONGEST_VALUE:
-        raise ConfigurationError((f"{place}: the value is longer than {LONGEST_VALUE} characters",))
+    if len(value) > MAX_VALUE_LENGTH:
+        raise ConfigurationError((f"{location}: the value is longer than {MAX_VALUE_LENGTH} characters",))
     if "${" in value:
         try:
             return expand(value, os.environ)
         except ValueError as error:
-            raise ConfigurationError((f"{place}: the value is a placeholder, and {error}",)) from None
-    if found := PLACEHOLDER.search(value):
-        raise ConfigurationError((f"{place}: {clean(found[0])} is a placeholder; render the template first",))
+            raise ConfigurationError((f"{location}: the value is a placeholder, and {error}",)) from None
+    if match := PLACEHOLDER.search(value):
+        raise ConfigurationError((f"{location}: {clean(match[0])} is a placeholder; render the template first",))
     return value
 
 

@@ -13,23 +13,23 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from agent.configuration.address import is_number
+from agent.configuration.address import is_ip_address
 from agent.configuration.model import Group, Quorum
-from agent.configuration.references import SHORTEST_TTL_S
-from agent.setup.placeholders import REFERENCE, is_password_placeholder, resolved
+from agent.configuration.references import MIN_TTL_S
+from agent.setup.placeholders import REFERENCE, is_password_placeholder, resolve_placeholders
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.hosts import is_host
-from agent.toolkit.secrets import LONGEST_SECRET_BYTES
+from agent.toolkit.secrets import MAX_SECRET_BYTES
 from agent.toolkit.units import format_duration
 from agent.toolkit.words import clean
 
 Value: TypeAlias = "str | int | bool | list[Value] | dict[str, Value]"
 Keys: TypeAlias = dict[str, Value]
 
-SECRETS_FOLDER = "/etc/quorate"
-LONGEST_NAME = 63
-MOST_ENTRIES = 256
+SECRETS_DIR = "/etc/quorate"
+MAX_NAME_LENGTH = 63
+MAX_ENTRIES = 256
 """Limit on the nodes, the groups and the checks of one source."""
 WILDCARDS = ("0.0.0.0", "::", "*")  # noqa: S104 - recognised, not bound
 NOT_IMPORTED = "not imported"
@@ -53,13 +53,13 @@ class ThisHost:
 class Remark:
     """A note on a setting that was not imported, or that works differently. `setting` is its name in the source."""
 
-    what: str
+    setting: str
     sentence: str
     is_warning: bool = False
 
 
 @dataclass(slots=True)
-class Reading:
+class ImportResult:
     """The result of one import. `keys` is a part of quorate.yaml, and `secrets` maps file names to their contents.
 
     Methods that take values from a source raise ConfigurationError if they are unusable.
@@ -70,34 +70,34 @@ class Reading:
     remarks: list[Remark] = field(default_factory=list)
     unnamed: set[str] = field(default_factory=set)
     """Nodes whose names were derived from their hosts. Another source may know their real names."""
-    group_wide: dict[str, tuple[int, Reading]] = field(default_factory=dict)
+    group_wide: dict[str, tuple[int, ImportResult]] = field(default_factory=dict)
     """By group: settings on which members' files may differ, with this source's authority. Only the highest authority counts."""
     redis_access: dict[str, Keys] = field(default_factory=dict)
     """By Sentinel group: the credentials for its Redis servers, which only checks use."""
 
-    def put(self, place: Iterable[str], value: Value | None) -> None:
+    def put(self, path: Iterable[str], value: Value | None) -> None:
         """Set a value, unless it is None."""
         if value is None:
             return
-        *above, last = place
-        found = self.keys
-        for step in above:
-            below = found.setdefault(step, {})
-            assert isinstance(below, dict), f"{step} holds a value"
-            found = below
-        found[last] = value
+        *parents, last = path
+        section = self.keys
+        for step in parents:
+            child = section.setdefault(step, {})
+            assert isinstance(child, dict), f"{step} holds a value"
+            section = child
+        section[last] = value
 
     def new_entry(self, section: str, text: str, entry: Keys) -> str:
         """Add a node, group or check, and return its name. The name is numbered if `to_name(text)` is taken."""
         entries = self.keys.setdefault(section, {})
         assert isinstance(entries, dict)
-        if len(entries) >= MOST_ENTRIES:
-            raise ConfigurationError((f"the file has more than {MOST_ENTRIES} {section}",))
-        name = base = name_of(unicodedata.normalize("NFKC", text))
+        if len(entries) >= MAX_ENTRIES:
+            raise ConfigurationError((f"the file has more than {MAX_ENTRIES} {section}",))
+        name = base = to_name(unicodedata.normalize("NFKC", text))
         number = 1
         while name in entries:
             number += 1
-            name = f"{base[: LONGEST_NAME - 5]}-{number}"
+            name = f"{base[: MAX_NAME_LENGTH - 5]}-{number}"
         entries[name] = entry
         return name
 
@@ -105,10 +105,10 @@ class Reading:
         """Return the name of the host's node, and add the node if it is new. `index` selects among several nodes on the host."""
         nodes = self.keys.get("nodes", {})
         assert isinstance(nodes, dict)
-        known = [each for each, node in nodes.items() if isinstance(node, dict) and node.get("address") == host]
-        if index < len(known):
-            return known[index]
-        added = self.new_entry("nodes", name or name_at(host, kind), {"address": host})
+        existing = [node_name for node_name, node in nodes.items() if isinstance(node, dict) and node.get("address") == host]
+        if index < len(existing):
+            return existing[index]
+        added = self.new_entry("nodes", name or name_for_host(host, kind), {"address": host})
         if name is None:
             self.unnamed.add(added)
         return added
@@ -117,32 +117,36 @@ class Reading:
         """Add a member for each host and port. Servers on one host get a node each. `names` has the known node names by host."""
         unique = list(dict.fromkeys(servers))
         hosts = {host: number for number, host in enumerate(dict.fromkeys(host for host, _ in unique))}
-        seen: Counter[str] = Counter()
+        servers_per_host: Counter[str] = Counter()
         for host, port in sorted(unique, key=lambda server: (hosts[server[0]], server[1])):  # each member's file has its own order
-            self.put(("groups", group, "members", self.node_at(host, names.get(host), kind=kind, index=seen[host])), {"port": port})
-            seen[host] += 1
+            self.put(
+                ("groups", group, "members", self.node_at(host, names.get(host), kind=kind, index=servers_per_host[host])), {"port": port}
+            )
+            servers_per_host[host] += 1
 
-    def put_lease(self, group: str, what: str, ttl_s: float, renew_s: float) -> None:
+    def put_lease(self, group: str, setting: str, ttl_s: float, renew_s: float) -> None:
         """Set the nearest lease that quorate accepts. `setting` names the source's settings."""
         if ttl_s <= 0:
-            raise ConfigurationError((f"{what}: expected a time greater than 0",))
-        ttl = max(ttl_s, SHORTEST_TTL_S)
+            raise ConfigurationError((f"{setting}: expected a time greater than 0",))
+        ttl = max(ttl_s, MIN_TTL_S)
         renew = min(renew_s if 0 < 2 * renew_s < ttl else round(ttl / 3, 1), Quorum().patience)
         self.put(("groups", group, "lease", "ttl"), format_duration(ttl))
         self.put(("groups", group, "lease", "renew"), format_duration(renew))
         if ttl > Group.model_fields["cooldown"].default:
             self.put(("groups", group, "cooldown"), format_duration(ttl))
         if (ttl, renew) != (ttl_s, renew_s):
-            self.remark(what, f"adjusted to quorate's limits; lease.ttl is {format_duration(ttl)} and lease.renew {format_duration(renew)}")
+            self.remark(
+                setting, f"adjusted to quorate's limits; lease.ttl is {format_duration(ttl)} and lease.renew {format_duration(renew)}"
+            )
 
-    def keep_secret(self, name: str, secret: str) -> str:
+    def store_secret(self, name: str, secret: str) -> str:
         """Store a secret for a file of its own, and return that file's path."""
         if is_password_placeholder(secret):
             raise ConfigurationError((f"the value for {name} is a placeholder; render the template first",))
-        if re.search("[\0\n\r\ud800-\udfff]", secret) or len(secret.encode()) >= LONGEST_SECRET_BYTES:
-            raise ConfigurationError((f"the value for {name} must be one line of text, shorter than {LONGEST_SECRET_BYTES} bytes",))
+        if re.search("[\0\n\r\ud800-\udfff]", secret) or len(secret.encode()) >= MAX_SECRET_BYTES:
+            raise ConfigurationError((f"the value for {name} must be one line of text, shorter than {MAX_SECRET_BYTES} bytes",))
         self.secrets[name] = secret
-        return f"{SECRETS_FOLDER}/{name}"
+        return f"{SECRETS_DIR}/{name}"
 
     def password(self, name: str, password: str | None) -> Keys:
         """Return the keys for a password. A reference to an environment variable is kept, and any other password goes into a file."""
@@ -150,60 +154,62 @@ class Reading:
             return {}
         if REFERENCE.fullmatch(password):
             return {"password": password}
-        return {"password_file": self.keep_secret(f"{name}.password", password)}
+        return {"password_file": self.store_secret(f"{name}.password", password)}
 
     def login(self, name: str, user: str | None, password: str | None) -> Value | None:
         """Return the keys for a user and password, or None if the source has neither."""
         keys: Keys = {"user": user} if user else {}
         return keys | self.password(name, password) or None
 
-    def remark(self, what: str, sentence: str) -> None:
-        self.remarks.append(Remark(what, sentence))
+    def remark(self, setting: str, sentence: str) -> None:
+        self.remarks.append(Remark(setting, sentence))
 
-    def warn(self, what: str, sentence: str) -> None:
+    def warn(self, setting: str, sentence: str) -> None:
         """Report a safety property that is lost, or a value that had to be guessed."""
-        self.remarks.append(Remark(what, sentence, is_warning=True))
+        self.remarks.append(Remark(setting, sentence, is_warning=True))
 
-    def remark_rest(self, settings: Settings, instead: Mapping[str, str], warnings: Mapping[str, str]) -> None:
+    def report_unread(self, settings: Settings, remarks: Mapping[str, str], warnings: Mapping[str, str]) -> None:
         """Report the settings that were not read.
 
         The tables map a path or a path prefix to a message. An empty message means that nothing is lost.
         """
-        table = {place.lower(): (sentence, each is warnings) for each in (instead, warnings) for place, sentence in each.items()}
-        places: dict[tuple[str, bool], list[str]] = {}
-        for place in settings.unread(table):
-            steps = place.lower().split(".", 8)
-            starts = (".".join(steps[:length]) for length in range(len(steps), 0, -1))
-            entry = next((table[start] for start in starts if start in table), (NOT_IMPORTED, False))
-            places.setdefault(entry, []).append(settings.prefix + place)
-        self.remarks += [Remark(", ".join(paths), sentence, is_warning) for (sentence, is_warning), paths in places.items() if sentence]
+        table = {path.lower(): (sentence, messages is warnings) for messages in (remarks, warnings) for path, sentence in messages.items()}
+        paths_by_message: dict[tuple[str, bool], list[str]] = {}
+        for path in settings.unread(table):
+            steps = path.lower().split(".", 8)
+            prefixes = (".".join(steps[:length]) for length in range(len(steps), 0, -1))
+            entry = next((table[prefix] for prefix in prefixes if prefix in table), (NOT_IMPORTED, False))
+            paths_by_message.setdefault(entry, []).append(settings.prefix + path)
+        self.remarks += [
+            Remark(", ".join(paths), sentence, is_warning) for (sentence, is_warning), paths in paths_by_message.items() if sentence
+        ]
 
 
-def name_of(text: str) -> str:
+def to_name(text: str) -> str:
     """Convert text to a valid name for quorate.yaml: lower-case letters, digits, `-` and `_`."""
-    kept = re.sub(r"[^a-z0-9_-]+", "-", text.lower()).strip("-_")
-    return kept[:LONGEST_NAME].rstrip("-_") or "node"
+    cleaned = re.sub(r"[^a-z0-9_-]+", "-", text.lower()).strip("-_")
+    return cleaned[:MAX_NAME_LENGTH].rstrip("-_") or "node"
 
 
-def name_at(host: str, kind: str = "node") -> str:
+def name_for_host(host: str, kind: str = "node") -> str:
     """Return a node name derived from the host, for a node that no source names."""
-    return name_of(f"{kind}-{host}" if is_number(host) else host)
+    return to_name(f"{kind}-{host}" if is_ip_address(host) else host)
 
 
-def host_of(text: str, place: str) -> str:
+def host_of(text: str, location: str) -> str:
     """Return the text as a host name or IP address. Raises ConfigurationError."""
-    host = resolved(text, place)
+    host = resolve_placeholders(text, location)
     if not is_host(host):
-        raise ConfigurationError((f"{place}: expected a host name or an IP address, not {clean(host, 60) or 'an empty value'}",))
+        raise ConfigurationError((f"{location}: expected a host name or an IP address, not {clean(host, 60) or 'an empty value'}",))
     return host
 
 
-def host_and_port(text: str, port: int, place: str) -> tuple[str, int]:
+def host_and_port(text: str, port: int, location: str) -> tuple[str, int]:
     """Split `HOST:PORT` or `[ADDRESS]:PORT`. A host alone gets the given port. Raises ConfigurationError."""
     if matched := re.fullmatch(r"(\[[^\]]+\]|[^:]+)(?::([0-9]{1,5}))?", text):
         text = matched[1].strip("[]")
         port = int(matched[2] or port)
-    return text if text in WILDCARDS else host_of(text, place), port
+    return text if text in WILDCARDS else host_of(text, location), port
 
 
 def with_port(host: str, port: int) -> str:

@@ -9,7 +9,7 @@ from functools import partial
 
 from actions.base import ActionError
 from actions.redis.instance import Address, RedisInstance
-from actions.redis.persistence import persistence_of
+from actions.redis.persistence import read_persistence
 from actions.redis.process import processes_of
 from actions.redis.replaced_data import install
 from actions.redis.restic import Restic
@@ -20,21 +20,21 @@ from agent.configuration.model import Configuration
 from agent.decision.lease import lease_key
 from agent.engines.redis.adapter import address_of
 from agent.engines.redis.backups import restic_of
-from agent.jobs.restores.redis_source import fetch_intact, find_source, note_restore, read_catalogs
-from agent.setup.first_postgres import ask_coordinator
-from agent.setup.from_backup import Request, alone, next_step, progress_lines
+from agent.jobs.restores.redis_source import fetch_intact, find_source, read_catalogs, record_restore
+from agent.setup.first_postgres import poll_coordinator
+from agent.setup.from_backup import Request, next_step_hint, progress_reporter, restore_lock
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from agent.toolkit.mounts import missing_mount
-from agent.toolkit.words import counted
+from agent.toolkit.words import pluralise
 
-ANSWER_S = 3.0
-AS_COPY = "This copy does not write to the repositories. Give it repositories of its own, or remove its backups section"
-AS_SUCCESSOR = "This group continues the backups. If the original group is still running, do not start this one, and use --copy instead"
-INSTEAD = "To restore a running group, use `quorate restore`"
+QUERY_TIMEOUT_S = 3.0
+COPY_NOTE = "This copy does not write to the repositories. Give it repositories of its own, or remove its backups section"
+SUCCESSOR_NOTE = "This group continues the backups. If the original group is still running, do not start this one, and use --copy instead"
+RESTORE_HINT = "To restore a running group, use `quorate restore`"
 
 
-async def create(configuration: Configuration, group: str, node: str, request: Request, tell: Callable[[str], None]) -> str:
+async def create(configuration: Configuration, group: str, node: str, request: Request, report: Callable[[str], None]) -> str:
     """Restore a snapshot on this member, and return a message on what was restored and what to do next. Raises QuorateError."""
     members = configuration.groups[group].members
     if node not in members:
@@ -47,31 +47,31 @@ async def create(configuration: Configuration, group: str, node: str, request: R
     try:
         restic = restic_of(configuration, group, node)
         instance = restic.instance
-        progress = progress_lines(tell)
+        progress = progress_reporter(report)
         others = {name: address_of(configuration, group, name, instance.local.tls) for name in members if name != node}
         await _require_no_data(instance, others)
         key = lease_key(group)
-        has_lease = bool(await ask_coordinator(configuration, group, lambda entries: key if key in entries else "", tell))
-        with alone(instance.data_dir):
+        has_lease = bool(await poll_coordinator(configuration, group, lambda entries: key if key in entries else "", report))
+        with restore_lock(instance.data_dir):
             if request.is_copy:
                 await _require_other_owner(restic)
-            source = await find_source(configuration, restic, search, tell)
+            source = await find_source(configuration, restic, search, report)
             stage = Stage(restic, instance.data_dir / "quorate-restore")
             try:
                 fetch = partial(stage.fetch, progress=progress, copies=FINISHED_COPIES)
-                source = await fetch_intact(restic, source, request.repository, fetch, tell)
+                source = await fetch_intact(restic, source, request.repository, fetch, report)
                 await stage.finish(source.snapshot, progress)
                 await _require_no_data(instance, others)  # again, because a restore takes long
-                await asyncio.to_thread(install, instance, stage.finished)
+                await asyncio.to_thread(install, instance, stage.finished_dir)
             finally:
                 await stage.discard()
             if not request.is_copy:
-                await _take_over(restic, source, tell)
+                await _take_over(restic, source, report)
     except (ActionError, OSError) as error:
         raise QuorateError(f"cannot restore {group} on {node}: {error}") from None
-    role = AS_COPY if request.is_copy else AS_SUCCESSOR
-    restored = f"restored {source} into {instance.data_dir} ({counted(source.snapshot.keys, 'key')})"
-    return f"{restored}\n{role}\n{next_step(group, node, has_lease=has_lease)}"
+    note = COPY_NOTE if request.is_copy else SUCCESSOR_NOTE
+    restored = f"restored {source} into {instance.data_dir} ({pluralise(source.snapshot.keys, 'key')})"
+    return f"{restored}\n{note}\n{next_step_hint(group, node, has_lease=has_lease)}"
 
 
 async def _require_other_owner(restic: Restic) -> None:
@@ -80,7 +80,7 @@ async def _require_other_owner(restic: Restic) -> None:
     Nothing else marks a group as a copy, so only that keeps its agents from writing to the original's repositories.
     """
     for number, catalog in (await read_catalogs(restic))[0].items():
-        if catalog.lineage_naming(restic.members) is not None:
+        if catalog.lineage_with_members(restic.members) is not None:
             cause = "it names one of these members as its owner. Give the copy other addresses or ports"
         elif catalog.lineage_of(restic.members) is not None:
             cause = "it names no owner yet. Take a backup of the original group with this version of quorate"
@@ -89,24 +89,24 @@ async def _require_other_owner(restic: Restic) -> None:
         raise ActionError(f"--copy cannot keep this group from writing to repository {number}, because {cause}")
 
 
-async def _take_over(restic: Restic, source: Source, tell: Callable[[str], None]) -> None:
+async def _take_over(restic: Restic, source: Source, report: Callable[[str], None]) -> None:
     clock = SystemClock()
     lineage = clock.nonce()
-    await note_restore(restic, lambda catalog: catalog.continuation(source.entry, restic.members, lineage, clock.wall_s()), tell)
+    await record_restore(restic, lambda catalog: catalog.continuation(source.entry, restic.members, lineage, clock.wall_s()), report)
 
 
 async def _require_no_data(instance: RedisInstance, others: Mapping[str, Address]) -> None:
     await asyncio.to_thread(_require_empty, instance)
     for name, address in others.items():
         try:
-            async with asyncio.timeout(ANSWER_S), connected(address) as session:
+            async with asyncio.timeout(QUERY_TIMEOUT_S), connected(address) as session:
                 info = await session.info()
         except RedisRefused as error:
             raise ActionError(f"cannot tell whether {name} has data: {error}") from None
         except (ActionError, TimeoutError):
             continue
         if info["role"] == "master" or info["loading"] != "0" or any(key.removeprefix("db").isdecimal() for key in info):
-            raise ActionError(f"Redis on {name} is a primary or has data. {INSTEAD}")
+            raise ActionError(f"Redis on {name} is a primary or has data. {RESTORE_HINT}")
 
 
 def _require_empty(instance: RedisInstance) -> None:
@@ -116,6 +116,6 @@ def _require_empty(instance: RedisInstance) -> None:
     if not os.access(data_dir, os.W_OK):
         raise ActionError(f"{data_dir} does not exist or is not writable. Create it, and run this as Redis' system user")
     if processes_of(data_dir):
-        raise ActionError(f"Redis or another process is running in {data_dir}. Stop the agent and Redis first. {INSTEAD}")
-    if found := [name for name in persistence_of(instance).names if os.path.lexists(data_dir / name)]:
-        raise ActionError(f"{data_dir} already contains {' and '.join(found)}. Move that elsewhere first")
+        raise ActionError(f"Redis or another process is running in {data_dir}. Stop the agent and Redis first. {RESTORE_HINT}")
+    if existing := [name for name in read_persistence(instance).names if os.path.lexists(data_dir / name)]:
+        raise ActionError(f"{data_dir} already contains {' and '.join(existing)}. Move that elsewhere first")

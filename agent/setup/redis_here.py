@@ -16,15 +16,15 @@ from actions.redis.instance import Address
 from actions.redis.session import RedisRefused, connected
 from agent.configuration.loader import read_text
 from agent.setup import sentinel
-from agent.setup.here import ANSWER_S, NotHere, own_address_towards
-from agent.setup.reading import Keys, Reading, ThisHost
+from agent.setup.here import QUERY_TIMEOUT_S, ServerUnavailable, local_address_towards
+from agent.setup.reading import ImportResult, Keys, ThisHost
 from agent.toolkit.resp import info_subfields
 from agent.watchdog.process import title_of
 
 GROUP = "redis-main"
 PASSWORD_VARIABLE = "REDISCLI_AUTH"  # noqa: S105 - the variable that redis-cli reads
 TITLE = re.compile(r"(?:\S*/)?(?:redis|valkey)-(?:server|sentinel) -?(\S+):([0-9]+)( \[sentinel\])?\s*")
-EVERYWHERE = {"*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1", "::*": "::1"}  # noqa: S104 - read, not bound
+LOOPBACK_FOR_WILDCARD = {"*": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1", "::*": "::1"}  # noqa: S104 - read, not bound
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,68 +41,76 @@ class RunningRedis:
 
 def running_redis() -> tuple[RunningRedis, ...]:
     """Return the Redis servers and Sentinels on this host, sorted by port."""
-    found = []
+    servers = []
     for pid in all_pids():
         if title := TITLE.fullmatch(title_of(pid)):
             with contextlib.suppress(OSError):
                 owner = Path(f"/proc/{pid}").stat().st_uid
                 directory = Path(f"/proc/{pid}/cwd")
                 data_dir = directory.readlink() if os.access(directory, os.X_OK) else None
-                found.append(RunningRedis(EVERYWHERE.get(title[1], title[1]), int(title[2]), bool(title[3]), owner, data_dir))
-    return tuple(sorted(found, key=lambda server: server.port))
+                servers.append(RunningRedis(LOOPBACK_FOR_WILDCARD.get(title[1], title[1]), int(title[2]), bool(title[3]), owner, data_dir))
+    return tuple(sorted(servers, key=lambda server: server.port))
 
 
-def read_redis(server: RunningRedis, node: str, address: str | None) -> Reading:
+def read_redis(server: RunningRedis, node: str, address: str | None) -> ImportResult:
     """Import a master and its replicas, or everything that a Sentinel monitors. Raises ServerUnavailable, also for a replica."""
     password = os.environ.get(PASSWORD_VARIABLE) or None
-    facts = ask(server, password)
-    if not facts["config_file"]:
-        raise NotHere(f"Redis on port {server.port} was started without a configuration file, which quorate needs in order to start it")
+    info = query_server(server, password)
+    if not info["config_file"]:
+        raise ServerUnavailable(
+            f"Redis on port {server.port} was started without a configuration file, which quorate needs in order to start it"
+        )
     if server.is_sentinel:  # Sentinel records the servers that it discovers in its configuration file
-        own = address or own_address_towards(first_master(facts).get("address", "").rpartition(":")[0] or None)
-        return sentinel.read(read_text(Path(facts["config_file"])), ThisHost(node, own))
-    if facts["role"] != "master":
-        raise NotHere(f"the local Redis is a replica of {facts['master_host']}; run `quorate init` on the primary's host")
-    replicas = [info_subfields(facts[f"slave{number}"]) for number in range(int(facts["connected_slaves"]))]
-    own = address or own_address_towards(replicas[0]["ip"] if replicas else None)
-    reading = Reading()
+        local_address = address or local_address_towards(first_master(info).get("address", "").rpartition(":")[0] or None)
+        return sentinel.read(read_text(Path(info["config_file"])), ThisHost(node, local_address))
+    if info["role"] != "master":
+        raise ServerUnavailable(f"the local Redis is a replica of {info['master_host']}; run `quorate init` on the primary's host")
+    replicas = [info_subfields(info[f"slave{number}"]) for number in range(int(info["connected_slaves"]))]
+    local_address = address or local_address_towards(replicas[0]["ip"] if replicas else None)
+    reading = ImportResult()
     reading.put(("groups", GROUP, "engine"), "redis")
-    reading.add_members(GROUP, [(own, server.port), *((each["ip"], int(each["port"])) for each in replicas)], {own: node}, "redis")
-    section: Keys = {"data_dir": facts["dir"], "config_file": facts["config_file"]}
-    if Path(facts["executable"]).is_file():  # a server that was started through PATH reports a path that does not exist
-        section["bin_dir"] = str(Path(facts["executable"]).parent)
-    if facts["unixsocket"]:
-        section["socket"] = str(Path(facts["dir"], facts["unixsocket"]))
+    reading.add_members(
+        GROUP, [(local_address, server.port), *((entry["ip"], int(entry["port"])) for entry in replicas)], {local_address: node}, "redis"
+    )
+    section: Keys = {"data_dir": info["dir"], "config_file": info["config_file"]}
+    if Path(info["executable"]).is_file():  # a server that was started through PATH reports a path that does not exist
+        section["bin_dir"] = str(Path(info["executable"]).parent)
+    if info["unixsocket"]:
+        section["socket"] = str(Path(info["dir"], info["unixsocket"]))
     if password is not None:
-        file = reading.keep_secret("redis.password", password)
+        file = reading.store_secret("redis.password", password)
         section |= {login: {"user": "default", "password_file": file} for login in ("admin", "monitor", "replication")}
     reading.put(("groups", GROUP, "redis"), section)
-    if {each.lstrip("-") for each in facts["bind"].split()} <= {"127.0.0.1", "::1"}:
-        reading.remark("bind", f"other hosts cannot reach this Redis; add {own} to `bind` in {facts['config_file']}")
+    if {entry.lstrip("-") for entry in info["bind"].split()} <= {"127.0.0.1", "::1"}:
+        reading.remark("bind", f"other hosts cannot reach this Redis; add {local_address} to `bind` in {info['config_file']}")
     reading.remark("user", "run the agent and the watchdog as the Redis user, and let only quorate start Redis (docs/install.md#redis)")
     return reading
 
 
-def first_master(facts: dict[str, str]) -> dict[str, str]:
+def first_master(info: dict[str, str]) -> dict[str, str]:
     """Return the name, address and state of the first master in a Sentinel's INFO, or nothing if it monitors none."""
-    return info_subfields(facts["master0"]) if "master0" in facts else {}
+    return info_subfields(info["master0"]) if "master0" in info else {}
 
 
-def ask(server: RunningRedis, password: str | None) -> dict[str, str]:
+def query_server(server: RunningRedis, password: str | None) -> dict[str, str]:
     """Return the fields of INFO and, unless this is a Sentinel, the settings dir, unixsocket and bind. Raises ServerUnavailable."""
-    where = f"{'Sentinel' if server.is_sentinel else 'Redis'} on port {server.port}"
+    label = f"{'Sentinel' if server.is_sentinel else 'Redis'} on port {server.port}"
     try:
-        return asyncio.run(asyncio.wait_for(_query(server, password), ANSWER_S))
+        return asyncio.run(asyncio.wait_for(_query(server, password), QUERY_TIMEOUT_S))
     except (ActionError, TimeoutError) as error:
         if isinstance(error, RedisRefused) and error.code in ("NOAUTH", "WRONGPASS"):
-            raise NotHere(f"authentication to {where} failed; set {PASSWORD_VARIABLE} to the password of its default user") from None
-        raise NotHere(f"cannot query {where} ({str(error) or 'timed out'}); describe the setup with --from or --answers") from None
+            raise ServerUnavailable(
+                f"authentication to {label} failed; set {PASSWORD_VARIABLE} to the password of its default user"
+            ) from None
+        raise ServerUnavailable(
+            f"cannot query {label} ({str(error) or 'timed out'}); describe the setup with --from or --answers"
+        ) from None
 
 
 async def _query(server: RunningRedis, password: str | None) -> dict[str, str]:
     async with connected(Address(server.host, server.port, Login("default", password))) as session:
-        facts = await session.info()
+        info = await session.info()
         for name in () if server.is_sentinel else ("dir", "unixsocket", "bind"):
-            reply = await session.do("CONFIG", "GET", name)
-            facts[name] = str(reply[1] or "") if isinstance(reply, list) and reply else ""
-    return facts
+            reply = await session.execute("CONFIG", "GET", name)
+            info[name] = str(reply[1] or "") if isinstance(reply, list) and reply else ""
+    return info

@@ -6,16 +6,16 @@ import contextlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from agent.configuration.address import is_only_here
-from agent.setup.placeholders import resolved
-from agent.setup.reading import Keys, Reading, ThisHost, Value, host_of, with_port
+from agent.configuration.address import is_local_only
+from agent.setup.placeholders import resolve_placeholders
+from agent.setup.reading import ImportResult, Keys, ThisHost, Value, host_of, with_port
 from agent.setup.settings import Settings, integer
-from agent.setup.words import words_of
+from agent.setup.words import split_tokens
 from agent.toolkit.errors import ConfigurationError
 
 SENTINEL_PORT = 26379
-DECIDES = "remains in effect, because Sentinel keeps managing failover"
-INSTEAD: Mapping[str, str] = {
+STILL_APPLIES = "remains in effect, because Sentinel keeps managing failover"
+REMARKS: Mapping[str, str] = {
     **dict.fromkeys(("myid", "config-epoch", "leader-epoch", "current-epoch"), ""),
     **dict.fromkeys(("auth-user", "auth-pass"), "also used to check the Redis servers, and to pause writes in a switchover"),
     "notification-script": "can stay; have it also call `quorate sentinel-event` (config/examples/redis-sentinel)",
@@ -26,7 +26,7 @@ WARNINGS: Mapping[str, str] = {
     "tls-ca-cert-dir": "not imported; set sentinel.tls.ca to a file of CA certificates",
     **dict.fromkeys(("tls-key-file-pass", "tls-client-key-file-pass"), "not imported; sentinel.tls.key must not have a passphrase"),
 }
-ONE_VALUE = frozenset(
+SINGLE_VALUE_KEYS = frozenset(
     {
         *("port", "requirepass", "aclfile", "tls-port", "tls-auth-clients", "tls-ca-cert-file"),
         *("tls-cert-file", "tls-key-file", "tls-client-cert-file", "tls-client-key-file"),
@@ -55,15 +55,15 @@ class _File:
     logins: dict[tuple[str, str], str] = field(default_factory=dict)
     """The values of auth-user and auth-pass, by directive and master."""
 
-    def add(self, words: list[str], place: str) -> None:
-        length = 2 if words[0].lower() == "sentinel" else 1
-        key = " ".join(words[:length]).lower()
-        values = words[length:]
+    def add(self, tokens: list[str], location: str) -> None:
+        length = 2 if tokens[0].lower() == "sentinel" else 1
+        key = " ".join(tokens[:length]).lower()
+        values = tokens[length:]
         if key in ("sentinel monitor", "sentinel known-replica", "sentinel known-slave", "sentinel known-sentinel"):
-            self._add_server(key, values, place)
-        elif key in ONE_VALUE and len(values) != 1:
-            raise ConfigurationError((f"{place}: {key} takes exactly one value, and no comment after it",))
-        elif key in ONE_VALUE or key in WARNINGS or key == "bind":
+            self._add_server(key, values, location)
+        elif key in SINGLE_VALUE_KEYS and len(values) != 1:
+            raise ConfigurationError((f"{location}: {key} takes exactly one value, and no comment after it",))
+        elif key in SINGLE_VALUE_KEYS or key in WARNINGS or key == "bind":
             self.values[key] = " ".join(values)
         elif key == "user" and values:
             self.users[values[0]] = values[1:]
@@ -72,11 +72,11 @@ class _File:
             if key in ("sentinel auth-user", "sentinel auth-pass") and len(values) == 2:
                 self.logins[key, values[0]] = values[1]
 
-    def _add_server(self, key: str, values: list[str], place: str) -> None:
+    def _add_server(self, key: str, values: list[str], location: str) -> None:
         if len(values) < 3:
-            raise ConfigurationError((f"{place}: expected {key} NAME ADDRESS PORT{' QUORUM' if key == 'sentinel monitor' else ''}",))
-        master = self.masters.setdefault(resolved(values[0], place), _Master())
-        server = (host_of(values[1], place), integer(values[2], place))
+            raise ConfigurationError((f"{location}: expected {key} NAME ADDRESS PORT{' QUORUM' if key == 'sentinel monitor' else ''}",))
+        master = self.masters.setdefault(resolve_placeholders(values[0], location), _Master())
+        server = (host_of(values[1], location), integer(values[2], location))
         if key == "sentinel monitor":
             master.servers.insert(0, server)
             master.is_monitored = True
@@ -84,24 +84,24 @@ class _File:
             (master.sentinels if key == "sentinel known-sentinel" else master.servers).append(server)
 
 
-def read(text: str, host: ThisHost) -> Reading:
+def read(text: str, host: ThisHost) -> ImportResult:
     """Import one Sentinel's file. Raises ConfigurationError with one line."""
     file = _parse(text)
-    reading = Reading()
+    reading = ImportResult()
     settings = Settings(file.values)
     tls_port = settings.number("tls-port", 0)
     port = settings.number("sentinel announce-port", 0) or tls_port or settings.number("port", SENTINEL_PORT)
-    address = _own_address(settings, host)
+    address = _local_address(settings, host)
     if address is None and host.is_source:
         address = "127.0.0.1"
-        if not all(is_only_here(each) for master in file.masters.values() for each, _ in master.servers):
+        if not all(is_local_only(entry) for master in file.masters.values() for entry, _ in master.servers):
             reading.warn("bind", "the file does not give this Sentinel's address, so 127.0.0.1 is assumed; set it with --address")
-    own = [] if address is None else [(address, port)]
+    local_sentinel = [] if address is None else [(address, port)]
     section = _login(file, settings, reading) | ({"tls": _tls(settings)} if tls_port else {})
     for name, master in file.masters.items():
         group = reading.new_entry("groups", name, {"engine": "sentinel"})
         reading.add_members(group, master.servers, {host.address: host.name} if host.address else {}, "redis")
-        sentinels: list[Value] = [with_port(*each) for each in dict.fromkeys((*own, *master.sentinels))]
+        sentinels: list[Value] = [with_port(*entry) for entry in dict.fromkeys((*local_sentinel, *master.sentinels))]
         reading.put(("groups", group, "sentinel"), {"sentinels": sentinels, "master": name, **section})
         user, password = (file.logins.get((f"sentinel auth-{key}", name)) for key in ("user", "pass"))
         with contextlib.suppress(ConfigurationError):  # a placeholder here only means that no checks are generated
@@ -109,7 +109,7 @@ def read(text: str, host: ThisHost) -> Reading:
             if password:
                 reading.put(("groups", group, "sentinel", "redis"), dict(reading.redis_access[group]))
     for option in file.options:
-        if sentence := INSTEAD.get(option, DECIDES):
+        if sentence := REMARKS.get(option, STILL_APPLIES):
             reading.remark(f"sentinel {option}", sentence)
     for key, sentence in WARNINGS.items():
         if settings.has(key):
@@ -121,8 +121,8 @@ def _parse(text: str) -> _File:
     file = _File()
     for number, line in enumerate(text.split("\n"), 1):
         try:
-            if not line.lstrip().startswith("#") and (words := words_of(line)):
-                file.add(words, f"line {number}")
+            if not line.lstrip().startswith("#") and (tokens := split_tokens(line)):
+                file.add(tokens, f"line {number}")
         except ValueError as error:
             raise ConfigurationError((f"line {number}: {error}",)) from None
     if not file.masters or not all(master.is_monitored for master in file.masters.values()):
@@ -130,15 +130,15 @@ def _parse(text: str) -> _File:
     return file
 
 
-def _own_address(settings: Settings, host: ThisHost) -> str | None:
-    listed = (each.lstrip("-") for each in settings.texts("bind"))
-    bound = [each for each in listed if each not in ("*", "::*") and not is_only_here(each)]
+def _local_address(settings: Settings, host: ThisHost) -> str | None:
+    bind_addresses = (entry.lstrip("-") for entry in settings.texts("bind"))
+    bound = [entry for entry in bind_addresses if entry not in ("*", "::*") and not is_local_only(entry)]
     if announced := settings.text("sentinel announce-ip"):
         return host_of(announced, "sentinel announce-ip")
     return host_of(bound[0], "bind") if bound and host.source_address not in bound else host.source_address
 
 
-def _login(file: _File, settings: Settings, reading: Reading) -> Keys:
+def _login(file: _File, settings: Settings, reading: ImportResult) -> Keys:
     """Return the keys for logging in to the Sentinels.
 
     The default user is preferred, then the user with which the Sentinels log in to each other, then any other user.
@@ -153,17 +153,17 @@ def _login(file: _File, settings: Settings, reading: Reading) -> Keys:
         ("default", (passwords.get("default") or settings.verbatim("requirepass")) if is_default_on else None),
         (settings.text("sentinel sentinel-user") or "default", settings.verbatim("sentinel sentinel-pass")),
     ]
-    is_open = is_default_on and "nopass" in file.users.get("default", ["nopass"]) and not settings.verbatim("aclfile")
-    for user, password in candidates if is_open else [*candidates, *passwords.items()]:
+    needs_no_password = is_default_on and "nopass" in file.users.get("default", ["nopass"]) and not settings.verbatim("aclfile")
+    for user, password in candidates if needs_no_password else [*candidates, *passwords.items()]:
         if password:
             if (user, password) not in candidates:
                 reading.remark(
                     f"user {user}", "quorate logs in to the Sentinels as this user; check that it may run SENTINEL and SUBSCRIBE"
                 )
             return ({} if user == "default" else {"user": user}) | reading.password("sentinel", password)
-    if not is_open:
-        what = "aclfile" if settings.has("aclfile") else "user"
-        reading.warn(what, "the file has no password for this Sentinel; if it needs one, set sentinel.user and sentinel.password_file")
+    if not needs_no_password:
+        setting = "aclfile" if settings.has("aclfile") else "user"
+        reading.warn(setting, "the file has no password for this Sentinel; if it needs one, set sentinel.user and sentinel.password_file")
     return {}
 
 
@@ -172,4 +172,4 @@ def _tls(settings: Settings) -> Keys:
     if (settings.text("tls-auth-clients") or "yes").lower() != "no":
         prefix = "tls-client" if settings.has("tls-client-cert-file") else "tls"
         files |= {"cert": f"{prefix}-cert-file", "key": f"{prefix}-key-file"}
-    return {ours: path for ours, theirs in files.items() if (path := settings.text(theirs))}
+    return {key: path for key, directive in files.items() if (path := settings.text(directive))}

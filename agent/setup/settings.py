@@ -6,13 +6,13 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 
 from agent.configuration.document import Tree
-from agent.setup.placeholders import resolved
+from agent.setup.placeholders import resolve_placeholders
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.words import clean
 
 ON = ("true", "yes", "on", "1")
 OFF = ("false", "no", "off", "0")
-_Steps = tuple[str, ...]
+_Path = tuple[str, ...]
 
 
 class Settings:
@@ -24,91 +24,91 @@ class Settings:
     def __init__(self, tree: Mapping[str, Tree], prefix: str = "") -> None:
         self._tree: Tree = dict(tree)
         self.prefix = prefix
-        self._used: set[_Steps] = set()
+        self._used: set[_Path] = set()
 
-    def has(self, place: str) -> bool:
+    def has(self, path: str) -> bool:
         """Return whether the path has a value. This does not count as reading it."""
-        return self._find(place) is not None
+        return self._find(path) is not None
 
-    def get(self, place: str) -> Tree:
+    def get(self, path: str) -> Tree:
         """Return the value, or None. It counts as read, with everything below it."""
-        if (found := self._find(place)) is not None:
-            self._used.add(_steps(place))
-        return found
+        if (value := self._find(path)) is not None:
+            self._used.add(_split_path(path))
+        return value
 
-    def _find(self, place: str) -> Tree:
-        found = self._tree
-        for step in _steps(place):
-            found = next((found[key] for key in reversed(found) if key.lower() == step), None) if isinstance(found, dict) else None
-        return found
+    def _find(self, path: str) -> Tree:
+        value = self._tree
+        for step in _split_path(path):
+            value = next((value[key] for key in reversed(value) if key.lower() == step), None) if isinstance(value, dict) else None
+        return value
 
-    def section(self, place: str) -> dict[str, Tree]:
+    def section(self, path: str) -> dict[str, Tree]:
         """Return the mapping at the path, or an empty one if there is none."""
-        found = self.get(place) or {}
-        if not isinstance(found, dict):
-            raise self.error(place, "expected keys and values")
-        return found
+        value = self.get(path) or {}
+        if not isinstance(value, dict):
+            raise self.error(path, "expected keys and values")
+        return value
 
-    def verbatim(self, place: str) -> str | None:
+    def verbatim(self, path: str) -> str | None:
         """Return the text exactly as written, for values that may contain a password."""
-        found = self.get(place)
-        if isinstance(found, (dict, list)):
-            raise self.error(place, "expected a single value; if it is a placeholder, render the template first")
-        return None if found in (None, "") else str(found)
+        value = self.get(path)
+        if isinstance(value, (dict, list)):
+            raise self.error(path, "expected a single value; if it is a placeholder, render the template first")
+        return None if value in (None, "") else str(value)
 
-    def text(self, place: str) -> str | None:
+    def text(self, path: str) -> str | None:
         """Return the text with variables expanded, or None if it is missing or empty."""
-        return resolved(self.verbatim(place) or "", self.prefix + place).strip() or None
+        return resolve_placeholders(self.verbatim(path) or "", self.prefix + path).strip() or None
 
-    def texts(self, place: str) -> tuple[str, ...]:
+    def texts(self, path: str) -> tuple[str, ...]:
         """Return the items of a text that are separated by commas, semicolons or whitespace."""
-        return tuple(re.findall(r"[^\s,;]+", self.text(place) or ""))
+        return tuple(re.findall(r"[^\s,;]+", self.text(path) or ""))
 
-    def flag(self, place: str) -> bool | None:
+    def flag(self, path: str) -> bool | None:
         """Return the boolean, or None if it is missing."""
-        text = self.text(place)
+        text = self.text(path)
         if text is not None and text.lower() not in (*ON, *OFF):
-            raise self.error(place, f"expected true or false, not {clean(text, 40)}")
+            raise self.error(path, f"expected true or false, not {clean(text, 40)}")
         return None if text is None else text.lower() in ON
 
-    def number(self, place: str, default: int) -> int:
+    def number(self, path: str, default: int) -> int:
         """Return the integer, or the default if it is missing."""
-        text = self.text(place)
-        return default if text is None else integer(text, self.prefix + place)
+        text = self.text(path)
+        return default if text is None else integer(text, self.prefix + path)
 
-    def error(self, place: str, sentence: str) -> ConfigurationError:
+    def error(self, path: str, sentence: str) -> ConfigurationError:
         """Return the error to raise for the value at the path."""
-        return ConfigurationError((f"{self.prefix}{place}: {sentence}",))
+        return ConfigurationError((f"{self.prefix}{path}: {sentence}",))
 
-    def skip_if_off(self, *places: str) -> None:
+    def skip_if_off(self, *paths: str) -> None:
         """Count these settings as read if they are false, because then nothing is lost."""
-        for place in places:
-            if isinstance(found := self._find(place), str) and found.lower() in OFF:
-                self.get(place)
+        for path in paths:
+            if isinstance(value := self._find(path), str) and value.lower() in OFF:
+                self.get(path)
 
-    def unread(self, known: Collection[str] = ()) -> Iterator[str]:
+    def unread(self, known_paths: Collection[str] = ()) -> Iterator[str]:
         """Yield the paths that were not read. A mapping counts as one path, unless a part of it was read or is among `known_paths`."""
-        split = {steps[:length] for steps in (*self._used, *map(_steps, known)) for length in range(len(steps))}
-        return self._unread(self._tree, (), split | {()})
+        expanded = {steps[:length] for steps in (*self._used, *map(_split_path, known_paths)) for length in range(len(steps))}
+        return self._unread(self._tree, (), expanded | {()})
 
-    def _unread(self, found: Tree, keys: _Steps, split: set[_Steps]) -> Iterator[str]:
+    def _unread(self, value: Tree, keys: _Path, expanded: set[_Path]) -> Iterator[str]:
         steps = tuple(key.lower() for key in keys)
-        if steps in self._used or found in (None, "", {}, []):
+        if steps in self._used or value in (None, "", {}, []):
             return
-        if isinstance(found, dict) and steps in split:
-            for key, below in found.items():
-                yield from self._unread(below, (*keys, key), split)
+        if isinstance(value, dict) and steps in expanded:
+            for key, child in value.items():
+                yield from self._unread(child, (*keys, key), expanded)
         else:
             yield ".".join(keys)
 
 
-def integer(text: str, place: str) -> int:
+def integer(text: str, location: str) -> int:
     """Parse the text as an integer. Raises ConfigurationError."""
-    text = resolved(text, place)
+    text = resolve_placeholders(text, location)
     if not re.fullmatch(r"[-+]?[0-9]{1,18}", text):
-        raise ConfigurationError((f"{place}: expected an integer, not {clean(text, 40) or 'an empty value'}",))
+        raise ConfigurationError((f"{location}: expected an integer, not {clean(text, 40) or 'an empty value'}",))
     return int(text)
 
 
-def _steps(place: str) -> _Steps:
-    return tuple(place.lower().split("."))
+def _split_path(path: str) -> _Path:
+    return tuple(path.lower().split("."))

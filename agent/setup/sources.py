@@ -10,48 +10,48 @@ from agent.configuration.document import Tree, UnreadableDocument, read_foreign_
 from agent.configuration.loader import read_text
 from agent.setup import container_names, keepalived, patroni, repmgr, sentinel, variables
 from agent.setup.placeholders import PLACEHOLDER, refuse_template
-from agent.setup.reading import Reading, ThisHost
+from agent.setup.reading import ImportResult, ThisHost
 from agent.setup.settings import Settings
 from agent.setup.words import without_comment
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.words import clean
 
-KNOWN = "patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or a file of environment variables"
-SERVICES = f"REPMGR_PARTNER_NODES, {' or '.join(container_names.SERVICES)}"
-MOST_LINES = 20_000
-MOST_SERVICES = 32
+KNOWN_FORMATS = "patroni.yml, keepalived.conf, sentinel.conf, repmgr.conf, a Compose file or a file of environment variables"
+SERVICE_VARIABLES = f"REPMGR_PARTNER_NODES, {' or '.join(container_names.SERVICES)}"
+MAX_LINES = 20_000
+MAX_SERVICES = 32
 UNDECODABLE = "\ufffd"
 
 
-def read(path: Path, host: ThisHost) -> dict[str, Reading]:
+def read(path: Path, host: ThisHost) -> dict[str, ImportResult]:
     """Import a file and return the results by source: one, or one for each service of a Compose file. Raises ConfigurationError."""
     text = re.sub(r"\r+\n?", "\n", read_text(path, errors="replace").removeprefix("\ufeff"))
     try:
         if "\0" in text:
             raise ConfigurationError(("the file contains NUL bytes; if it is UTF-16 or UTF-32 text, save it as UTF-8",))
         if not text.strip():
-            raise ConfigurationError((f"the file is empty; expected {KNOWN}",))
+            raise ConfigurationError((f"the file is empty; expected {KNOWN_FORMATS}",))
         if text.lstrip().startswith("```"):
             raise ConfigurationError(("the file begins with a Markdown code fence; remove the lines with ```",))
-        if text.count("\n") > MOST_LINES:
-            raise ConfigurationError((f"the file has more than {MOST_LINES} lines",))
-        readings = {f"{path}{part}": reading for part, reading in _read(text, host, path.stem)}
-        if UNDECODABLE in repr([(each.keys, each.secrets) for each in readings.values()]):
-            raise ConfigurationError((_undecodable(text),))
+        if text.count("\n") > MAX_LINES:
+            raise ConfigurationError((f"the file has more than {MAX_LINES} lines",))
+        readings = {f"{path}{suffix}": reading for suffix, reading in _read(text, host, path.stem)}
+        if UNDECODABLE in repr([(result.keys, result.secrets) for result in readings.values()]):
+            raise ConfigurationError((_encoding_error(text),))
     except ConfigurationError as error:
-        problem = _undecodable(text) if UNDECODABLE in error.problems[0] else error.problems[0]
+        problem = _encoding_error(text) if UNDECODABLE in error.problems[0] else error.problems[0]
         raise ConfigurationError((f"{path}: {clean(problem, 400)}",)) from None
     return readings
 
 
-def _undecodable(text: str) -> str:
+def _encoding_error(text: str) -> str:
     """Return the message for a value that is not valid UTF-8. Comments are skipped, because they may be in any encoding."""
     lines = (number for number, line in enumerate(text.split("\n"), 1) if UNDECODABLE in without_comment(line, "#!"))
     number = next(lines, None)
     return f"line {number}: invalid UTF-8; save the file as UTF-8" if number else "an escape sequence in a value is not valid UTF-8"
 
 
-def _read(text: str, host: ThisHost, file_name: str) -> Iterator[tuple[str, Reading]]:
+def _read(text: str, host: ThisHost, file_name: str) -> Iterator[tuple[str, ImportResult]]:
     def has_line(start: str) -> bool:
         return re.search(rf"^[^\S\n]*+{start}", text, re.MULTILINE | re.IGNORECASE) is not None
 
@@ -64,21 +64,23 @@ def _read(text: str, host: ThisHost, file_name: str) -> Iterator[tuple[str, Read
     elif has_line(r"sentinel[^\S\n]++(?:monitor|myid|known-)"):
         yield "", sentinel.read(text, host)
     elif has_line(r"""\{?[^\S\n]*+["']?(?:scope|restapi|bootstrap)["']?[^\S\n]*+:"""):
-        yield "", patroni.read(_yaml(text), host)
+        yield "", patroni.read(_parse_yaml(text), host)
     elif has_line(r"conninfo\b"):
         yield "", repmgr.read(text, host)
     elif variables.ASSIGNMENT.search(text):
-        reading = Reading()
+        reading = ImportResult()
         if not _read_variables(variables.read_file(text, reading), reading, host):
-            raise ConfigurationError((f"found no service to import; expected the variable {SERVICES}, or `conninfo` in a repmgr.conf",))
+            raise ConfigurationError(
+                (f"found no service to import; expected the variable {SERVICE_VARIABLES}, or `conninfo` in a repmgr.conf",)
+            )
         yield "", reading
     else:
-        raise ConfigurationError((f"unknown file format; expected {KNOWN}",))
+        raise ConfigurationError((f"unknown file format; expected {KNOWN_FORMATS}",))
 
 
-def _read_compose(text: str, host: ThisHost) -> Iterator[tuple[str, Reading]]:
+def _read_compose(text: str, host: ThisHost) -> Iterator[tuple[str, ImportResult]]:
     try:
-        tree = _yaml(text)
+        tree = _parse_yaml(text)
     except ConfigurationError:
         refuse_template(text)  # only now, because a valid Compose file may contain Docker's own templates
         raise
@@ -90,13 +92,15 @@ def _read_compose(text: str, host: ThisHost) -> Iterator[tuple[str, Reading]]:
                 yield f" (service {clean(name, 60)})", reading
         except ConfigurationError as error:
             raise ConfigurationError((f"service {name}: {error.problems[0]}",)) from None
-        if count > MOST_SERVICES:
-            raise ConfigurationError((f"the file has more than {MOST_SERVICES} services to import",))
+        if count > MAX_SERVICES:
+            raise ConfigurationError((f"the file has more than {MAX_SERVICES} services to import",))
     if not count:
-        raise ConfigurationError((f"no service sets {SERVICES}; if they are in an env_file, pass the output of `docker compose config`",))
+        raise ConfigurationError(
+            (f"no service sets {SERVICE_VARIABLES}; if they are in an env_file, pass the output of `docker compose config`",)
+        )
 
 
-def _read_variables(environment: Mapping[str, str], reading: Reading, host: ThisHost) -> bool:
+def _read_variables(environment: Mapping[str, str], reading: ImportResult, host: ThisHost) -> bool:
     """Import the variables, if they describe a service. Return whether they do."""
     is_repmgr = "REPMGR_PARTNER_NODES" in environment or "REPMGR_NODE_NAME" in environment
     if not is_repmgr and not any(environment.get(name) for name in container_names.SERVICES):
@@ -109,7 +113,7 @@ def _read_variables(environment: Mapping[str, str], reading: Reading, host: This
     return True
 
 
-def _yaml(text: str) -> dict[str, Tree]:
+def _parse_yaml(text: str) -> dict[str, Tree]:
     try:
         return read_foreign_document(text)
     except UnreadableDocument as error:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from actions.base import ActionError
 from actions.postgres.pgbackrest import Repository, Stanza
-from actions.postgres.stanza_owner import SILENCE_S, Claim, last_write_wall_s, other_owner, readable_repositories, write_claim
+from actions.postgres.stanza_owner import OWNER_TIMEOUT_S, Claim, last_write_wall_s, other_owner, readable_repositories, write_claim
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.time_text import format_time
 
@@ -18,10 +18,10 @@ POLL_S = 5.0
 class Takeover:
     """Call `begin` before the restore, `confirm` before the data is installed, and `complete` afterwards. They raise ActionError."""
 
-    def __init__(self, stanza: Stanza, own: Claim, tell: Callable[[str], None]) -> None:
+    def __init__(self, stanza: Stanza, claim: Claim, report: Callable[[str], None]) -> None:
         self._stanza = stanza
-        self._own = own
-        self._tell = tell
+        self._claim = claim
+        self._report = report
         self._clock = SystemClock()
         self._repositories: list[Repository] = []
         self._written_wall_s = 0.0
@@ -35,10 +35,10 @@ class Takeover:
         self._written_wall_s = await last_write_wall_s(self._stanza, self._repositories)
         if is_known_lost and await self._other_owner() is None:
             return
-        wait_s = min(SILENCE_S, self._written_wall_s + SILENCE_S - self._clock.wall_s())
+        wait_s = min(OWNER_TIMEOUT_S, self._written_wall_s + OWNER_TIMEOUT_S - self._clock.wall_s())
         if wait_s > 0:
             last = format_time(int(self._written_wall_s))
-            self._tell(f"the stanza was last written at {last}; waiting {wait_s:.0f} s to see whether its group is still running")
+            self._report(f"the stanza was last written at {last}; waiting {wait_s:.0f} s to see whether its group is still running")
         while wait_s > 0:
             await asyncio.sleep(min(POLL_S, wait_s))
             wait_s -= POLL_S
@@ -57,11 +57,11 @@ class Takeover:
         """Write this group's claim to each repository. A failure is only a warning, because it must not fail the recovery."""
         for repository in self._repositories:
             try:
-                await write_claim(self._stanza, repository.number, replace(self._own, wall_s=self._clock.wall_s()))
+                await write_claim(self._stanza, repository.number, replace(self._claim, wall_s=self._clock.wall_s()))
             except ActionError as error:
-                setup = f"When the group has formed, run: quorate backup setup {self._own.group}"
-                self._tell(f"WARNING: cannot take over the stanza in repository {repository.number}: {error}. {setup}")
+                setup = f"When the group has formed, run: quorate backup setup {self._claim.group}"
+                self._report(f"WARNING: cannot take over the stanza in repository {repository.number}: {error}. {setup}")
 
     async def _other_owner(self) -> Claim | None:
-        owners = [await other_owner(self._stanza, repository, self._own) for repository in self._repositories]
+        owners = [await other_owner(self._stanza, repository, self._claim) for repository in self._repositories]
         return next(filter(None, owners), None)

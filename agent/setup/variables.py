@@ -9,8 +9,8 @@ from collections import ChainMap
 from collections.abc import Iterator, Mapping
 
 from agent.configuration.document import Tree, expand
-from agent.setup.placeholders import LONGEST_VALUE, REFERENCE, refuse_template
-from agent.setup.reading import Reading
+from agent.setup.placeholders import MAX_VALUE_LENGTH, REFERENCE, refuse_template
+from agent.setup.reading import ImportResult
 from agent.setup.settings import Settings
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.secrets import is_secret_key
@@ -19,10 +19,10 @@ ASSIGNMENT = re.compile(r"^[^\S\n]*+(?:export[^\S\n]++)?([A-Za-z_]\w*+)[^\S\n]*+
 _QUOTED = re.compile(r"""[^\S\n]*+(?:'([^']*+)'|"((?:\\.|[^"\\])*+)")[^\S\n]*+(?:#[^\n]*+)?(?:\n|\Z)""", re.DOTALL)
 
 
-def read_file(text: str, reading: Reading) -> dict[str, str]:
+def read_file(text: str, reading: ImportResult) -> dict[str, str]:
     """Return the variables of an environment file, as Compose and shells read them. Raises ConfigurationError with one line."""
     variables: dict[str, str] = {}
-    known = ChainMap[str, str]({}, dict(os.environ))
+    environment = ChainMap[str, str]({}, dict(os.environ))
     position = 0
     number = 1
     text = text + "\n"
@@ -39,10 +39,10 @@ def read_file(text: str, reading: Reading) -> dict[str, str]:
             else:
                 value = re.split(r"\s#", value, maxsplit=1)[0].strip()
             if not (quoted and quoted[1]):
-                value = _expanded(reading, name, value, known) if "${" in value else _literal(reading, name, value)
+                value = _expanded(reading, name, value, environment) if "${" in value else _literal(reading, name, value)
             variables[name.upper()] = value
-            if len(value) <= LONGEST_VALUE:
-                known[name] = value
+            if len(value) <= MAX_VALUE_LENGTH:
+                environment[name] = value
         elif (line := text[position:end].strip()) and not line.startswith("#"):
             reading.warn(f"line {number}", "ignored, because it is not NAME=VALUE")
         number += text.count("\n", position, end)
@@ -50,17 +50,17 @@ def read_file(text: str, reading: Reading) -> dict[str, str]:
     return variables
 
 
-def read_compose(tree: Mapping[str, Tree]) -> Iterator[tuple[str, dict[str, str], Reading]]:
+def read_compose(tree: Mapping[str, Tree]) -> Iterator[tuple[str, dict[str, str], ImportResult]]:
     """Yield the name, the variables and the remarks of each service. Raises ConfigurationError with one line."""
     for name, definition in Settings(tree).section("services").items():
         service = Settings(definition if isinstance(definition, dict) else {})
-        reading = Reading()
-        written = service.get("environment")
-        if isinstance(written, list):
-            assignments = (each.partition("=") for each in written if isinstance(each, str))
-            written = {key: value for key, _, value in assignments}
+        reading = ImportResult()
+        declared = service.get("environment")
+        if isinstance(declared, list):
+            assignments = (entry.partition("=") for entry in declared if isinstance(entry, str))
+            declared = {key: value for key, _, value in assignments}
         variables = {}
-        for key, value in written.items() if isinstance(written, dict) else ():
+        for key, value in declared.items() if isinstance(declared, dict) else ():
             if isinstance(value, str):
                 variables[key.strip().upper()] = _expanded(reading, key, value, os.environ)
         if service.has("env_file"):
@@ -77,16 +77,16 @@ def refuse_templates(variables: Mapping[str, str]) -> None:
             raise ConfigurationError((f"{name}: the file is a template; render it first",)) from None
 
 
-def _expanded(reading: Reading, name: str, value: str, known: Mapping[str, str]) -> str:
+def _expanded(reading: ImportResult, name: str, value: str, environment: Mapping[str, str]) -> str:
     """Return the value with `${NAME}` and `$$` replaced. If a variable is not set, it is unchanged, so that a later error can name it."""
     with contextlib.suppress(ValueError):
-        if len(value) <= LONGEST_VALUE and len(expanded := expand(value, known)) <= LONGEST_VALUE:
+        if len(value) <= MAX_VALUE_LENGTH and len(expanded := expand(value, environment)) <= MAX_VALUE_LENGTH:
             _literal(reading, name, REFERENCE.sub("", value.replace("$$", "")))
             return expanded
     return _literal(reading, name, value)
 
 
-def _literal(reading: Reading, name: str, value: str) -> str:
+def _literal(reading: ImportResult, name: str, value: str) -> str:
     """Return the value unchanged, with a warning if it is a secret that contains `$`, which only `docker run --env-file` keeps."""
     if "$" in value and is_secret_key(name) and not REFERENCE.fullmatch(value):
         reading.warn(name, "the `$` in this value is kept, though Compose and shells would expand it; check the password if it is used")

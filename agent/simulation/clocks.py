@@ -22,33 +22,33 @@ class HostClocks:
     boot_rate: float = 1.0
     raw_rate: float = 1.0
     base_s: float = 100.0
-    began_s: float = 0.0
+    booted_at_s: float = 0.0
     suspended_s: float = 0.0
     """How long the host has been suspended since it booted."""
     wall_offset_s: float = 0.0
-    _last: tuple[float, float, float, Instant] | None = None
+    _cached_reading: tuple[float, float, float, Instant] | None = None
 
     def restart(self, now_s: float) -> None:
         """Reset the clocks for a new boot."""
-        self.began_s = now_s
+        self.booted_at_s = now_s
         self.suspended_s = 0.0
 
     def instant(self, now_s: float) -> Instant:
         """Return this host's clock readings at world time `now_s`."""
-        last = self._last
-        if last is None or last[0] != now_s or last[1] != self.suspended_s or last[2] != self.began_s:
-            last = self._last = (now_s, self.suspended_s, self.began_s, self._read(now_s))
-        return last[3]
+        cached = self._cached_reading
+        if cached is None or cached[0] != now_s or cached[1] != self.suspended_s or cached[2] != self.booted_at_s:
+            cached = self._cached_reading = (now_s, self.suspended_s, self.booted_at_s, self._read(now_s))
+        return cached[3]
 
     def _read(self, now_s: float) -> Instant:
-        since_s = now_s - self.began_s
-        boot_s = self.base_s + since_s * self.boot_rate
-        raw_s = self.base_s + (since_s - self.suspended_s) * self.raw_rate
+        uptime_s = now_s - self.booted_at_s
+        boot_s = self.base_s + uptime_s * self.boot_rate
+        raw_s = self.base_s + (uptime_s - self.suspended_s) * self.raw_rate
         return Instant(int(boot_s * NANOSECONDS), int(raw_s * NANOSECONDS))
 
     def monotonic_s(self, now_s: float) -> float:
         """Return the value of the monotonic clock, which timers use."""
-        return self.base_s + (now_s - self.began_s - self.suspended_s) * self.raw_rate
+        return self.base_s + (now_s - self.booted_at_s - self.suspended_s) * self.raw_rate
 
     def world_delay_s(self, seconds: float) -> float:
         """Convert a duration on this host's timers to world time."""
@@ -56,20 +56,20 @@ class HostClocks:
 
     def until_s(self, moment: Instant, now_s: float) -> float:
         """Return the world time left until either clock reaches `moment`. It is negative if the moment has passed."""
-        here = self.instant(now_s)
-        boot_s = (moment.boot_ns - here.boot_ns) / NANOSECONDS / self.boot_rate
-        raw_s = (moment.raw_ns - here.raw_ns) / NANOSECONDS / self.raw_rate
+        current = self.instant(now_s)
+        boot_s = (moment.boot_ns - current.boot_ns) / NANOSECONDS / self.boot_rate
+        raw_s = (moment.raw_ns - current.raw_ns) / NANOSECONDS / self.raw_rate
         return min(boot_s, raw_s)
 
 
 class SimulatedClock:
     """The `agent.toolkit.clock.Clock` of one host."""
 
-    def __init__(self, clocks: HostClocks, now_s: Callable[[], float], count: Callable[[], int], chance: Callable[[], float]) -> None:
+    def __init__(self, clocks: HostClocks, now_s: Callable[[], float], next_number: Callable[[], int], random: Callable[[], float]) -> None:
         self._clocks = clocks
         self._now_s = now_s
-        self._count = count
-        self._chance = chance
+        self._next_number = next_number
+        self._random = random
 
     def now(self) -> Instant:
         return self._clocks.instant(self._now_s())
@@ -78,7 +78,7 @@ class SimulatedClock:
         return UNIX_TIME_S + self._now_s() + self._clocks.wall_offset_s
 
     def nonce(self) -> str:
-        return f"{self._count():016x}"
+        return f"{self._next_number():016x}"
 
     def fraction(self) -> float:
-        return self._chance()
+        return self._random()

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, TypeVar, cast
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.decision.transaction import Transaction
-from agent.simulation.store import Image, Store
+from agent.simulation.store import Store, StoreBackup
 from agent.toolkit.errors import CoordinationError
 
 if TYPE_CHECKING:
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 
 SESSION_TTL_S = 10.0
 SESSION_RENEW_S = SESSION_TTL_S / 3
-HOLD_S = 7.0
+MAX_QUEUED_S = 7.0
 """How long a server queues a request while there is no leader."""
 COMMIT_S = (0.001, 0.008)
 ELECTION_S = (0.7, 3.5)
-STALE_S = 3.0
+MAX_STALENESS_S = 3.0
 
 T = TypeVar("T")
 
@@ -40,8 +40,8 @@ class Request:
     """A request in flight. The leader calls `execute`, and `respond` receives the result or an error message."""
 
     host: Host
-    work: Callable[[], object]
-    answer: Callable[[object], None]
+    execute: Callable[[], object]
+    respond: Callable[[object], None]
     is_write: bool
     sent_s: float
     transaction: Transaction = ()
@@ -50,7 +50,7 @@ class Request:
     @property
     def expires_s(self) -> float:
         """The time at which a server without a leader stops queueing the request."""
-        return self.sent_s + HOLD_S
+        return self.sent_s + MAX_QUEUED_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,21 +60,21 @@ class Commit:
     before: Snapshot
     after: Snapshot
     sent_s: float
-    by: str = ""
+    source: str = ""
 
 
 @dataclass(frozen=True, slots=True)
-class Fate:
+class Interception:
     """What an interceptor does to one request at the leader. With `delay_s`, the request is held for that long and then executed."""
 
     delay_s: float = 0.0
     is_dropped: bool = False
     """The request is never executed."""
-    loses_answer: bool = False
+    drops_response: bool = False
     """The request is executed, but the client gets no response."""
 
 
-Gate = Callable[[Request], Fate | None]
+Interceptor = Callable[[Request], Interception | None]
 """Called for each write that reaches the leader. It returns None to let the write pass."""
 
 
@@ -85,11 +85,11 @@ class Waiter:
     index: int
     host: Host
     server: str
-    answer: Callable[[object], None]
+    respond: Callable[[object], None]
     is_done: bool = False
 
 
-class Failed(str):
+class ErrorResponse(str):
     """An error response."""
 
     __slots__ = ()
@@ -103,40 +103,40 @@ class Consul:
         self.store = Store()
         self.identity = f"first on {servers[0]}"
         self.servers = servers
-        self.down: set[str] = set()
+        self.stopped_servers: set[str] = set()
         """The servers whose Consul process is stopped, even if their host is up."""
         self.leader: str | None = servers[0]
         self.is_slow = False
         self.is_stale = False
         """Whether reads may return an earlier state."""
-        self.past: list[tuple[float, Snapshot]] = []
-        self._held: list[Request] = []
-        self._limbo: list[Request] = []
+        self.stale_snapshots: list[tuple[float, Snapshot]] = []
+        self._queued: list[Request] = []
+        self._unreplicated: list[Request] = []
         self._waiters: list[Waiter] = []
-        self._electing = False
+        self._is_electing = False
         self._sessions: dict[str, float] = {}
         """When each session expires, unless it is renewed."""
-        self.gates: list[Gate] = []
-        self.on_commit: Callable[[Commit], None] = _tell_nobody
+        self.interceptors: list[Interceptor] = []
+        self.on_commit: Callable[[Commit], None] = _ignore_commit
 
     # ------------------------------------------------------------------ leader election
 
     def is_alive(self, server: str) -> bool:
         host = self._world.hosts[server]
-        return host.is_up and not host.is_frozen and server not in self.down
+        return host.is_up and not host.is_frozen and server not in self.stopped_servers
 
-    def _peers(self, server: str) -> int:
+    def _count_reachable_servers(self, server: str) -> int:
         """Return the number of servers that this server can reach, including itself."""
         network = self._world.network
         return sum(
-            other == server or (self.is_alive(other) and network.passes(server, other) and network.passes(other, server))
+            other == server or (self.is_alive(other) and network.can_send(server, other) and network.can_send(other, server))
             for other in self.servers
         )
 
     def _can_lead(self, server: str) -> bool:
-        return self.is_alive(server) and self._peers(server) * 2 > len(self.servers)
+        return self.is_alive(server) and self._count_reachable_servers(server) * 2 > len(self.servers)
 
-    def review(self) -> None:
+    def check_leadership(self) -> None:
         """Depose a leader that has lost its majority, and start an election if there is no leader.
 
         Call this whenever a server or a link has changed.
@@ -144,34 +144,37 @@ class Consul:
         if self.leader is not None and not self._can_lead(self.leader):
             self.leader = None
             for waiter in self._waiters:
-                self._reply(waiter.host, waiter.server, waiter.answer, Failed("no cluster leader"))
+                self._reply(waiter.host, waiter.server, waiter.respond, ErrorResponse("no cluster leader"))
             self._waiters.clear()
-        if self.leader is None and not self._electing:
-            self._electing = True
+        if self.leader is None and not self._is_electing:
+            self._is_electing = True
             self._world.after(self._world.rng.uniform(*ELECTION_S), self._elect)
 
     def _elect(self) -> None:
-        self._electing = False
-        able = [server for server in self.servers if self._can_lead(server)]
-        if not able:
+        self._is_electing = False
+        eligible = [server for server in self.servers if self._can_lead(server)]
+        if not eligible:
             if any(self.is_alive(server) for server in self.servers):
-                self._electing = True
+                self._is_electing = True
                 self._world.after(0.5, self._elect)
             return
-        self.leader = self._world.rng.choice(able)
-        self._world.say(self.leader, "consul.leader", "leads Consul")
+        self.leader = self._world.rng.choice(eligible)
+        self._world.log_event(self.leader, "consul.leader", "leads Consul")
         for session in list(self._sessions):
-            self._sessions[session] = self._lifetime_end()
-            self._watch_session(session)
-        limbo = self._limbo
-        self._limbo = []
-        for request in limbo:
+            self._sessions[session] = self._draw_session_expiry()
+            self._schedule_expiry(session)
+        unreplicated = self._unreplicated
+        self._unreplicated = []
+        for request in unreplicated:
             if self._world.rng.random() < 0.4:  # the write had been replicated to one of the servers that elected this leader
-                self.do(request)
-        held = self._held
-        self._held = []
-        for request in held:
-            self._world.after(self._world.rng.uniform(0.01, 0.4), lambda r=request: self._at_server(self._server_of(r.host), r))  # type: ignore[misc]
+                self.execute(request)
+        queued = self._queued
+        self._queued = []
+        for request in queued:
+            self._world.after(
+                self._world.rng.uniform(0.01, 0.4),
+                lambda queued_request=request: self._receive_at_server(self._server_of(queued_request.host), queued_request),
+            )  # type: ignore[misc]
 
     # ------------------------------------------------------------------ requests
 
@@ -181,153 +184,153 @@ class Consul:
             return host.name
         return min(filter(self.is_alive, self.servers), key=lambda server: self._world.hosts[server].site != host.site, default=None)
 
-    def ask(
-        self, host: Host, work: Callable[[], object], answer: Callable[[object], None], *, is_write: bool, transaction: Transaction = ()
+    def send(
+        self, host: Host, execute: Callable[[], object], respond: Callable[[object], None], *, is_write: bool, transaction: Transaction = ()
     ) -> None:
         """Send a request. `respond` is called later, or never if a message is lost."""
-        request = Request(host, work, answer, is_write, self._world.now_s, transaction)
+        request = Request(host, execute, respond, is_write, self._world.now_s, transaction)
         server = self._server_of(host)
         if server is None:
-            self._world.after(0.001, lambda: answer(Failed("no server answers")))
+            self._world.after(0.001, lambda: respond(ErrorResponse("no server answers")))
             return
-        self._world.network.send(host.name, server, lambda: self._at_server(server, request))
+        self._world.network.send(host.name, server, lambda: self._receive_at_server(server, request))
 
-    def _at_server(self, server: str | None, request: Request) -> None:
+    def _receive_at_server(self, server: str | None, request: Request) -> None:
         if server is None or not self.is_alive(server):
             return
         leader = self.leader
         if leader is None:
-            if self._world.now_s < request.expires_s and len(self._held) < 200:
-                self._held.append(request)
+            if self._world.now_s < request.expires_s and len(self._queued) < 200:
+                self._queued.append(request)
                 self._world.after(
                     request.expires_s - self._world.now_s + 0.001,
-                    lambda: self._reply(request.host, server, request.answer, Failed("no cluster leader")),
+                    lambda: self._reply(request.host, server, request.respond, ErrorResponse("no cluster leader")),
                 )
             return
-        self._world.network.send(server, leader, lambda: self._at_leader(leader, server, request))
+        self._world.network.send(server, leader, lambda: self._receive_at_leader(leader, server, request))
 
-    def _at_leader(self, leader: str, server: str, request: Request) -> None:
+    def _receive_at_leader(self, leader: str, server: str, request: Request) -> None:
         if leader != self.leader:
-            self._at_server(server, request)
+            self._receive_at_server(server, request)
             return
         if not request.is_write:
-            self._reply(request.host, server, request.answer, request.work())
+            self._reply(request.host, server, request.respond, request.execute())
             return
-        fate = next((fate for gate in self.gates if (fate := gate(request)) is not None), None)
-        if fate is not None:
-            self._meet(fate, leader, server, request)
+        interception = next((interception for interceptor in self.interceptors if (interception := interceptor(request)) is not None), None)
+        if interception is not None:
+            self._apply_interception(interception, leader, server, request)
             return
         self._replicate(leader, server, request)
 
-    def _meet(self, fate: Fate, leader: str, server: str, request: Request) -> None:
+    def _apply_interception(self, interception: Interception, leader: str, server: str, request: Request) -> None:
         """Delay or drop the request, or drop its response, as a directed schedule demands. No other interceptor sees it."""
-        self._world.say(request.host.name, "GATE", f"{fate}")
-        if fate.loses_answer:
-            request.answer = lambda _: None
-        if not fate.is_dropped:
-            self._world.after(fate.delay_s, lambda: self._replicate(leader, server, request))
+        self._world.log_event(request.host.name, "GATE", f"{interception}")
+        if interception.drops_response:
+            request.respond = lambda _: None
+        if not interception.is_dropped:
+            self._world.after(interception.delay_s, lambda: self._replicate(leader, server, request))
 
     def _replicate(self, leader: str, server: str, request: Request) -> None:
         low, high = COMMIT_S
         delay_s = self._world.rng.uniform(0.2, 1.2) if self.is_slow else self._world.rng.uniform(low, high)
-        self._world.after(delay_s, lambda: self._replicated(leader, server, request))
+        self._world.after(delay_s, lambda: self._finish_replication(leader, server, request))
 
-    def _replicated(self, leader: str, server: str, request: Request) -> None:
+    def _finish_replication(self, leader: str, server: str, request: Request) -> None:
         if leader != self.leader:
-            if len(self._limbo) < 100:
-                self._limbo.append(request)
+            if len(self._unreplicated) < 100:
+                self._unreplicated.append(request)
             return
-        self._reply(request.host, server, request.answer, self.do(request))
+        self._reply(request.host, server, request.respond, self.execute(request))
 
-    def _reply(self, host: Host, server: str, answer: Callable[[object], None], result: object) -> None:
-        self._world.network.send(server, host.name, lambda: answer(result))
+    def _reply(self, host: Host, server: str, respond: Callable[[object], None], result: object) -> None:
+        self._world.network.send(server, host.name, lambda: respond(result))
 
     # ------------------------------------------------------------------ commits
 
-    def _commit(self, work: Callable[[], object], by: str = "", sent_s: float | None = None) -> object:
+    def _commit(self, execute: Callable[[], object], source: str = "", sent_s: float | None = None) -> object:
         before = self.store.snapshot()
-        result = work()
+        result = execute()
         after = self.store.snapshot()
         if after.index != before.index:
-            self._changed(Commit(before, after, self._world.now_s if sent_s is None else sent_s, by))
+            self._notify_commit(Commit(before, after, self._world.now_s if sent_s is None else sent_s, source))
         return result
 
-    def _changed(self, commit: Commit) -> None:
+    def _notify_commit(self, commit: Commit) -> None:
         if self.is_stale:
-            self.past.append((self._world.now_s, commit.before))
-            del self.past[:-50]
+            self.stale_snapshots.append((self._world.now_s, commit.before))
+            del self.stale_snapshots[:-50]
         self.on_commit(commit)
         waiters = self._waiters
         self._waiters = []
         for waiter in waiters:
             if not waiter.is_done:
                 waiter.is_done = True
-                self._reply(waiter.host, waiter.server, waiter.answer, commit.after)
+                self._reply(waiter.host, waiter.server, waiter.respond, commit.after)
 
-    def do(self, request: Request) -> object:
+    def execute(self, request: Request) -> object:
         """Execute and commit a request, even if it is late or a duplicate."""
-        return self._commit(request.work, sent_s=request.sent_s)
+        return self._commit(request.execute, sent_s=request.sent_s)
 
-    def by_hand(self, work: Callable[[], object]) -> object:
+    def commit_manually(self, execute: Callable[[], object]) -> object:
         """Commit a change that an operator makes directly in the store."""
-        return self._commit(work, "operator")
+        return self._commit(execute, "operator")
 
     def read(self) -> Snapshot:
         """Return the current state. While the stale-read fault is active, sometimes return a recent earlier state instead."""
-        if self.is_stale and self.past and self._world.rng.random() < 0.3:
-            at_s, snapshot = self._world.rng.choice(self.past)
-            if self._world.now_s - at_s < STALE_S:
+        if self.is_stale and self.stale_snapshots and self._world.rng.random() < 0.3:
+            at_s, snapshot = self._world.rng.choice(self.stale_snapshots)
+            if self._world.now_s - at_s < MAX_STALENESS_S:
                 return snapshot
         return self.store.snapshot()
 
-    def wait(self, host: Host, index: int, timeout_s: float, answer: Callable[[object], None]) -> None:
+    def wait(self, host: Host, index: int, timeout_s: float, respond: Callable[[object], None]) -> None:
         """Start a blocking read, which responds at the next change after `index`, or after `timeout_s`."""
         server = self._server_of(host)
 
-        def at_leader() -> object:
+        def read_or_wait() -> object:
             if self.store.index != index or server is None:
                 return self.read()
-            waiter = Waiter(index, host, server, answer)
+            waiter = Waiter(index, host, server, respond)
             self._waiters.append(waiter)
             self._world.after(timeout_s, lambda: self._time_out(waiter))
             return None
 
-        def told(result: object) -> None:
+        def forward_result(result: object) -> None:
             if result is not None:
-                answer(result)
+                respond(result)
 
-        self.ask(host, at_leader, told, is_write=False)
+        self.send(host, read_or_wait, forward_result, is_write=False)
 
     def _time_out(self, waiter: Waiter) -> None:
         if not waiter.is_done and waiter in self._waiters:
             waiter.is_done = True
             self._waiters.remove(waiter)
-            self._reply(waiter.host, waiter.server, waiter.answer, self.store.snapshot())
+            self._reply(waiter.host, waiter.server, waiter.respond, self.store.snapshot())
 
     # ------------------------------------------------------------------ sessions
 
-    def _lifetime_end(self) -> float:
+    def _draw_session_expiry(self) -> float:
         return self._world.now_s + SESSION_TTL_S * self._world.rng.uniform(1.0, 2.0)
 
     def open_session(self, name: str) -> str:
         self.store.index += 1
         session = f"{name}#{self.store.index}"
         self.store.sessions.add(session)
-        self._sessions[session] = self._lifetime_end()
-        self._watch_session(session)
+        self._sessions[session] = self._draw_session_expiry()
+        self._schedule_expiry(session)
         return session
 
     def renew_session(self, session: str) -> bool:
         if session not in self.store.sessions:
             return False
-        self._sessions[session] = self._lifetime_end()
+        self._sessions[session] = self._draw_session_expiry()
         return True
 
     def close_session(self, session: str) -> None:
         self._sessions.pop(session, None)
         self.store.end_session(session)
 
-    def _watch_session(self, session: str) -> None:
+    def _schedule_expiry(self, session: str) -> None:
         end_s = self._sessions[session]
         self._world.after(end_s - self._world.now_s + 0.001, lambda: self._expire(session))
 
@@ -336,44 +339,44 @@ class Consul:
         if end_s is None:
             return
         if end_s > self._world.now_s:
-            self._watch_session(session)
+            self._schedule_expiry(session)
         elif self.leader is not None:
             self._commit(lambda: self.close_session(session))
 
     def wipe(self) -> None:
         """Replace the cluster with a new, empty one."""
         before = self.store.snapshot()
-        self.store.restore(Image(1, {}, frozenset()))
+        self.store.restore(StoreBackup(1, {}, frozenset()))
         self.identity = f"store {self._world.next_number()}"
-        self.past.clear()
-        self._world.images.clear()
+        self.stale_snapshots.clear()
+        self._world.consul_backups.clear()
         self._sessions.clear()
-        self._changed(Commit(before, self.store.snapshot(), self._world.now_s, "restore"))
+        self._notify_commit(Commit(before, self.store.snapshot(), self._world.now_s, "restore"))
 
     def restore(self) -> bool:
         """Restore a random earlier backup, which discards all later changes. Return False if there is no backup."""
-        if not self._world.images:
+        if not self._world.consul_backups:
             return False
-        image = self._world.rng.choice(self._world.images)
+        backup = self._world.rng.choice(self._world.consul_backups)
         before = self.store.snapshot()
-        self.store.restore(image)
-        for session in sorted(image.sessions):
-            self._sessions[session] = self._lifetime_end()
-            self._watch_session(session)
-        self._changed(Commit(before, self.store.snapshot(), self._world.now_s, "restore"))
+        self.store.restore(backup)
+        for session in sorted(backup.sessions):
+            self._sessions[session] = self._draw_session_expiry()
+            self._schedule_expiry(session)
+        self._notify_commit(Commit(before, self.store.snapshot(), self._world.now_s, "restore"))
         return True
 
 
-def _tell_nobody(commit: Commit) -> None:
+def _ignore_commit(commit: Commit) -> None:
     """Do nothing. This is the default commit callback."""
 
 
 class SimulatedCoordinator:
     """The `agent.coordination.Coordinator` of one agent process."""
 
-    def __init__(self, world: World, life: AgentProcess, consul: Consul) -> None:
+    def __init__(self, world: World, agent: AgentProcess, consul: Consul) -> None:
         self._world = world
-        self._life = life
+        self._agent = agent
         self._consul = consul
         self._sessions: set[str] = set()
         self._is_renewing = False
@@ -383,46 +386,46 @@ class SimulatedCoordinator:
         return "a simulated Consul"
 
     async def identity(self) -> str:
-        return cast("str", await self._ask(lambda: self._consul.identity, 1.0, is_write=False))
+        return cast("str", await self._request(lambda: self._consul.identity, 1.0, is_write=False))
 
     async def open_session(self, name: str) -> str:
-        session = cast("str", await self._ask(lambda: self._consul.open_session(name), 2.0, is_write=True))
+        session = cast("str", await self._request(lambda: self._consul.open_session(name), 2.0, is_write=True))
         self._sessions.add(session)
         if not self._is_renewing:
             self._is_renewing = True
-            self._life.after(SESSION_RENEW_S, self._renew)
+            self._agent.after(SESSION_RENEW_S, self._renew)
         return session
 
     def _renew(self) -> None:
         for session in sorted(self._sessions):
-            self._consul.ask(
-                self._life.host,
-                lambda s=session: self._consul.renew_session(s),  # type: ignore[misc]
+            self._consul.send(
+                self._agent.host,
+                lambda session_id=session: self._consul.renew_session(session_id),  # type: ignore[misc]
                 lambda _: None,
                 is_write=True,
             )
-        self._life.after(SESSION_RENEW_S, self._renew)
+        self._agent.after(SESSION_RENEW_S, self._renew)
 
     async def session_is_alive(self, session: str) -> bool:
-        alive = cast("bool", await self._ask(lambda: session in self._consul.store.sessions, 2.0, is_write=False))
-        if not alive:
+        is_alive = cast("bool", await self._request(lambda: session in self._consul.store.sessions, 2.0, is_write=False))
+        if not is_alive:
             self._sessions.discard(session)
-        return alive
+        return is_alive
 
     async def close_session(self, session: str) -> None:
         self._sessions.discard(session)
-        await self._ask(lambda: self._consul.close_session(session), 2.0, is_write=True)
+        await self._request(lambda: self._consul.close_session(session), 2.0, is_write=True)
 
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:
-        result = await self._ask(lambda: self._consul.store.run(transaction), timeout_s, is_write=True, transaction=transaction)
+        result = await self._request(lambda: self._consul.store.run(transaction), timeout_s, is_write=True, transaction=transaction)
         return cast("Committed | Refused", result)
 
-    async def read(self, folder: str, timeout_s: float) -> Snapshot:  # noqa: ARG002 - there is only one group
-        return cast("Snapshot", await self._ask(self._consul.read, timeout_s, is_write=False))
+    async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:  # noqa: ARG002 - there is only one group
+        return cast("Snapshot", await self._request(self._consul.read, timeout_s, is_write=False))
 
-    async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:  # noqa: ARG002 - there is only one group
-        future = self._future(timeout_s + 1.0)
-        self._consul.wait(self._life.host, index, timeout_s, self._teller(future))
+    async def wait(self, key_prefix: str, index: int, timeout_s: float) -> Snapshot:  # noqa: ARG002 - there is only one group
+        future = self._future_with_timeout(timeout_s + 1.0)
+        self._consul.wait(self._agent.host, index, timeout_s, self._response_callback(future))
         return cast("Snapshot", await self._result(future))
 
     async def close(self) -> None:
@@ -430,34 +433,34 @@ class SimulatedCoordinator:
 
     # ------------------------------------------------------------------ sending a request
 
-    async def _ask(self, work: Callable[[], object], timeout_s: float, *, is_write: bool, transaction: Transaction = ()) -> object:
-        future = self._future(timeout_s)
-        self._consul.ask(self._life.host, work, self._teller(future), is_write=is_write, transaction=transaction)
+    async def _request(self, execute: Callable[[], object], timeout_s: float, *, is_write: bool, transaction: Transaction = ()) -> object:
+        future = self._future_with_timeout(timeout_s)
+        self._consul.send(self._agent.host, execute, self._response_callback(future), is_write=is_write, transaction=transaction)
         return await self._result(future)
 
-    def _future(self, timeout_s: float) -> asyncio.Future[object]:
+    def _future_with_timeout(self, timeout_s: float) -> asyncio.Future[object]:
         """Return a future that resolves to an error after `timeout_s` at the latest. The outcome of the request is then unknown."""
-        loop = self._life.loop
+        loop = self._agent.loop
         future: asyncio.Future[object] = loop.create_future()
-        timer = loop.call_later(timeout_s, _give_up, future)
+        timer = loop.call_later(timeout_s, _time_out_request, future)
         future.add_done_callback(lambda _: timer.cancel())
         return future
 
-    def _teller(self, future: asyncio.Future[object]) -> Callable[[object], None]:
-        def settle(result: object) -> None:
+    def _response_callback(self, future: asyncio.Future[object]) -> Callable[[object], None]:
+        def resolve(result: object) -> None:
             if not future.done():
                 future.set_result(result)
 
-        return lambda result: None if future.done() else self._life.deliver(settle, result)
+        return lambda result: None if future.done() else self._agent.deliver(resolve, result)
 
     @staticmethod
     async def _result(future: asyncio.Future[object]) -> object:
         result = await future
-        if isinstance(result, Failed):
+        if isinstance(result, ErrorResponse):
             raise CoordinationError(result)
         return result
 
 
-def _give_up(future: asyncio.Future[object]) -> None:
+def _time_out_request(future: asyncio.Future[object]) -> None:
     if not future.done():
-        future.set_result(Failed("no answer in time"))
+        future.set_result(ErrorResponse("no answer in time"))

@@ -10,35 +10,35 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from agent.decision.lease import lease_key
-from agent.decision.order import SILENCE_S
+from agent.decision.order import ASSUME_DOWN_AFTER_S
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind
 from agent.simulation import faults
-from agent.simulation.plan import CALM_S, GROUP, FaultEvent, Plan
+from agent.simulation.plan import GROUP, WARM_UP_S, FaultEvent, Plan
 
 if TYPE_CHECKING:
     from agent.simulation.host import Host
     from agent.simulation.world import World
 
-SHARE = 0.25
+DISASTER_SHARE = 0.25
 CANCEL_SHARE = 0.25
 
 
 def call_operator(world: World, _: Host, fault: FaultEvent) -> None:
-    world.operator.attend(fault.length_s, cancel_share=CANCEL_SHARE)
+    world.operator.follow_advice(fault.length_s, cancel_share=CANCEL_SHARE)
 
 
 def wipe_consul(world: World, _: Host, __: FaultEvent) -> None:
-    world.needs_person = True
+    world.needs_operator = True
     world.consul.wipe()
 
 
 def overwrite_key(world: World, _: Host, __: FaultEvent) -> None:
-    world.needs_person = True
-    world.consul.by_hand(lambda: world.consul.store.run((Operation(Verb.SET, lease_key(GROUP), value=b"edited by hand"),)))
+    world.needs_operator = True
+    world.consul.commit_manually(lambda: world.consul.store.run((Operation(Verb.SET, lease_key(GROUP), value=b"edited by hand"),)))
 
 
-def _lose(host: Host) -> None:
+def _lose_host(host: Host) -> None:
     """Power the host off until the faults end."""
     host.is_lost = True
     host.power_off()
@@ -48,12 +48,12 @@ def lose_leader_ahead(world: World, host: Host, fault: FaultEvent) -> None:
     """Stop replication from the leader for a while, and then lose its host."""
     others = [other.name for other in world.members if other is not host]
     faults.cut(world, [(host.name, other) for other in others], replace(fault, length_s=6.0))
-    world.after(5.0, lambda: _lose(host))
+    world.after(5.0, lambda: _lose_host(host))
 
 
 def lose_paused_leader(world: World, host: Host, _: FaultEvent) -> None:
-    faults.ask(world, IntentKind.PAUSE, None)
-    world.after(3.0, lambda: _lose(host))
+    faults.submit_request(world, IntentKind.PAUSE, None)
+    world.after(3.0, lambda: _lose_host(host))
 
 
 def lose_quorum(world: World, host: Host, fault: FaultEvent) -> None:
@@ -61,7 +61,7 @@ def lose_quorum(world: World, host: Host, fault: FaultEvent) -> None:
     survivor = world.members[int(fault.pick * len(world.members))]
     for other in world.voters:
         if other is not survivor:
-            _lose(other)
+            _lose_host(other)
     del host
 
 
@@ -70,26 +70,26 @@ def lose_quorum_and_consul(world: World, host: Host, fault: FaultEvent) -> None:
     wipe_consul(world, host, fault)
 
 
-OF_CONSUL = (wipe_consul, overwrite_key, faults.restore_snapshot, lose_quorum_and_consul)
-TAKES_A_MINUTE = (lose_paused_leader, lose_quorum, lose_quorum_and_consul)
-DISASTERS = (*OF_CONSUL, lose_leader_ahead, lose_leader_ahead, lose_paused_leader, lose_quorum)
-TABLE: dict[str, faults.Strike] = {strike.__name__: strike for strike in (*DISASTERS, call_operator)}
+CONSUL_DISASTERS = (wipe_consul, overwrite_key, faults.restore_snapshot, lose_quorum_and_consul)
+SLOW_RECOVERY_DISASTERS = (lose_paused_leader, lose_quorum, lose_quorum_and_consul)
+DISASTERS = (*CONSUL_DISASTERS, lose_leader_ahead, lose_leader_ahead, lose_paused_leader, lose_quorum)
+INJECTORS: dict[str, faults.Injector] = {disaster.__name__: disaster for disaster in (*DISASTERS, call_operator)}
 
 
 def with_disaster(plan: Plan) -> Plan:
     """Add a disaster and one or two operators to the plan, for a share of the seeds."""
     rng = Random(f"disaster {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
-    if rng.random() >= SHARE:
+    if rng.random() >= DISASTER_SHARE:
         return plan
-    strike = rng.choice(DISASTERS)
-    at_s = CALM_S + rng.uniform(2.0, 25.0)
-    events = [FaultEvent(at_s, strike.__name__, "leader", 0.0, rng.random())]
+    disaster = rng.choice(DISASTERS)
+    at_s = WARM_UP_S + rng.uniform(2.0, 25.0)
+    events = [FaultEvent(at_s, disaster.__name__, "leader", 0.0, rng.random())]
     # See plan.RARE_KINDS.
-    events += [fault for fault in plan.faults if strike not in OF_CONSUL or fault.kind not in ("lose_state", "restore_disk")]
+    events += [fault for fault in plan.faults if disaster not in CONSUL_DISASTERS or fault.kind not in ("lose_state", "restore_disk")]
     faults_s = plan.faults_s
-    if strike in TAKES_A_MINUTE:  # postpone the later faults, so that some of them coincide with the recovery
-        events = [replace(fault, at_s=fault.at_s + SILENCE_S) if fault.at_s > at_s else fault for fault in events]
-        faults_s += SILENCE_S
-    events += [FaultEvent(at_s, call_operator.__name__, "other", CALM_S + faults_s - at_s, 0.0)] * rng.choice((1, 2))
-    consul_apart = plan.consul_apart or strike in (lose_quorum, lose_quorum_and_consul)
+    if disaster in SLOW_RECOVERY_DISASTERS:  # postpone the later faults, so that some of them coincide with the recovery
+        events = [replace(fault, at_s=fault.at_s + ASSUME_DOWN_AFTER_S) if fault.at_s > at_s else fault for fault in events]
+        faults_s += ASSUME_DOWN_AFTER_S
+    events += [FaultEvent(at_s, call_operator.__name__, "other", WARM_UP_S + faults_s - at_s, 0.0)] * rng.choice((1, 2))
+    consul_apart = plan.consul_apart or disaster in (lose_quorum, lose_quorum_and_consul)
     return replace(plan, faults=tuple(sorted(events, key=lambda fault: fault.at_s)), faults_s=faults_s, consul_apart=consul_apart)

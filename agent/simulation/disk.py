@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 from agent.decision.high_water_mark import HighWaterMark
 from agent.group.disk.journal import JournalOutcome
 from agent.group.disk.state_folder import SAVE_TIMEOUT_S, GroupState, Writer
-from agent.toolkit.files import PerhapsWritten, StorageError
+from agent.toolkit.files import StorageError, WriteOutcomeUnknown
 
 if TYPE_CHECKING:
     from agent.simulation.life import AgentProcess
 
 SAVE_S = (0.0005, 0.004)
-SLOW_S = (0.05, 1.0)
+SLOW_SAVE_S = (0.05, 1.0)
 
 
 @dataclass(slots=True)
@@ -23,66 +23,66 @@ class StateDisk:
     """One host's state directory."""
 
     state: GroupState | None = None
-    height: HighWaterMark = field(default_factory=HighWaterMark)
+    high_water: HighWaterMark = field(default_factory=HighWaterMark)
     is_full: bool = False
     is_slow: bool = False
-    late: int = 0
+    late_writes: int = 0
     """The number of upcoming durable writes that time out, but still reach the disk."""
 
     def power_cut(self) -> None:
         """Discard everything that was not written durably."""
-        self.height = HighWaterMark()
+        self.high_water = HighWaterMark()
 
-    def lose(self) -> None:
+    def erase(self) -> None:
         self.state = None
-        self.height = HighWaterMark()
+        self.high_water = HighWaterMark()
 
 
-class StateFolderOfLife:
+class SimulatedStateStorage:
     """The `agent.group.disk.persistent_state.StateStorage` of one agent process."""
 
-    def __init__(self, life: AgentProcess, writer: Writer) -> None:
-        self._life = life
-        self._disk = life.host.disk
+    def __init__(self, agent: AgentProcess, writer: Writer) -> None:
+        self._agent = agent
+        self._disk = agent.host.disk
         self.writer = writer
 
     def load(self, group: str) -> GroupState:  # noqa: ARG002
         if self._disk.state is None:
-            return GroupState(highest=self._disk.height, lost=True)
-        return replace(self._disk.state, highest=max(self._disk.state.highest, self._disk.height))
+            return GroupState(highest=self._disk.high_water, lost=True)
+        return replace(self._disk.state, highest=max(self._disk.state.highest, self._disk.high_water))
 
     async def save(self, group: str, state: GroupState, durable: bool) -> bool:  # noqa: ARG002
-        low, high = SLOW_S if self._disk.is_slow else SAVE_S
+        low, high = SLOW_SAVE_S if self._disk.is_slow else SAVE_S
         if durable:
-            await asyncio.sleep(self._life.world.rng.uniform(low, high))
+            await asyncio.sleep(self._agent.world.rng.uniform(low, high))
         if self._disk.is_full:
             if durable:
                 raise StorageError("the state folder's disk is full")
             return False
         if durable:
-            is_late = self._disk.late > 0
-            self._disk.late = max(0, self._disk.late - 1)
+            is_late = self._disk.late_writes > 0
+            self._disk.late_writes = max(0, self._disk.late_writes - 1)
             if is_late:
                 await asyncio.sleep(SAVE_TIMEOUT_S)
             self._disk.state = replace(state, writer=self.writer)
             if is_late:
-                raise PerhapsWritten("the state folder's disk hangs")
+                raise WriteOutcomeUnknown("the state folder's disk hangs")
         else:
-            self._disk.height = state.highest
+            self._disk.high_water = state.highest
         return True
 
 
-class JournalOfLife:
+class SimulatedJournal:
     """A simulated `agent.group.tools.CommandJournal`. It stores nothing, but takes time and fails on a full disk."""
 
-    def __init__(self, life: AgentProcess) -> None:
-        self._life = life
+    def __init__(self, agent: AgentProcess) -> None:
+        self._agent = agent
         self._count = 0
 
     async def _write(self) -> None:
-        low, high = SLOW_S if self._life.host.disk.is_slow else SAVE_S
-        await asyncio.sleep(self._life.world.rng.uniform(low, high))
-        if self._life.host.disk.is_full:
+        low, high = SLOW_SAVE_S if self._agent.host.disk.is_slow else SAVE_S
+        await asyncio.sleep(self._agent.world.rng.uniform(low, high))
+        if self._agent.host.disk.is_full:
             raise StorageError("the journal's disk is full")
 
     async def begin(self, command: str, epoch: int, group: str) -> str:  # noqa: ARG002

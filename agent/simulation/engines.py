@@ -32,7 +32,7 @@ class EngineName(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class EngineParts:
     """The simulated components of an engine. With `has_data`, a promotion starts a new timeline."""
 
     database: Callable[[Host], Database]
@@ -41,20 +41,20 @@ class Parts:
     has_data: bool = True
 
 
-POSTGRES = Parts(Database, SimulatedService, Replication)
-REDIS = Parts(redis.Server, redis.SimulatedRedisAdapter, redis.RedisReplication)
-ON_THE_LEADER = Parts(plain.OnTheLeader, plain.LeaderAdapter, plain.NoReplication, has_data=False)
-EVERYWHERE = Parts(plain.Everywhere, plain.EverywhereAdapter, plain.NoReplication, has_data=False)
+POSTGRES = EngineParts(Database, SimulatedService, Replication)
+REDIS = EngineParts(redis.RedisServer, redis.SimulatedRedisAdapter, redis.RedisReplication)
+SERVICE_ON_LEADER = EngineParts(plain.LeaderOnlyService, plain.LeaderOnlyAdapter, plain.NoReplication, has_data=False)
+SERVICE_EVERYWHERE = EngineParts(plain.EverywhereService, plain.EverywhereAdapter, plain.NoReplication, has_data=False)
 
 
-def parts_of(plan: Plan) -> Parts:
+def engine_parts(plan: Plan) -> EngineParts:
     """Return the simulated components for the plan's engine."""
     if plan.spec.engine == EngineName.SERVICE:
-        return EVERYWHERE if plan.runs_everywhere else ON_THE_LEADER
+        return SERVICE_EVERYWHERE if plan.runs_everywhere else SERVICE_ON_LEADER
     return REDIS if plan.spec.engine == EngineName.REDIS else POSTGRES
 
 
-def turned(plan: Plan, engine: EngineName) -> Plan:
+def with_engine(plan: Plan, engine: EngineName) -> Plan:
     """Convert a plan to another engine. It keeps the same faults at the same times, and draws that engine's own settings."""
     if engine is EngineName.POSTGRES:
         return plan

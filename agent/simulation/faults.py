@@ -17,13 +17,13 @@ from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind, ServiceState
 from agent.simulation.network import NetworkConditions
 from agent.simulation.plan import GROUP, FaultEvent
-from agent.simulation.redis import Server
+from agent.simulation.redis import RedisServer
 
 if TYPE_CHECKING:
     from agent.simulation.host import Host
     from agent.simulation.world import World
 
-Strike = Callable[["World", "Host", FaultEvent], None]
+Injector = Callable[["World", "Host", FaultEvent], None]
 
 # ------------------------------------------------------------------ the service
 
@@ -36,26 +36,26 @@ def crash_loop(world: World, host: Host, fault: FaultEvent) -> None:
     """Kill the service repeatedly for the duration of the fault."""
     end_s = world.now_s + fault.length_s
 
-    def again() -> None:
+    def crash_repeatedly() -> None:
         host.kill_service("it crashed again")
         if world.now_s < end_s:
-            world.after(0.5 + fault.pick, again)
+            world.after(0.5 + fault.pick, crash_repeatedly)
 
-    again()
+    crash_repeatedly()
 
 
 def freeze_service(world: World, host: Host, fault: FaultEvent) -> None:
     """Send SIGSTOP to all processes of the service."""
     database = host.database
-    life = host.database.life
+    generation = host.database.generation
     if not database.is_running:
         return
     database.is_frozen = True
 
     def thaw() -> None:
-        if database.life == life:
+        if database.generation == generation:
             database.is_frozen = False
-            world.invariants.look()
+            world.invariants.check_writers()
 
     world.after(fault.length_s, thaw)
 
@@ -64,7 +64,7 @@ def foreign_start(world: World, host: Host, _: FaultEvent) -> None:
     """Start the service outside the agent, as systemd, Docker or an operator might."""
     if host.is_member and host.is_up and (host.database.sealed or world.plan.has_kernel_layer):
         host.start_service()
-        world.invariants.look()
+        world.invariants.check_writers()
 
 
 def out_of_reach(world: World, host: Host, fault: FaultEvent) -> None:
@@ -76,11 +76,11 @@ def out_of_reach(world: World, host: Host, fault: FaultEvent) -> None:
 def stubborn(world: World, host: Host, fault: FaultEvent) -> None:
     """Make the service unreachable, and make it ignore requests to stop, so that only a forced takeover can replace it."""
 
-    def end() -> None:
-        host.is_stubborn = False
+    def end_fault() -> None:
+        host.refuses_to_stop = False
 
-    host.is_stubborn = True
-    world.after(fault.length_s + 15, end)
+    host.refuses_to_stop = True
+    world.after(fault.length_s + 15, end_fault)
     out_of_reach(world, host, replace(fault, length_s=fault.length_s + 10))
 
 
@@ -97,7 +97,7 @@ def outdate(_: World, host: Host, __: FaultEvent) -> None:
 def damage_data(world: World, host: Host, fault: FaultEvent) -> None:
     """Power-cycle the host and damage its append-only file. Only Redis has such a file; the other members still have the data."""
     host.power_off()
-    if isinstance(host.database, Server) and world.plan.appends:
+    if isinstance(host.database, RedisServer) and world.plan.appends:
         host.database.is_unloadable = True
     world.after(0.5 + 3 * fault.pick, host.power_on)
 
@@ -115,18 +115,18 @@ def kill_agent_for_long(_: World, host: Host, fault: FaultEvent) -> None:
 
 def kill_agent_at_step(world: World, host: Host, fault: FaultEvent) -> None:
     """Kill the agent at one of the next steps of any of its commands."""
-    world.armed_step = (host.name, 1 + int(fault.pick * 6))
+    world.kill_at_step = (host.name, 1 + int(fault.pick * 6))
 
 
 def freeze_agent(world: World, host: Host, fault: FaultEvent) -> None:
-    life = host.life
-    if life is None or life.is_frozen:
+    agent = host.agent
+    if agent is None or agent.is_frozen:
         return
-    life.is_frozen = True
+    agent.is_frozen = True
 
     def thaw() -> None:
-        life.is_frozen = False
-        life.catch_up()
+        agent.is_frozen = False
+        agent.catch_up()
 
     world.after(fault.length_s, thaw)
 
@@ -173,16 +173,16 @@ def power_off(world: World, host: Host, fault: FaultEvent) -> None:
 
 
 def cut(world: World, pairs: list[tuple[str, str]], fault: FaultEvent) -> None:
-    fresh = [pair for pair in pairs if pair not in world.network.cuts]
-    for source, target in fresh:
+    new_cuts = [pair for pair in pairs if pair not in world.network.cuts]
+    for source, target in new_cuts:
         world.network.cut(source, target)
-    world.changed()
+    world.on_topology_change()
 
-    def mend() -> None:
-        world.network.cuts.difference_update(fresh)
-        world.changed()
+    def restore_links() -> None:
+        world.network.cuts.difference_update(new_cuts)
+        world.on_topology_change()
 
-    world.after(fault.length_s, mend)
+    world.after(fault.length_s, restore_links)
 
 
 def isolate(world: World, host: Host, fault: FaultEvent) -> None:
@@ -216,13 +216,13 @@ def cut_from_consul(world: World, host: Host, fault: FaultEvent) -> None:
 
 def storm(world: World, _: Host, fault: FaultEvent) -> None:
     """Lose, duplicate and delay messages on all links."""
-    weather = world.network.weather = NetworkConditions(loss=0.1 + 0.2 * fault.pick, copies=0.1, slow=0.5)
+    conditions = world.network.conditions = NetworkConditions(loss=0.1 + 0.2 * fault.pick, copies=0.1, slow=0.5)
 
-    def end() -> None:
-        if world.network.weather is weather:  # otherwise another storm has begun, or all faults have ended
-            world.network.weather = world.plan.weather
+    def end_fault() -> None:
+        if world.network.conditions is conditions:  # otherwise another storm has begun, or all faults have ended
+            world.network.conditions = world.plan.weather
 
-    world.after(fault.length_s, end)
+    world.after(fault.length_s, end_fault)
 
 
 # ------------------------------------------------------------------ Consul
@@ -233,29 +233,29 @@ def kill_consul_leader(world: World, _: Host, fault: FaultEvent) -> None:
     server = consul.leader
     if server is None:
         return
-    consul.down.add(server)
-    world.changed()
+    consul.stopped_servers.add(server)
+    world.on_topology_change()
 
-    def start() -> None:
-        consul.down.discard(server)
-        world.changed()
+    def restart_servers() -> None:
+        consul.stopped_servers.discard(server)
+        world.on_topology_change()
 
-    world.after(fault.length_s, start)
+    world.after(fault.length_s, restart_servers)
 
 
 def stop_consul(world: World, _: Host, fault: FaultEvent) -> None:
     """Stop two or all three Consul servers, so that there is no majority."""
     consul = world.consul
     servers = consul.servers if fault.pick < 0.5 else consul.servers[:2]
-    fresh = [server for server in servers if server not in consul.down]
-    consul.down.update(fresh)
-    world.changed()
+    newly_stopped = [server for server in servers if server not in consul.stopped_servers]
+    consul.stopped_servers.update(newly_stopped)
+    world.on_topology_change()
 
-    def start() -> None:
-        consul.down.difference_update(fresh)
-        world.changed()
+    def restart_servers() -> None:
+        consul.stopped_servers.difference_update(newly_stopped)
+        world.on_topology_change()
 
-    world.after(fault.length_s, start)
+    world.after(fault.length_s, restart_servers)
 
 
 def slow_consul(world: World, _: Host, fault: FaultEvent) -> None:
@@ -269,31 +269,31 @@ def stale_consul(world: World, _: Host, fault: FaultEvent) -> None:
     consul = world.consul
     consul.is_stale = True
 
-    def end() -> None:
+    def end_fault() -> None:
         consul.is_stale = False
-        consul.past.clear()
+        consul.stale_snapshots.clear()
 
-    world.after(fault.length_s, end)
+    world.after(fault.length_s, end_fault)
 
 
 def end_session(world: World, host: Host, _: FaultEvent) -> None:
     """Destroy the agent's Consul session, as an operator might."""
-    life = host.life
-    if life is not None and life.knowledge.session is not None and world.consul.leader is not None:
-        session = life.knowledge.session
-        world.consul.by_hand(lambda: world.consul.close_session(session))
+    agent = host.agent
+    if agent is not None and agent.runtime_state.session is not None and world.consul.leader is not None:
+        session = agent.runtime_state.session
+        world.consul.commit_manually(lambda: world.consul.close_session(session))
 
 
 def delete_key(world: World, _: Host, __: FaultEvent) -> None:
     """Delete the lease key, as an operator might."""
     if world.consul.leader is not None and lease_key(GROUP) in world.consul.store.entries:
-        world.consul.by_hand(lambda: world.consul.store.delete(lease_key(GROUP)))
+        world.consul.commit_manually(lambda: world.consul.store.delete(lease_key(GROUP)))
 
 
 def restore_snapshot(world: World, _: Host, __: FaultEvent) -> None:
     """Restore Consul from an old backup."""
     if world.consul.leader is not None and world.consul.restore():
-        world.needs_person = True
+        world.needs_operator = True
 
 
 # ------------------------------------------------------------------ disks
@@ -301,7 +301,7 @@ def restore_snapshot(world: World, _: Host, __: FaultEvent) -> None:
 
 def lose_state(world: World, host: Host, fault: FaultEvent) -> None:
     """Delete the state directory, and restart the agent."""
-    host.forget(restart_s=0.1 + fault.pick)
+    host.lose_state_directory(restart_s=0.1 + fault.pick)
     _ = world
 
 
@@ -310,7 +310,7 @@ def restore_disk(world: World, host: Host, fault: FaultEvent) -> None:
 
     The snapshot is older than the last renewal, because a newer one is detected only while a standby with more data is up.
     """
-    record = world.invariants.record_in(world.consul.store.snapshot())
+    record = world.invariants.lease_in(world.consul.store.snapshot())
     if record is None or record.acknowledged is None:
         return
     older = [snapshot for snapshot in host.snapshots if len(snapshot.log) < record.acknowledged.lsn]
@@ -332,7 +332,7 @@ def state_disk_slow(world: World, host: Host, fault: FaultEvent) -> None:
 # ------------------------------------------------------------------ operators
 
 
-def ask(world: World, kind: IntentKind, node: str | None) -> None:
+def submit_request(world: World, kind: IntentKind, node: str | None) -> None:
     """Submit an operator's request for the current epoch."""
     entry = world.consul.store.entries.get(lease_key(GROUP))
     if entry is None or world.consul.leader is None:
@@ -341,33 +341,33 @@ def ask(world: World, kind: IntentKind, node: str | None) -> None:
         epoch = decode_record(entry.value).epoch
     except UnreadableRecord:
         return
-    wish = encode(StoredIntent(kind, node, epoch, "ada", "maintenance", 0.0))
+    request = encode(StoredIntent(kind, node, epoch, "ada", "maintenance", 0.0))
     key = intent_key(GROUP, f"i{world.next_number()}")
-    world.invariants.requested(kind, key)
-    world.consul.by_hand(lambda: world.consul.store.run((Operation(Verb.SET, key, value=wish),)))
+    world.invariants.on_request(kind, key)
+    world.consul.commit_manually(lambda: world.consul.store.run((Operation(Verb.SET, key, value=request),)))
 
 
 def switch_over(world: World, host: Host, fault: FaultEvent) -> None:
-    ask(world, IntentKind.SWITCHOVER, None if fault.pick < 0.5 or not host.is_member else host.name)
+    submit_request(world, IntentKind.SWITCHOVER, None if fault.pick < 0.5 or not host.is_member else host.name)
 
 
 def pause(world: World, _: Host, fault: FaultEvent) -> None:
-    ask(world, IntentKind.PAUSE, None)
-    world.after(fault.length_s, lambda: ask(world, IntentKind.RESUME, None))
+    submit_request(world, IntentKind.PAUSE, None)
+    world.after(fault.length_s, lambda: submit_request(world, IntentKind.RESUME, None))
 
 
 def edit_terms(world: World, _: Host, fault: FaultEvent) -> None:
     """Change the ttl on one host after another, by reloading its agent."""
-    old = world.plan.spec.terms
-    ttl_s = (old.ttl_s * 0.6, old.ttl_s, old.ttl_s * 1.8)[int(fault.pick * 3)]
+    old_terms = world.plan.spec.terms
+    ttl_s = (old_terms.ttl_s * 0.6, old_terms.ttl_s, old_terms.ttl_s * 1.8)[int(fault.pick * 3)]
     for number, host in enumerate(world.voters):
 
-        def take(host: Host = host) -> None:
-            host.spec = replace(host.spec, terms=Terms(ttl_s, old.fence_budget_s))
-            if host.life is not None:
-                host.life.deliver(host.life.group.reconfigure, host.spec)
+        def apply_terms(host: Host = host) -> None:
+            host.spec = replace(host.spec, terms=Terms(ttl_s, old_terms.fence_budget_s))
+            if host.agent is not None:
+                host.agent.deliver(host.agent.group.reconfigure, host.spec)
 
-        world.after(fault.length_s * ((number + fault.pick) % 1.0), take)
+        world.after(fault.length_s * ((number + fault.pick) % 1.0), apply_terms)
 
 
 def step_wall_clock(world: World, host: Host, fault: FaultEvent) -> None:
@@ -381,17 +381,17 @@ def step_wall_clock(world: World, host: Host, fault: FaultEvent) -> None:
 
 def heal(world: World) -> None:
     """End all faults, and have an operator resume the group if it is paused."""
-    world.say("all", "HEALED", "")
-    world.armed_step = None
+    world.log_event("all", "HEALED", "")
+    world.kill_at_step = None
     world.action_failures = 0.0
     world.network.heal()
-    world.network.weather = NetworkConditions(loss=0.0, copies=0.0, slow=0.01)
+    world.network.conditions = NetworkConditions(loss=0.0, copies=0.0, slow=0.01)
     for consul in world.consuls.values():
-        consul.gates.clear()
-        consul.down.clear()
+        consul.interceptors.clear()
+        consul.stopped_servers.clear()
         consul.is_slow = consul.is_stale = False
     for host in world.hosts.values():
-        host.is_out_of_reach = host.is_stubborn = host.is_promotion_stuck = host.is_lost = False
+        host.is_out_of_reach = host.refuses_to_stop = host.is_promotion_stuck = host.is_lost = False
         host.disk.is_full = host.disk.is_slow = host.database.is_full = host.database.is_frozen = False
         if not host.is_up:
             host.power_on()
@@ -399,13 +399,13 @@ def heal(world: World) -> None:
             host.thaw()
         if host.watchdog.is_frozen:
             host.watchdog.thaw()
-        if host.life is not None and host.life.is_frozen:
-            host.life.is_frozen = False
-            host.life.catch_up()
+        if host.agent is not None and host.agent.is_frozen:
+            host.agent.is_frozen = False
+            host.agent.catch_up()
     for host in world.voters:
         host.start_agent()
-    world.invariants.look()
-    world.changed()
+    world.invariants.check_writers()
+    world.on_topology_change()
     for delay_s in (5.0, 20.0):
         world.after(delay_s, lambda: _end_pause(world))
 
@@ -414,14 +414,14 @@ def _end_pause(world: World) -> None:
     entry = world.consul.store.entries.get(lease_key(GROUP))
     try:
         if entry is not None and decode_record(entry.value).paused:
-            ask(world, IntentKind.RESUME, None)
+            submit_request(world, IntentKind.RESUME, None)
     except UnreadableRecord:
         return
 
 
-TABLE: Mapping[str, Strike] = {
-    strike.__name__: strike
-    for strike in (
+INJECTORS: Mapping[str, Injector] = {
+    injector.__name__: injector
+    for injector in (
         *(crash_service, crash_loop, freeze_service, foreign_start, out_of_reach, stubborn, data_disk_full, outdate, damage_data),
         *(kill_agent, kill_agent_for_long, kill_agent_at_step, freeze_agent),
         *(kill_watchdog, freeze_watchdog, freeze_agent_and_watchdog),
@@ -432,4 +432,4 @@ TABLE: Mapping[str, Strike] = {
         *(switch_over, pause, edit_terms, step_wall_clock),
     )
 }
-KINDS = tuple(TABLE)
+KINDS = tuple(INJECTORS)

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from agent.decision.group import GroupSpec
 from agent.simulation.clocks import HostClocks
 from agent.simulation.disk import StateDisk
-from agent.simulation.kernel import Address, SimulatedPort
+from agent.simulation.kernel import HostVip, SimulatedPort
 from agent.simulation.life import AgentProcess
-from agent.simulation.plan import NAMES
+from agent.simulation.plan import HOST_NAMES
 from agent.simulation.postgres import DiskSnapshot
 from agent.simulation.watchdog import HostWatchdog
 from agent.toolkit.instant import Instant
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from agent.simulation.world import World
 
 RESTART_S = 0.1
-DEATH_NOTICE_S = 0.001
+EXIT_NOTICE_DELAY_S = 0.001
 SHUTDOWN_POLL_S = 0.05
-KEPT_SNAPSHOTS = 6
+MAX_SNAPSHOTS = 6
 
 
 class Host:
@@ -37,23 +37,23 @@ class Host:
         """Whether the host is unable to power on."""
         self.is_frozen = False
         """Whether the whole host is frozen. Nothing runs, not even its kernel's timers, but its clocks advance."""
-        self.boot = 0
-        self.lives = 0
+        self.boot_number = 0
+        self.agent_starts = 0
         self.disk = StateDisk()
         self.port = SimulatedPort(self)
-        self.address = Address(self)
+        self.vip = HostVip(self)
         self.watchdog = HostWatchdog(self)
         self.database = world.parts.database(self)
         self.snapshots: list[DiskSnapshot] = []
-        self.life: AgentProcess | None = None
-        self.agent_stays_dead = name not in (*NAMES, *world.plan.spec.nodes)
-        self.is_stubborn = False
+        self.agent: AgentProcess | None = None
+        self.agent_stays_dead = name not in (*HOST_NAMES, *world.plan.spec.nodes)
+        self.refuses_to_stop = False
         """Whether the service ignores its agent's requests to stop."""
         self.is_promotion_stuck = False
         """Whether a promotion hangs without finishing or timing out."""
         self.is_out_of_reach = False
         """Whether clients and observers cannot reach the healthy service, for example because of a firewall or a wrong route."""
-        self.address_over_s: float | None = None
+        self.vip_overdue_since_s: float | None = None
         """Since when the VIP has been assigned here without a lease."""
 
     @property
@@ -71,131 +71,131 @@ class Host:
     @property
     def serves_clients(self) -> bool:
         """Whether a client that reaches this host could write and get an acknowledgement."""
-        return self.database.serves and self.is_running and self.lets_clients_in
+        return self.database.is_serving and self.is_running and self.is_port_open
 
     @property
     def is_running(self) -> bool:
         return self.is_up and not self.is_frozen
 
     @property
-    def lets_clients_in(self) -> bool:
-        return not self.world.plan.has_kernel_layer or self.port.lets_clients_in
+    def is_port_open(self) -> bool:
+        return not self.world.plan.has_kernel_layer or self.port.admits_clients
 
     def kill_service(self, cause: str) -> None:
         """Kill all processes of the service. The agent notices immediately."""
         if self.database.is_running:
-            self.world.say(self.name, "service.down", cause)
+            self.world.log_event(self.name, "service.down", cause)
             self.database.kill()
-            self._tell_agent()
+            self._notify_agent_of_exit()
 
-    def fence_service(self, by: str) -> None:
+    def fence_service(self, actor: str) -> None:
         """Kill the service on behalf of the agent or the watchdog."""
-        self.world.invariants.fenced(self, f"fenced by {by}")
-        self.kill_service(f"fenced by {by}")
+        self.world.invariants.on_fence(self, f"fenced by {actor}")
+        self.kill_service(f"fenced by {actor}")
 
-    def _tell_agent(self) -> None:
-        life = self.life
-        if life is not None:
-            self.world.after(DEATH_NOTICE_S, lambda: life.deliver(life.service_died))
+    def _notify_agent_of_exit(self) -> None:
+        agent = self.agent
+        if agent is not None:
+            self.world.after(EXIT_NOTICE_DELAY_S, lambda: agent.deliver(agent.on_service_exit))
 
-    def begin_promotion(self, timeline: int, asker: AgentProcess) -> None:
+    def begin_promotion(self, timeline: int, requester: AgentProcess) -> None:
         """Start a promotion, which finishes by itself even if the agent that requested it dies."""
         world = self.world
         database = self.database
-        world.count += 1
-        number = database.promoting = world.count
+        world.sequence += 1
+        promotion_id = database.promoting = world.sequence
         low, high = (0.5, 4.0) if world.plan.slow_promotions else (0.05, 0.2)
 
-        def end() -> None:
-            if not self.is_up or database.promoting != number:
+        def finish() -> None:
+            if not self.is_up or database.promoting != promotion_id:
                 return
             if self.is_frozen or database.is_frozen or self.is_promotion_stuck:
-                world.after(0.2, end)
+                world.after(0.2, finish)
                 return
-            world.say(self.name, "service.promoted", database.end_promotion(timeline, is_seen=asker.runs))
-            world.invariants.promoted(self, asker)
-            self.watchdog.service_is_writable()
+            world.log_event(self.name, "service.promoted", database.end_promotion(timeline, is_requester_running=requester.is_running))
+            world.invariants.on_promotion(self, requester)
+            self.watchdog.on_service_writable()
 
-        world.after(world.rng.uniform(low, high), end)
+        world.after(world.rng.uniform(low, high), finish)
 
     def start_service(self) -> None:
         """Start the service from outside the agent."""
         self.database.start()
         if self.database.is_writable:
-            self.watchdog.service_is_writable()
+            self.watchdog.on_service_writable()
 
-    def take_address(self, who: str) -> None:
-        if self.address.stands:
-            self.world.say(self.name, "vip.off", who)
-        self.address.take()
+    def remove_vip(self, actor: str) -> None:
+        if self.vip.is_assigned:
+            self.world.log_event(self.name, "vip.off", actor)
+        self.vip.remove()
 
     # ------------------------------------------------------------------ the agent
 
     def start_agent(self) -> None:
-        if self.life is None and self.is_up and not self.agent_stays_dead:
-            self.lives += 1
-            self.life = AgentProcess(self, self.lives)
-            self.world.say(self.name, "agent.started", f"life {self.lives}")
-            self.life.start()
+        if self.agent is None and self.is_up and not self.agent_stays_dead:
+            self.agent_starts += 1
+            self.agent = AgentProcess(self, self.agent_starts)
+            self.world.log_event(self.name, "agent.started", f"life {self.agent_starts}")
+            self.agent.start()
 
     def kill_agent(self, restart_s: float | None = RESTART_S) -> None:
         """Kill the agent (SIGKILL). Its supervisor restarts it after `restart_s`, unless that is None."""
-        life = self.life
-        self.life = None
-        if life is not None:
-            life.end()
-            self.world.say(self.name, "agent.killed", "")
+        agent = self.agent
+        self.agent = None
+        if agent is not None:
+            agent.terminate()
+            self.world.log_event(self.name, "agent.killed", "")
         if restart_s is not None:
             self.world.after(restart_s, self.start_agent)
 
     # ------------------------------------------------------------------ the machine
 
-    def forget(self, restart_s: float = RESTART_S) -> None:
+    def lose_state_directory(self, restart_s: float = RESTART_S) -> None:
         """Kill the agent, and delete its state directory before it restarts."""
         self.kill_agent(restart_s)
-        self.disk.lose()
+        self.disk.erase()
 
     def shut_down(self, reboot_after_s: float | None = None) -> None:
         """Shut down in order. The host powers off when its agent has left the group, or has died."""
-        life = self.life
-        boot = self.boot
-        if life is not None and life.knowledge.shutdown_since is None:
-            self.world.say(self.name, "host.shutdown", "")
-            life.deliver(life.group.begin_shutdown)
+        agent = self.agent
+        boot = self.boot_number
+        if agent is not None and agent.runtime_state.shutdown_since is None:
+            self.world.log_event(self.name, "host.shutdown", "")
+            agent.deliver(agent.group.begin_shutdown)
 
-        def wait() -> None:
-            if self.boot != boot:
+        def power_off_when_ready() -> None:
+            if self.boot_number != boot:
                 return
-            if life is not None and life is self.life and not life.group.has_shut_down:
-                self.world.after(SHUTDOWN_POLL_S, wait)
+            if agent is not None and agent is self.agent and not agent.group.has_shut_down:
+                self.world.after(SHUTDOWN_POLL_S, power_off_when_ready)
                 return
             self.power_off()
             if reboot_after_s is not None:
                 self.world.after(reboot_after_s, self.power_on)
 
-        wait()
+        power_off_when_ready()
 
     def power_off(self) -> None:
         if not self.is_up:
             return
-        self.world.say(self.name, "host.down", "")
+        self.world.log_event(self.name, "host.down", "")
         self.database.lose_power()
         self.kill_agent(restart_s=None)
         self.is_up = False
         self.is_frozen = False
         self.disk.power_cut()
-        self.world.changed()
+        self.world.on_topology_change()
 
     def take_snapshot(self) -> None:
         database = self.database
         if database.initialised:
             self.snapshots.append(DiskSnapshot(tuple(database.log), database.timeline, database.history, self.disk.state))
-            del self.snapshots[:-KEPT_SNAPSHOTS]
+            del self.snapshots[:-MAX_SNAPSHOTS]
 
     def restore(self, snapshot: DiskSnapshot, *, with_state: bool) -> None:
         """Power off and put the data directory back as it was, with or without the state directory."""
         self.power_off()
-        self.world.say(self.name, "disk.restored", f"to {len(snapshot.log)} writes{', with its state directory' * with_state}")
+        self.world.log_event(self.name, "disk.restored", f"to {len(snapshot.log)} writes{', with its state directory' * with_state}")
         self.world.has_restored_disk = True
         database = self.database
         database.log = list(snapshot.log)
@@ -211,24 +211,24 @@ class Host:
         """Boot the host. Its clocks and kernel state are reset, and its disk is unchanged."""
         if self.is_up or self.is_lost:
             return
-        self.boot += 1
+        self.boot_number += 1
         self.is_up = True
         self.clocks.restart(self.world.now_s)
         self.port.reboot()
-        self.address.take()
+        self.vip.remove()
         self.watchdog.reboot()
-        self.world.say(self.name, "host.up", f"boot {self.boot}")
+        self.world.log_event(self.name, "host.up", f"boot {self.boot_number}")
         self.world.after(self.world.rng.uniform(0.2, 1.0), self.start_agent)
-        self.world.changed()
+        self.world.on_topology_change()
 
     def freeze(self) -> None:
         self.is_frozen = True
-        self.world.changed()
+        self.world.on_topology_change()
 
     def thaw(self) -> None:
         """Resume a frozen host. The order in which its overdue work completes is random, which is what makes a freeze dangerous."""
         self.is_frozen = False
-        self.watchdog.turn()
-        if self.life is not None:
-            self.life.catch_up()
-        self.world.changed()
+        self.watchdog.enforce()
+        if self.agent is not None:
+            self.agent.catch_up()
+        self.world.on_topology_change()

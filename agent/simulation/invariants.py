@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from agent.simulation.postgres import Database
     from agent.simulation.world import World
 
-SENTENCES: Mapping[str, str] = {
+DESCRIPTIONS: Mapping[str, str] = {
     "single-writer": "two hosts never accept client writes at the same time",
     "no-acknowledged-loss": "a promoted member has every acknowledged write in sync, and all but max_lag and the latest in async; "
     "strict mode acknowledges no commit without a standby; "
@@ -40,19 +40,19 @@ SENTENCES: Mapping[str, str] = {
     "progress-after-heal": "after all faults end, a primary is elected in bounded time and every member follows it",
 }
 """The description of each invariant, by name."""
-NAMES = tuple(SENTENCES)
-_ORDER = order_key(GROUP, "leader")
+INVARIANT_NAMES = tuple(DESCRIPTIONS)
+_LEADER_ORDER_KEY = order_key(GROUP, "leader")
 VIP_SLACK_S = 1.3
 """How long a VIP may outlive its lease: the lifetime is rounded up to whole seconds, and the kernel removes it a little late."""
 
 
-UNSEEN_WRITES = 80
+MAX_UNREPORTED_WRITES = 80
 """In `async` mode, the most writes that a leader can accept without reporting them: about one ttl, at ten writes a second."""
-VOTER_KEPT_S = 25.0
+MAX_HEARTBEAT_AGE_S = 25.0
 """A voter whose heartbeat is older must not count towards a quorum. It allows for three renewal periods and the slowest takeover."""
 
 
-class Broken(AssertionError):
+class InvariantViolation(AssertionError):
     """An invariant was violated."""
 
     def __init__(self, name: str, sentence: str, at_s: float) -> None:
@@ -67,21 +67,21 @@ class Invariants:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._safe: set[int] = set()
+        self._acknowledged_writes: set[int] = set()
         """Every write that was acknowledged to a client."""
-        self._height: tuple[int, float] = (0, 0)
+        self._highest_written: tuple[int, float] = (0, 0)
         self._timelines: dict[int, tuple[str, int]] = {}
         """The host and the epoch that created each timeline."""
         self._holders: dict[int, str] = {}
-        self._beats: dict[str, float] = {}
+        self._last_heartbeat_s: dict[str, float] = {}
         """When each voter's heartbeat last advanced."""
         self._paused_holder = ""
         """The holder of the last lease that was written, if it is paused. A restored backup may show a different lease."""
         self._pending_pause = ""
         """The key of the newest pause request, unless a resume was requested after it."""
-        self._disarmed: tuple[Host, int] | None = None
+        self._pause_in_force: tuple[Host, int] | None = None
         """The leader and its boot number, while a pause is in force."""
-        self.found: Broken | None = None
+        self.first_violation: InvariantViolation | None = None
         """The first violation of the run."""
         self.losses = Losses(world)
         self.has_overrides = False
@@ -93,276 +93,278 @@ class Invariants:
         self.promotions = 0
         self.takeovers = 0
 
-    def broken(self, name: str, sentence: str) -> None:
+    def fail(self, name: str, sentence: str) -> None:
         """Record a violation and raise it.
 
         It is recorded because, inside an agent's command, the executor would treat the exception as a failure of that command.
         """
-        self.found = self.found or Broken(name, sentence, self._world.now_s)
-        raise self.found
+        self.first_violation = self.first_violation or InvariantViolation(name, sentence, self._world.now_s)
+        raise self.first_violation
 
-    def check(self) -> None:
+    def raise_if_violated(self) -> None:
         """Raise the recorded violation, if any. It takes precedence over any other exception from the same event."""
-        if self.found is not None:
-            raise self.found
+        if self.first_violation is not None:
+            raise self.first_violation
 
     # ------------------------------------------------------------------ writers
 
-    def look(self) -> None:
+    def check_writers(self) -> None:
         """Check that at most one host serves clients, and that a paused primary's port is open.
 
         Call this whenever a host may have begun to serve clients.
         """
         serving = [host.name for host in self._world.members if host.serves_clients]
         if len(serving) > 1 and not self.tolerates_split_brain:
-            self.broken("single-writer", f"{' and '.join(serving)} accept writes at the same time")
-        paused = self._paused_leader()
-        if paused is not None and paused.database.serves and not paused.lets_clients_in:
-            self.broken("pause-disarms", f"the port of {paused.name} was closed during a pause")
+            self.fail("single-writer", f"{' and '.join(serving)} accept writes at the same time")
+        paused_leader = self._paused_leader()
+        if paused_leader is not None and paused_leader.database.is_serving and not paused_leader.is_port_open:
+            self.fail("pause-disarms", f"the port of {paused_leader.name} was closed during a pause")
 
-    def promoted(self, host: Host, asker: AgentProcess) -> None:
+    def on_promotion(self, host: Host, requester: AgentProcess) -> None:
         """Check the invariants for a server that has just become writable."""
         self.promotions += 1
-        self.look()
+        self.check_writers()
         if self._world.parts.has_data and not self.tolerates_any_loss:
-            self._is_on_its_own_timeline(host, _epoch_of(asker))
+            self._check_new_timeline(host, _epoch_of(requester))
         if not self.tolerates_split_brain:
-            self._nobody_else_believes(host)
+            self._check_no_other_leader(host)
         self.losses.given_up.difference_update(host.database.log)
-        self._has_everything(host)
-        self._is_elected(host, asker)
+        self._check_no_lost_writes(host)
+        self._check_holds_epoch(host, requester)
 
-    def _is_on_its_own_timeline(self, host: Host, epoch: int) -> None:
+    def _check_new_timeline(self, host: Host, epoch: int) -> None:
         """Check that the promotion uses a new timeline.
 
         If a restart can undo a promotion, as with Redis, the same host may repeat it within the same epoch.
         """
         database = host.database
-        taken = self._timelines.get(database.timeline)
-        if taken is not None and not (database.forgets and taken == (host.name, epoch)):
-            self.broken("epoch-monotonic", f"{host.name} took timeline {database.timeline}, which was taken before")
+        previous_owner = self._timelines.get(database.timeline)
+        if previous_owner is not None and not (database.may_lose_data_on_restart and previous_owner == (host.name, epoch)):
+            self.fail("epoch-monotonic", f"{host.name} took timeline {database.timeline}, which was taken before")
         self._timelines[database.timeline] = (host.name, epoch)
 
-    def _nobody_else_believes(self, host: Host) -> None:
-        if not host.lets_clients_in:
+    def _check_no_other_leader(self, host: Host) -> None:
+        if not host.is_port_open:
             return  # the promotion finished while the agent and the watchdog were frozen, and the kernel fence has closed the port
         for other in self._world.members:
-            life = other.life
-            if other is host or life is None or not other.is_running or life.is_frozen:
+            agent = other.agent
+            if other is host or agent is None or not other.is_running or agent.is_frozen:
                 continue
-            tenure = life.knowledge.tenure
-            if tenure is None or tenure.vacating or tenure.record.state is not LeaseState.HELD:
+            held_lease = agent.runtime_state.held_lease
+            if held_lease is None or held_lease.is_releasing or held_lease.record.state is not LeaseState.HELD:
                 continue
-            if any(debt.node == host.name for debt in tenure.record.debts):
+            if any(debt.node == host.name for debt in held_lease.record.debts):
                 continue  # this new leader knows that `host` may still accept writes after the forced takeover, and is waiting
-            deadline = life.tools.owned_deadline
+            deadline = agent.tools.effective_deadline
             if deadline is not None and not has_passed(deadline, other.now()):
-                self.broken(
-                    "fence-before-promote", f"{host.name} was promoted while {other.name} holds epoch {tenure.epoch} by its own clocks"
+                self.fail(
+                    "fence-before-promote", f"{host.name} was promoted while {other.name} holds epoch {held_lease.epoch} by its own clocks"
                 )
 
-    def _has_everything(self, host: Host) -> None:
+    def _check_no_lost_writes(self, host: Host) -> None:
         spec = self._world.plan.spec
-        missing = self._safe.difference(host.database.log)
+        missing = self._acknowledged_writes.difference(host.database.log)
         if spec.durability is not Durability.SYNC:
-            self._safe -= missing
-            if host.database.forgets:
+            self._acknowledged_writes -= missing
+            if host.database.may_lose_data_on_restart:
                 return  # writes that were only in memory are lost in a crash, so no candidate can be required to have them
-        allowed_loss = 0 if spec.durability is Durability.SYNC else spec.max_lag_bytes + UNSEEN_WRITES
+        allowed_loss = 0 if spec.durability is Durability.SYNC else spec.max_lag_bytes + MAX_UNREPORTED_WRITES
         if len(missing) > allowed_loss:
-            self.broken("no-acknowledged-loss", f"{host.name} was promoted without {len(missing)} acknowledged writes")
+            self.fail("no-acknowledged-loss", f"{host.name} was promoted without {len(missing)} acknowledged writes")
 
-    def _is_elected(self, host: Host, asker: AgentProcess) -> None:
-        record = self.record_in(self._world.consul.store.snapshot())
-        epoch = _epoch_of(asker)
+    def _check_holds_epoch(self, host: Host, requester: AgentProcess) -> None:
+        record = self.lease_in(self._world.consul.store.snapshot())
+        epoch = _epoch_of(requester)
         if record is not None and record.epoch == epoch and record.holder != host.name:
-            self.broken("quorate-action", f"{host.name} was promoted in epoch {epoch}, which is {record.holder}'s")
+            self.fail("quorate-action", f"{host.name} was promoted in epoch {epoch}, which is {record.holder}'s")
 
-    def acknowledged(self, database: Database, writes: list[int]) -> None:
+    def on_writes_acknowledged(self, database: Database, writes: list[int]) -> None:
         """Record that these writes were acknowledged to clients, and check that strict mode had a standby for them."""
         if database.state is ServiceState.PRIMARY and not self.tolerates_any_loss:
             if database.host is self.wrongly_assumed_down:
                 self.losses.given_up.update(writes)
             else:
-                self._safe.update(writes)
+                self._acknowledged_writes.update(writes)
             is_adopted = not self.promotions and database.effective_lsn is None  # it still has its settings from before the agents
             if database.host.spec.is_strict and not database.sync_names and not is_adopted:
-                self.broken("no-acknowledged-loss", f"{database.host.name} acknowledged a commit without a standby in strict mode")
+                self.fail("no-acknowledged-loss", f"{database.host.name} acknowledged a commit without a standby in strict mode")
 
-    def replaced(self, host: Host, source: Host, *, is_by_nothing: bool) -> None:
+    def on_full_resync(self, host: Host, source: Host, *, source_restarted_empty: bool) -> None:
         """Check a member that discards its data for a full copy of `source`.
 
         `source_restarted_empty` means that the source's data began on an empty server, later than the member's own.
         """
-        self.losses.overwritten(host, source.database)
-        if is_by_nothing and host.name not in self.losses.may_discard:
-            self.broken("no-acknowledged-loss", f"{host.name} threw its data away for that of {source.name}, which came back empty")
+        self.losses.on_overwrite(host, source.database)
+        if source_restarted_empty and host.name not in self.losses.may_discard:
+            self.fail("no-acknowledged-loss", f"{host.name} threw its data away for that of {source.name}, which came back empty")
 
     def has_complete_candidate(self) -> bool:
         """Return whether a member that the lease makes eligible still has the recorded position, and every acknowledged write."""
-        record = self.record_in(self._world.consul.store.snapshot())
+        record = self.lease_in(self._world.consul.store.snapshot())
         if record is None or record.sync_set is None or record.acknowledged is None:
             return True
         eligible = [self._world.hosts[name].database for name in (record.holder, *record.sync_set, *record.had_all)]
         usable = (database for database in eligible if database.initialised)  # an interrupted rewind leaves nothing that can be started
-        return any(database.lsn >= record.acknowledged.lsn and self._safe <= set(database.log) for database in usable)
+        return any(database.lsn >= record.acknowledged.lsn and self._acknowledged_writes <= set(database.log) for database in usable)
 
     def final_check(self, host: Host) -> None:
         """Check that the final primary lacks no acknowledged write."""
-        self._has_everything(host)
+        self._check_no_lost_writes(host)
 
     # ------------------------------------------------------------------ pauses
 
-    def requested(self, kind: IntentKind, key: str) -> None:
+    def on_request(self, kind: IntentKind, key: str) -> None:
         """Record that an operator submitted a request under this key."""
         if kind is IntentKind.PAUSE:
             self._pending_pause = key
         elif kind is IntentKind.RESUME:
-            self.ends_pause()
+            self.end_pause_guarantee()
 
-    def ends_pause(self) -> None:
+    def end_pause_guarantee(self) -> None:
         self._pending_pause = ""
-        self._disarmed = None
+        self._pause_in_force = None
 
-    def fenced(self, host: Host, cause: str) -> None:
+    def on_fence(self, host: Host, cause: str) -> None:
         """Check that the agent or the watchdog, which is about to kill the service, does not do so during a pause."""
         if host is self._paused_leader() and host.database.is_running:
-            self.broken("pause-disarms", f"{host.name} was {cause} during a pause")
+            self.fail("pause-disarms", f"{host.name} was {cause} during a pause")
 
     def _paused_leader(self) -> Host | None:
         """Return the leader of a pause that is in force. A reboot ends the guarantee: the watchdog remembers a pause for one boot only."""
-        if self._disarmed is None:
+        if self._pause_in_force is None:
             return None
-        leader, boot = self._disarmed
-        return leader if leader.boot == boot else None
+        leader, boot = self._pause_in_force
+        return leader if leader.boot_number == boot else None
 
     def _track_pause(self, commit: Commit) -> None:
         """Track whether a pause is in force.
 
         It begins when the request is reported as done. Restoring Consul or deleting the lease manually ends it.
         """
-        record = self.record_in(commit.after)
+        record = self.lease_in(commit.after)
         entry = commit.after.entries.get(self._pending_pause)
-        if record is None or commit.by == "restore":
+        if record is None or commit.source == "restore":
             self._pending_pause = ""
-            self._disarmed = None
+            self._pause_in_force = None
             return
         request = None if entry is None else decode(StoredIntent, entry.value)
         if request is not None and request.outcome is IntentOutcome.DONE:
             leader = self._world.hosts[record.holder]
-            is_same_boot = record.incarnation.startswith(f"{leader.name}.{leader.boot}-")
+            is_same_boot = record.incarnation.startswith(f"{leader.name}.{leader.boot_number}-")
             self._pending_pause = ""
-            self._disarmed = (leader, leader.boot) if is_same_boot else None
+            self._pause_in_force = (leader, leader.boot_number) if is_same_boot else None
 
     # ------------------------------------------------------------------ the lease
 
     @staticmethod
-    def record_in(snapshot: Snapshot) -> LeaseRecord | None:
+    def lease_in(snapshot: Snapshot) -> LeaseRecord | None:
         """Return the lease in the snapshot, or None if it is missing or unreadable."""
         entry = snapshot.entries.get(lease_key(GROUP))
         return None if entry is None else decode_lease(entry.value)
 
-    def committed(self, commit: Commit) -> None:
+    def on_commit(self, commit: Commit) -> None:
         """Check the invariants after a commit in the coordinator."""
         before = commit.before
         after = commit.after
-        by = commit.by
+        source = commit.source
         self._track_pause(commit)
         for voter in self._world.voters:
-            beat = member_key(GROUP, voter.name)
-            if after.entries.get(beat) is not before.entries.get(beat):
-                self._beats[voter.name] = self._world.now_s
+            heartbeat_key = member_key(GROUP, voter.name)
+            if after.entries.get(heartbeat_key) is not before.entries.get(heartbeat_key):
+                self._last_heartbeat_s[voter.name] = self._world.now_s
         key = lease_key(GROUP)
         old = before.entries.get(key)
         new = after.entries.get(key)
-        if new is None or (old is not None and old.value is new.value) or by:
-            if by == "restore":
-                self._height = (0, 0)
+        if new is None or (old is not None and old.value is new.value) or source:
+            if source == "restore":
+                self._highest_written = (0, 0)
             return
-        record = self.record_in(after)
-        previous = self.record_in(before)
+        record = self.lease_in(after)
+        previous = self.lease_in(before)
         if record is None:
             return
         self._paused_holder = record.holder if record.paused else ""
-        height = (record.epoch, record.sequence)
+        written = (record.epoch, record.sequence)
         if previous is None:
-            self._height = min(self._height, (self._remembered_epoch(), math.inf))
-        is_made_anew = previous is None and height == self._height  # the key was deleted and recreated, with a different nonce
-        if height <= self._height and not is_made_anew:
-            wrote = f"epoch {record.epoch}, sequence {record.sequence}"
-            self.broken("epoch-monotonic", f"{record.holder} wrote {wrote} after {self._height}")
-        self._height = height
-        self._new_epoch(commit, previous, record)
+            self._highest_written = min(self._highest_written, (self._highest_saved_epoch(), math.inf))
+        is_recreated = previous is None and written == self._highest_written  # the key was deleted and recreated, with a different nonce
+        if written <= self._highest_written and not is_recreated:
+            description = f"epoch {record.epoch}, sequence {record.sequence}"
+            self.fail("epoch-monotonic", f"{record.holder} wrote {description} after {self._highest_written}")
+        self._highest_written = written
+        self._check_epoch_change(commit, previous, record)
 
-    def _new_epoch(self, commit: Commit, previous: LeaseRecord | None, record: LeaseRecord) -> None:
-        override = next((each for each in record.overrides if each.epoch == record.epoch), None)
+    def _check_epoch_change(self, commit: Commit, previous: LeaseRecord | None, record: LeaseRecord) -> None:
+        override = next((recorded for recorded in record.overrides if recorded.epoch == record.epoch), None)
         if override is not None:
             self.has_overrides = True
-            self._timelines = {number: by for number, by in self._timelines.items() if by[0] not in override.assumed_down}
-            self._safe -= self.losses.overridden(commit, override, self._safe)
+            self._timelines = {timeline: owner for timeline, owner in self._timelines.items() if owner[0] not in override.assumed_down}
+            self._acknowledged_writes -= self.losses.on_override(commit, override, self._acknowledged_writes)
         is_new = self._holders.get(record.epoch) != record.holder
         self._holders[record.epoch] = record.holder
-        is_written_again = not is_new and commit.before.entries.get(_ORDER) is not commit.after.entries.get(_ORDER)
-        if previous is not None and record.epoch > previous.epoch and not is_written_again:
+        is_rewritten_for_order = not is_new and commit.before.entries.get(_LEADER_ORDER_KEY) is not commit.after.entries.get(
+            _LEADER_ORDER_KEY
+        )
+        if previous is not None and record.epoch > previous.epoch and not is_rewritten_for_order:
             self.takeovers += 1
-            self._world.say(record.holder, "lease.taken", f"epoch {record.epoch}: {record.cause}")
+            self._world.log_event(record.holder, "lease.taken", f"epoch {record.epoch}: {record.cause}")
             if previous.holder != record.holder and previous.state is LeaseState.HELD and not (override and override.is_recovery):
-                self._has_votes(commit, previous, record)
+                self._check_quorum(commit, previous, record)
 
-    def _remembered_epoch(self) -> int:
+    def _highest_saved_epoch(self) -> int:
         """Return the highest epoch on any node's disk.
 
         Once the key is gone, the group cannot stay above an epoch that no node has saved.
         """
         disks = [host.disk for host in self._world.voters]
-        return max(max(disk.height.epoch, 0 if disk.state is None else disk.state.highest.epoch) for disk in disks)
+        return max(max(disk.high_water.epoch, 0 if disk.state is None else disk.state.highest.epoch) for disk in disks)
 
-    def _has_votes(self, commit: Commit, previous: LeaseRecord, record: LeaseRecord) -> None:
+    def _check_quorum(self, commit: Commit, previous: LeaseRecord, record: LeaseRecord) -> None:
         """Check that a quorum of live voters supported the takeover.
 
         The votes count as of the commit, because the transaction checks them. Liveness counts as of when the transaction was sent, because
         it can commit much later.
         """
-        down = 0
+        down_votes = 0
         for voter in previous.voters:
             entry = commit.before.entries.get(f"{GROUP}/votes/{voter}")
             vote = None if entry is None else decode(VoteValue, entry.value)
-            is_heard = commit.sent_s - self._beats.get(voter, -VOTER_KEPT_S) < VOTER_KEPT_S
-            lives = is_heard or voter == record.holder  # the new leader is alive, because it has just sent this transaction
-            down += lives and vote is not None and vote.down and vote.epoch == previous.epoch
-        if down < previous.votes_needed:
-            self.broken(
+            has_recent_heartbeat = commit.sent_s - self._last_heartbeat_s.get(voter, -MAX_HEARTBEAT_AGE_S) < MAX_HEARTBEAT_AGE_S
+            is_alive = has_recent_heartbeat or voter == record.holder  # the new leader is alive, because it has just sent this transaction
+            down_votes += is_alive and vote is not None and vote.down and vote.epoch == previous.epoch
+        if down_votes < previous.votes_needed:
+            self.fail(
                 "quorate-action",
-                f"{record.holder} took epoch {record.epoch} over with {down} votes of the living; {previous.votes_needed} were needed",
+                f"{record.holder} took epoch {record.epoch} over with {down_votes} votes of the living; {previous.votes_needed} were needed",
             )
 
     # ------------------------------------------------------------------ the VIP
 
-    def address_raised(self, host: Host) -> None:
+    def on_vip_assigned(self, host: Host) -> None:
         for other in self._world.hosts.values():
-            if other is not host and other.address.stands and self._world.network.are_linked(host.name, other.name) and other.is_running:
-                self.broken("single-vip", f"{host.name} raised the address while {other.name}, which it reaches, answers for it")
+            if other is not host and other.vip.is_assigned and self._world.network.are_linked(host.name, other.name) and other.is_running:
+                self.fail("single-vip", f"{host.name} raised the address while {other.name}, which it reaches, answers for it")
 
-    def look_at_addresses(self) -> None:
+    def check_vip_expiry(self) -> None:
         """Check that no VIP outlives its lease by more than the rounding.
 
         A paused lease does not expire, even if a restarted watchdog does not know about the pause.
         """
         for host in self._world.members:
             state = host.watchdog.state
-            is_endless = state is None or state.suspended or self._paused_holder == host.name
-            if not host.address.stands or not host.is_running or is_endless:
-                host.address_over_s = None
+            has_no_expiry = state is None or state.suspended or self._paused_holder == host.name
+            if not host.vip.is_assigned or not host.is_running or has_no_expiry:
+                host.vip_overdue_since_s = None
                 continue
-            acknowledged = host.watchdog.acknowledged  # the lease lasts until then, even if the service has been fenced since
-            over = acknowledged is None or has_passed(acknowledged, host.now())
-            if not over:
-                host.address_over_s = None
-            elif host.address_over_s is None:
-                host.address_over_s = self._world.now_s
-            elif self._world.now_s - host.address_over_s > VIP_SLACK_S:
-                self.broken("single-vip", f"{host.name} answers for the address {VIP_SLACK_S} s after its lease ended")
+            deadline = host.watchdog.last_deadline  # the lease lasts until then, even if the service has been fenced since
+            has_expired = deadline is None or has_passed(deadline, host.now())
+            if not has_expired:
+                host.vip_overdue_since_s = None
+            elif host.vip_overdue_since_s is None:
+                host.vip_overdue_since_s = self._world.now_s
+            elif self._world.now_s - host.vip_overdue_since_s > VIP_SLACK_S:
+                self.fail("single-vip", f"{host.name} answers for the address {VIP_SLACK_S} s after its lease ended")
 
 
-def _epoch_of(asker: AgentProcess) -> int:
-    return asker.knowledge.tenure.epoch if asker.knowledge.tenure is not None else 0
+def _epoch_of(requester: AgentProcess) -> int:
+    return requester.runtime_state.held_lease.epoch if requester.runtime_state.held_lease is not None else 0

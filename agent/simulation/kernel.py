@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
 from actions.base import ActionTooLate, Guard, Lifetime
-from actions.port import SHORTEST_MS, PortExpired, PortFilter, PortFilterState
+from actions.port import MIN_LEASE_MS, PortExpired, PortFilter, PortFilterState
 from agent.toolkit.threads import Ticket
 
 if TYPE_CHECKING:
@@ -35,123 +35,123 @@ class SimulatedPort:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self.is_in_place = False
+        self.is_installed = False
         self._is_open = False
-        self._ends_s: float | None = None
+        self._expires_s: float | None = None
         """When the port closes, on the host's monotonic clock, or None if it stays open."""
 
     def reboot(self) -> None:
-        self.is_in_place = False
+        self.is_installed = False
         self._is_open = False
-        self._ends_s = None
+        self._expires_s = None
 
     @property
-    def lets_clients_in(self) -> bool:
+    def admits_clients(self) -> bool:
         """Whether a remote client can connect."""
-        return not self.is_in_place or self._stands
+        return not self.is_installed or self._is_open_now
 
     @property
-    def _stands(self) -> bool:
-        return self._is_open and (self._ends_s is None or self._host.monotonic_s() < self._ends_s)
+    def _is_open_now(self) -> bool:
+        return self._is_open and (self._expires_s is None or self._host.monotonic_s() < self._expires_s)
 
     def read(self) -> PortFilter:
-        if not self.is_in_place:
+        if not self.is_installed:
             return PortFilter(PortFilterState.MISSING)
-        if not self._stands:
+        if not self._is_open_now:
             return PortFilter(PortFilterState.CLOSED)
-        if self._ends_s is None:
-            return PortFilter(PortFilterState.STANDING)
-        return PortFilter(PortFilterState.LEASED, int((self._ends_s - self._host.monotonic_s()) * 1000))
+        if self._expires_s is None:
+            return PortFilter(PortFilterState.PERMANENT)
+        return PortFilter(PortFilterState.LEASED, int((self._expires_s - self._host.monotonic_s()) * 1000))
 
     def close(self) -> None:
-        self.is_in_place = True
+        self.is_installed = True
         self._is_open = False
 
-    def open_for(self, left_ms: int) -> None:
-        if left_ms < SHORTEST_MS:
-            raise ActionTooLate(f"too little of the lease is left ({left_ms} ms)")
-        self.is_in_place = True
+    def open_for(self, remaining_ms: int) -> None:
+        if remaining_ms < MIN_LEASE_MS:
+            raise ActionTooLate(f"too little of the lease is left ({remaining_ms} ms)")
+        self.is_installed = True
         self._is_open = True
-        self._ends_s = self._host.monotonic_s() + left_ms / 1000
+        self._expires_s = self._host.monotonic_s() + remaining_ms / 1000
 
-    def open_standing(self) -> None:
-        self.is_in_place = True
+    def open_permanently(self) -> None:
+        self.is_installed = True
         self._is_open = True
-        self._ends_s = None
+        self._expires_s = None
 
-    def renew(self, left_ms: int) -> None:
-        if left_ms < SHORTEST_MS:
-            raise ActionTooLate(f"too little of the lease is left ({left_ms} ms)")
-        if not self.is_in_place or not self._stands:
+    def renew(self, remaining_ms: int) -> None:
+        if remaining_ms < MIN_LEASE_MS:
+            raise ActionTooLate(f"too little of the lease is left ({remaining_ms} ms)")
+        if not self.is_installed or not self._is_open_now:
             raise PortExpired("the kernel's lease has expired: nothing was renewed")
-        self._ends_s = self._host.monotonic_s() + left_ms / 1000
+        self._expires_s = self._host.monotonic_s() + remaining_ms / 1000
 
-    def undo(self) -> None:
+    def uninstall(self) -> None:
         self.reboot()
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         """Do nothing, because there is no netlink connection to close."""
 
 
-class Address:
+class HostVip:
     """The VIP on one host."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._is_up = False
-        self._ends_s: float | None = None
+        self._was_assigned = False
+        self._expires_s: float | None = None
 
     @property
-    def stands(self) -> bool:
-        return self._is_up and self._host.is_up and (self._ends_s is None or self._host.monotonic_s() < self._ends_s)
+    def is_assigned(self) -> bool:
+        return self._was_assigned and self._host.is_up and (self._expires_s is None or self._host.monotonic_s() < self._expires_s)
 
-    def put(self, lifetime_s: float | None) -> None:
+    def assign(self, lifetime_s: float | None) -> None:
         """Assign the VIP. The lifetime is rounded up to whole seconds, as `valid_lft` requires."""
-        self._is_up = True
-        self._ends_s = None if lifetime_s is None else self._host.monotonic_s() + max(1, math.ceil(lifetime_s))
+        self._was_assigned = True
+        self._expires_s = None if lifetime_s is None else self._host.monotonic_s() + max(1, math.ceil(lifetime_s))
 
-    def take(self) -> None:
-        self._is_up = False
+    def remove(self) -> None:
+        self._was_assigned = False
 
 
-class VipFollower:
+class SimulatedVipDriver:
     """The `agent.routing.vips.VipDriver` of one agent process."""
 
     name = "vip 192.0.2.100"
     address = VIP
 
-    def __init__(self, life: AgentProcess) -> None:
-        self._life = life
-        self._world = life.world
-        self._here = life.host.address
+    def __init__(self, agent: AgentProcess) -> None:
+        self._agent = agent
+        self._world = agent.world
+        self._vip = agent.host.vip
 
-    async def points_here(self) -> bool:
-        return self._here.stands
+    async def is_present(self) -> bool:
+        return self._vip.is_assigned
 
-    async def rival(self) -> str | None:
+    async def probe_conflict(self) -> str | None:
         """Return the name of another host that answers for the VIP, or None. Only hosts that are reachable in both directions count."""
         await asyncio.sleep(0.08)
         for other in self._world.hosts.values():
-            linked = self._world.network.are_linked(self._life.host.name, other.name)
-            if other is not self._life.host and other.address.stands and linked:
+            is_linked = self._world.network.are_linked(self._agent.host.name, other.name)
+            if other is not self._agent.host and other.vip.is_assigned and is_linked:
                 return other.name
         return None
 
-    async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
+    async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
         guard.permit()
-        self._here.put(lifetime())
-        self._world.invariants.address_raised(self._life.host)
+        self._vip.assign(lifetime())
+        self._world.invariants.on_vip_assigned(self._agent.host)
         guard.permit()
 
     async def renew(self, lifetime: Lifetime) -> bool:
-        if not self._here.stands:
+        if not self._vip.is_assigned:
             return False
-        self._here.put(lifetime())
+        self._vip.assign(lifetime())
         return True
 
-    async def drop(self) -> None:
+    async def remove(self) -> None:
         await asyncio.sleep(0.003)
-        self._here.take()
+        self._vip.remove()
 
     async def announce(self) -> None:
         """Do nothing, because ARP caches are not simulated."""

@@ -17,7 +17,7 @@ from typing import Any, TypeVarTuple
 Ts = TypeVarTuple("Ts")
 
 EPSILON_S = 1e-6
-MOST_STEPS = 20_000
+MAX_CALLBACKS_PER_INSTANT = 20_000
 """The most callbacks that may run at one instant. More indicate an endless loop."""
 
 
@@ -25,7 +25,7 @@ class Livelock(AssertionError):
     """An agent keeps running callbacks without time passing."""
 
 
-class Due(asyncio.TimerHandle):
+class ScheduledCallback(asyncio.TimerHandle):
     """A scheduled callback. It omits asyncio's context variables and debugging data, which the simulator does not use."""
 
     __slots__ = ("args", "callback", "is_cancelled")
@@ -48,46 +48,46 @@ class VirtualLoop(asyncio.AbstractEventLoop):
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._ready: deque[Due] = deque()
-        self._timers: list[tuple[float, int, Due]] = []
+        self._ready: deque[ScheduledCallback] = deque()
+        self._timers: list[tuple[float, int, ScheduledCallback]] = []
         self._count = 0
-        self.troubles: list[str] = []
-        self.is_turning = False
-        self.turned_at_s = 0.0
+        self.errors: list[str] = []
+        self.is_dispatching = False
+        self.last_run_s = 0.0
         """The host's monotonic time when the loop last ran."""
 
     # ------------------------------------------------------------------ called by the world
 
-    def turn(self) -> None:
+    def run_due(self) -> None:
         """Run every callback that is due at this instant."""
         ready = self._ready
         timers = self._timers
-        self.turned_at_s = self._clock()
-        limit = self.turned_at_s + EPSILON_S
-        steps = 0
+        self.last_run_s = self._clock()
+        limit = self.last_run_s + EPSILON_S
+        callbacks_run = 0
         asyncio._set_running_loop(self)  # noqa: SLF001 - asyncio's own loops do the same
-        self.is_turning = True
+        self.is_dispatching = True
         try:
             while True:
                 while timers and timers[0][0] <= limit:
                     ready.append(heapq.heappop(timers)[2])
                 if not ready:
                     return
-                due = ready.popleft()
-                if due.is_cancelled:
+                handle = ready.popleft()
+                if handle.is_cancelled:
                     continue
                 try:
-                    due.callback(*due.args)
+                    handle.callback(*handle.args)
                 except Exception as error:  # noqa: BLE001 - as asyncio's own loops do
-                    self.call_exception_handler({"message": f"Exception in callback {due!r}", "exception": error})
-                steps += 1
-                if steps > MOST_STEPS:
-                    raise Livelock(f"an agent does not come to rest: {due!r}")
+                    self.call_exception_handler({"message": f"Exception in callback {handle!r}", "exception": error})
+                callbacks_run += 1
+                if callbacks_run > MAX_CALLBACKS_PER_INSTANT:
+                    raise Livelock(f"an agent does not come to rest: {handle!r}")
         finally:
-            self.is_turning = False
+            self.is_dispatching = False
             asyncio._set_running_loop(None)  # noqa: SLF001 - asyncio's own loops do the same
 
-    def next_at(self) -> float | None:
+    def next_timer_s(self) -> float | None:
         """Return when the next timer is due, in the host's monotonic time, or None if there is no timer."""
         timers = self._timers
         while timers and timers[0][2].is_cancelled:
@@ -97,23 +97,23 @@ class VirtualLoop(asyncio.AbstractEventLoop):
     # ------------------------------------------------------------------ called by asyncio
 
     def time(self) -> float:
-        return self.turned_at_s if self.is_turning else self._clock()
+        return self.last_run_s if self.is_dispatching else self._clock()
 
-    def call_soon(self, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None) -> Due:  # noqa: ARG002
-        due = Due(callback, args)
-        self._ready.append(due)
-        return due
+    def call_soon(self, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None) -> ScheduledCallback:  # noqa: ARG002
+        handle = ScheduledCallback(callback, args)
+        self._ready.append(handle)
+        return handle
 
     call_soon_threadsafe = call_soon
 
-    def call_later(self, delay: float, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None) -> Due:  # noqa: ARG002
+    def call_later(self, delay: float, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None) -> ScheduledCallback:  # noqa: ARG002
         return self.call_at(self.time() + delay, callback, *args)
 
-    def call_at(self, when: float, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None) -> Due:  # noqa: ARG002
-        due = Due(callback, args)
+    def call_at(self, when: float, callback: Callable[[*Ts], object], *args: *Ts, context: Context | None = None) -> ScheduledCallback:  # noqa: ARG002
+        handle = ScheduledCallback(callback, args)
         self._count += 1
-        heapq.heappush(self._timers, (when, self._count, due))
-        return due
+        heapq.heappush(self._timers, (when, self._count, handle))
+        return handle
 
     def create_future(self) -> asyncio.Future[Any]:
         return asyncio.Future(loop=self)
@@ -122,7 +122,7 @@ class VirtualLoop(asyncio.AbstractEventLoop):
         return asyncio.Task(coro, loop=self, name=name, context=context)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        self.troubles.append(f"{context.get('message')}: {context.get('exception')!r}")
+        self.errors.append(f"{context.get('message')}: {context.get('exception')!r}")
 
     get_debug = staticmethod(bool)
     """Always returns False. Every future and task calls it, and using `bool` avoids a Python call frame."""

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from agent.simulation.postgres import Database
     from agent.simulation.world import World
 
-NAME = "no-silent-loss"
-BOUND = "true-loss-bound"
+NO_SILENT_LOSS = "no-silent-loss"
+TRUE_LOSS_BOUND = "true-loss-bound"
 
 
 class Losses:
@@ -28,34 +28,34 @@ class Losses:
         self.may_discard: set[str] = set()
         """The members for which a `reinit` was confirmed."""
         self.has_wrong_clock = False
-        self._seen: set[Override] = set()
+        self._seen_overrides: set[Override] = set()
 
-    def confirmed(self, order: Order) -> None:
+    def on_order_confirmed(self, order: Order) -> None:
         """Record that an operator has confirmed a plan."""
         if order.request.kind is OrderKind.REINIT:
             self.may_discard.add(order.request.node)
         elif order.request.kind is OrderKind.RECOVER:
-            self._world.invariants.ends_pause()
+            self._world.invariants.end_pause_guarantee()
 
-    def overridden(self, commit: Commit, override: Override, acknowledged: set[int]) -> set[int]:
+    def on_override(self, commit: Commit, override: Override, acknowledged: set[int]) -> set[int]:
         """Check a newly committed override against its order, and return the acknowledged writes that it gives up."""
-        if override in self._seen:
+        if override in self._seen_overrides:
             return set()
-        self._seen.add(override)
+        self._seen_overrides.add(override)
         world = self._world
         entry = commit.before.entries.get(order_key(GROUP, "leader"))
         order = None if entry is None else decode(Order, entry.value)
         chosen = world.hosts[override.node].database
         if order is None or order.outcome is not None or order.request.node != override.node:
-            world.invariants.broken(NAME, f"{override.node} took epoch {override.epoch} without an open order")
+            world.invariants.fail(NO_SILENT_LOSS, f"{override.node} took epoch {override.epoch} without an open order")
         assert order is not None
         if order.position is not None and override.position < order.position:
-            world.invariants.broken(NAME, f"{override.node} took epoch {override.epoch} with less data than the plan showed")
+            world.invariants.fail(NO_SILENT_LOSS, f"{override.node} took epoch {override.epoch} with less data than the plan showed")
         missing = acknowledged.difference(chosen.log)
-        if order.loss is None and not chosen.forgets:
+        if order.loss is None and not chosen.may_lose_data_on_restart:
             for host in world.members:
                 if host.database.initialised and not missing.isdisjoint(host.database.log):
-                    world.invariants.broken(NAME, f"the plan showed no loss, but {override.node} lacks writes that {host.name} has")
+                    world.invariants.fail(NO_SILENT_LOSS, f"the plan showed no loss, but {override.node} lacks writes that {host.name} has")
         if order.loss is not None:
             self._check_bounds(order.loss, missing)
         self.given_up |= missing
@@ -69,11 +69,13 @@ class Losses:
             return
         times_s = [world.replication.written_wall_s[write] - loss.since_wall_s for write in missing]
         if min(times_s) < 0:
-            world.invariants.broken(BOUND, f"a write from {-min(times_s):.1f} s before the time in the plan was lost")
+            world.invariants.fail(TRUE_LOSS_BOUND, f"a write from {-min(times_s):.1f} s before the time in the plan was lost")
         if loss.lost_s is not None and max(times_s) > loss.lost_s:
-            world.invariants.broken(BOUND, f"the plan showed a loss of up to {loss.lost_s:.1f} s, and {max(times_s):.1f} s were lost")
+            world.invariants.fail(
+                TRUE_LOSS_BOUND, f"the plan showed a loss of up to {loss.lost_s:.1f} s, and {max(times_s):.1f} s were lost"
+            )
 
-    def overwritten(self, host: Host, source: Database) -> None:
+    def on_overwrite(self, host: Host, source: Database) -> None:
         """Check that replacing the data of `host` with that of `source` discards no write that must be kept until `reinit`.
 
         A restarted Redis is exempt, because only a lower bound of its position is known. A rewind is checked when it begins to write. If it
@@ -83,4 +85,6 @@ class Losses:
             return
         lost = self.given_up.intersection(host.database.log).difference(source.log)
         if lost and host.name not in self.may_discard and not getattr(host.database, "is_reloaded", False):
-            self._world.invariants.broken(NAME, f"{host.name} discarded {len(lost)} writes that the operator had not given up there")
+            self._world.invariants.fail(
+                NO_SILENT_LOSS, f"{host.name} discarded {len(lost)} writes that the operator had not given up there"
+            )

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from agent.simulation.world import World
 
-LAN_S = (0.0003, 0.003)
-WAN_S = (0.015, 0.04)
-SLOW_S = (0.02, 0.4)
-SENT_AGAIN_S = (0.2, 3.0)
-LATEST_S = 15.0
-LOST_FOR_GOOD = 0.3
+LAN_LATENCY_S = (0.0003, 0.003)
+WAN_LATENCY_S = (0.015, 0.04)
+SLOW_LATENCY_S = (0.02, 0.4)
+RETRANSMIT_DELAY_S = (0.2, 3.0)
+MAX_RETRANSMIT_AGE_S = 15.0
+PERMANENT_LOSS_SHARE = 0.3
 """The share of lost messages that are never retransmitted."""
 
 
@@ -36,47 +36,47 @@ class Network:
     """The links between hosts. `cuts` holds the (from, to) pairs that drop every message."""
 
     world: World
-    weather: NetworkConditions = field(default_factory=NetworkConditions)
+    conditions: NetworkConditions = field(default_factory=NetworkConditions)
     cuts: set[tuple[str, str]] = field(default_factory=set)
-    lasting_cuts: set[tuple[str, str]] = field(default_factory=set)
+    persistent_cuts: set[tuple[str, str]] = field(default_factory=set)
     """Cuts that only `heal` removes."""
 
-    def passes(self, source: str, target: str) -> bool:
+    def can_send(self, source: str, target: str) -> bool:
         """Return whether the link from `source` to `target` is up. Messages may still be lost at random."""
-        return source == target or ((source, target) not in self.cuts and (source, target) not in self.lasting_cuts)
+        return source == target or ((source, target) not in self.cuts and (source, target) not in self.persistent_cuts)
 
-    def are_linked(self, one: str, other: str) -> bool:
+    def are_linked(self, first: str, second: str) -> bool:
         """Return whether the link is up in both directions."""
-        return self.passes(one, other) and self.passes(other, one)
+        return self.can_send(first, second) and self.can_send(second, first)
 
-    def send(self, source: str, target: str, arrive: Callable[[], None]) -> None:
+    def send(self, source: str, target: str, on_arrival: Callable[[], None]) -> None:
         """Deliver a message to `target`: promptly, late, twice or never."""
         world = self.world
         if source == target:
-            arrive()
+            on_arrival()
             return
         rng = world.rng
-        weather = self.weather
-        if weather.loss and rng.random() < weather.loss:
-            if rng.random() < LOST_FOR_GOOD:
+        conditions = self.conditions
+        if conditions.loss and rng.random() < conditions.loss:
+            if rng.random() < PERMANENT_LOSS_SHARE:
                 return
-            world.after(rng.uniform(*SENT_AGAIN_S), lambda: self._arrive(source, target, arrive, world.now_s))
+            world.after(rng.uniform(*RETRANSMIT_DELAY_S), lambda: self._deliver(source, target, on_arrival, world.now_s))
             return
-        self._carry(source, target, arrive, world.now_s)
-        if weather.copies and rng.random() < weather.copies:
-            self._carry(source, target, arrive, world.now_s)
+        self._transmit(source, target, on_arrival, world.now_s)
+        if conditions.copies and rng.random() < conditions.copies:
+            self._transmit(source, target, on_arrival, world.now_s)
 
-    def _carry(self, source: str, target: str, arrive: Callable[[], None], sent_s: float) -> None:
+    def _transmit(self, source: str, target: str, on_arrival: Callable[[], None], sent_s: float) -> None:
         site_of = self.world.plan.site_of
-        usual = LAN_S if site_of.get(source) == site_of.get(target) else WAN_S
-        low, high = usual if self.world.rng.random() >= self.weather.slow else SLOW_S
-        self.world.after(self.world.rng.uniform(low, high), lambda: self._arrive(source, target, arrive, sent_s))
+        latency_s = LAN_LATENCY_S if site_of.get(source) == site_of.get(target) else WAN_LATENCY_S
+        low, high = latency_s if self.world.rng.random() >= self.conditions.slow else SLOW_LATENCY_S
+        self.world.after(self.world.rng.uniform(low, high), lambda: self._deliver(source, target, on_arrival, sent_s))
 
-    def _arrive(self, source: str, target: str, arrive: Callable[[], None], sent_s: float) -> None:
-        if self.passes(source, target):
-            arrive()
-        elif self.world.now_s - sent_s < LATEST_S and self.world.rng.random() < 0.5:
-            self.world.after(self.world.rng.uniform(*SENT_AGAIN_S), lambda: self._arrive(source, target, arrive, sent_s))
+    def _deliver(self, source: str, target: str, on_arrival: Callable[[], None], sent_s: float) -> None:
+        if self.can_send(source, target):
+            on_arrival()
+        elif self.world.now_s - sent_s < MAX_RETRANSMIT_AGE_S and self.world.rng.random() < 0.5:
+            self.world.after(self.world.rng.uniform(*RETRANSMIT_DELAY_S), lambda: self._deliver(source, target, on_arrival, sent_s))
 
     def cut(self, source: str, target: str) -> None:
         if source != target:
@@ -84,4 +84,4 @@ class Network:
 
     def heal(self) -> None:
         self.cuts.clear()
-        self.lasting_cuts.clear()
+        self.persistent_cuts.clear()

@@ -14,11 +14,11 @@ from actions.base import ActionError, Guard
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
-from agent.engines.service.rules import NOWHERE
+from agent.engines.service.rules import FIXED_POSITION
 from agent.simulation.postgres import Database, Replication
 from agent.simulation.service import POLL_S, PROMOTE_TIMEOUT_S, SimulatedService
 from agent.toolkit.instant import has_passed
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 
 
 class NoReplication(Replication):
@@ -31,20 +31,20 @@ class NoReplication(Replication):
 # ------------------------------------------------------------------ the service
 
 
-class Plain(Database):
+class DatalessService(Database):
     """The base class of simulated services without data."""
 
     __slots__ = ()
 
-    def told(self) -> str:
+    def describe(self) -> str:
         return ""
 
 
 @dataclass(slots=True)
-class OnTheLeader(Plain):
+class LeaderOnlyService(DatalessService):
     """A service with `runs: leader`. It already has processes while it starts, and a fence finds them."""
 
-    looked_at_every_s = 0.25
+    watchdog_poll_s = 0.25
 
     state: ServiceState = ServiceState.DOWN
     sealed: bool = False
@@ -54,67 +54,67 @@ class OnTheLeader(Plain):
     def seems_active(self) -> bool | None:
         return self.is_running
 
-    def stands_by(self, leader: str) -> bool:
+    def is_standby_of(self, leader: str) -> bool:
         del leader
         return not self.is_running
 
     def start(self) -> None:
         if not self.is_running:
-            self.life += 1
+            self.generation += 1
             self.state = ServiceState.PRIMARY
 
-    def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
-        del timeline, is_seen
+    def end_promotion(self, timeline: int, *, is_requester_running: bool) -> str:
+        del timeline, is_requester_running
         self.state = ServiceState.PRIMARY
         self.promoting = None
         return "it is the active one"
 
 
 @dataclass(slots=True)
-class Everywhere(Plain):
+class EverywhereService(DatalessService):
     """A service with `runs: everywhere`. `promoted_in_boot` is the boot in which this node was promoted, and is void in any other."""
 
-    falls_by_fence: ClassVar[bool] = False
+    is_killed_by_fence: ClassVar[bool] = False
 
-    marked_in: int | None = None
+    promoted_in_boot: int | None = None
 
     @property
-    def serves(self) -> bool:
-        return self.is_running and not self.is_frozen and self.host.address.stands
+    def is_serving(self) -> bool:
+        return self.is_running and not self.is_frozen and self.host.vip.is_assigned
 
     @property
     def seems_active(self) -> bool | None:
-        return self.host.address.stands
+        return self.host.vip.is_assigned
 
-    def stands_by(self, leader: str) -> bool:
+    def is_standby_of(self, leader: str) -> bool:
         del leader
         return self.state is ServiceState.STANDBY
 
-    def answer(self) -> tuple[bool, str] | None:
+    def probe(self) -> tuple[bool, str] | None:
         """Return what its agent reports, because the service itself does not know whether it is on the leader."""
-        life = self.host.life
-        if life is None or not life.runs:
+        agent = self.host.agent
+        if agent is None or not agent.is_running:
             return None
-        deadline = life.tools.owned_deadline
-        has_time = deadline is not None and not has_passed(deadline, self.host.now())
-        leads = has_time and life.knowledge.service.state is ServiceState.PRIMARY
-        return leads, f"its agent says that it {'leads' if leads else 'does not lead'}"
+        deadline = agent.tools.effective_deadline
+        is_before_deadline = deadline is not None and not has_passed(deadline, self.host.now())
+        is_leader = is_before_deadline and agent.runtime_state.service.state is ServiceState.PRIMARY
+        return is_leader, f"its agent says that it {'leads' if is_leader else 'does not lead'}"
 
     def start(self) -> None:
         if not self.is_running:
-            self.life += 1
-            self.state = ServiceState.PRIMARY if self.marked_in == self.host.boot else ServiceState.STANDBY
+            self.generation += 1
+            self.state = ServiceState.PRIMARY if self.promoted_in_boot == self.host.boot_number else ServiceState.STANDBY
 
-    def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
-        del timeline, is_seen
+    def end_promotion(self, timeline: int, *, is_requester_running: bool) -> str:
+        del timeline, is_requester_running
         self.state = ServiceState.PRIMARY
         self.promoting = None
-        self.marked_in = self.host.boot
+        self.promoted_in_boot = self.host.boot_number
         return "the address may come here"
 
-    def forget(self) -> None:
+    def clear_leader_marker(self) -> None:
         """Remove the leader's marker. The service keeps running."""
-        self.marked_in = None
+        self.promoted_in_boot = None
         self.promoting = None
         if self.is_running:
             self.state = ServiceState.STANDBY
@@ -123,21 +123,21 @@ class Everywhere(Plain):
 # ------------------------------------------------------------------ the adapters
 
 
-class LeaderAdapter(SimulatedService):
+class LeaderOnlyAdapter(SimulatedService):
     """The adapter for `runs: leader`. `_is_ready` means that this agent process prepared the service, and nothing has changed since."""
 
-    guarded_as = Kind.FOLDER
+    guarded_as = TargetKind.FOLDER
     _is_ready = False
 
     async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nothing can time out
         if self._database.is_running:
             self._is_ready = False
-            return self._seen_as(ServiceState.PRIMARY)
-        return self._seen_as(ServiceState.STANDBY if self._is_ready else ServiceState.DOWN)
+            return self._view_of(ServiceState.PRIMARY)
+        return self._view_of(ServiceState.STANDBY if self._is_ready else ServiceState.DOWN)
 
     @staticmethod
-    def _seen_as(state: ServiceState) -> ServiceView:
-        return ServiceView(state, position=NOWHERE, sealed=True)
+    def _view_of(state: ServiceState) -> ServiceView:
+        return ServiceView(state, position=FIXED_POSITION, sealed=True)
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:  # noqa: ARG002 - nothing is started
         self._is_ready = True
@@ -146,16 +146,16 @@ class LeaderAdapter(SimulatedService):
         """Stop the service, by force if it does not exit by itself."""
         await guard.step("stop")
         self._is_ready = False
-        await self._pause(0.01, 0.3)
+        await self._sleep_between(0.01, 0.3)
         self._host.kill_service("stopped")
-        return None if self._host.is_stubborn else NOWHERE
+        return None if self._host.refuses_to_stop else FIXED_POSITION
 
     async def fence(self, guard: Guard) -> None:
         self._is_ready = False
         await super().fence(guard)
 
     async def stop_receiving(self, guard: Guard) -> Position:  # noqa: ARG002 - there is nothing to stop
-        return NOWHERE
+        return FIXED_POSITION
 
     async def follow(self, leader: str, guard: Guard) -> None:
         """Do nothing, because there is no replication."""
@@ -163,23 +163,23 @@ class LeaderAdapter(SimulatedService):
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
         raise ActionError("a service without data has nothing to bring back")
 
-    async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
+    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
         guard.permit()
         await guard.step("promote")
-        await self._lead()
+        await self._activate()
         try:
             guard.permit()
         except ActionError:
             await self.fence(guard)
             raise
 
-    async def _lead(self) -> None:
+    async def _activate(self) -> None:
         """Start the service, and wait until it is running."""
         database = self._database
-        self._may_fail("the start")
+        self._maybe_fail("the start")
         if not database.is_running:
             database.state = ServiceState.STARTING
-            self._host.begin_promotion(0, self._life)
+            self._host.begin_promotion(0, self._agent)
         waited_s = 0.0
         while database.promoting is not None and waited_s < PROMOTE_TIMEOUT_S:
             await asyncio.sleep(POLL_S)
@@ -195,49 +195,49 @@ class LeaderAdapter(SimulatedService):
         """Do nothing, because there are no commits that could wait."""
 
 
-class EverywhereAdapter(LeaderAdapter):
+class EverywhereAdapter(LeaderOnlyAdapter):
     """The adapter for `runs: everywhere`, where promotion only sets a marker."""
 
-    guarded_as = Kind.ADDRESSES
+    guarded_as = TargetKind.ADDRESSES
 
     @property
-    def _service(self) -> Everywhere:
+    def _service(self) -> EverywhereService:
         service = self._host.database
-        assert isinstance(service, Everywhere)
+        assert isinstance(service, EverywhereService)
         return service
 
     async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - nothing can time out
         if not self._service.is_running:
             self._is_ready = False
-            return self._seen_as(ServiceState.DOWN)
+            return self._view_of(ServiceState.DOWN)
         if self._service.state is ServiceState.PRIMARY:
-            return self._seen_as(ServiceState.PRIMARY)
-        return self._seen_as(ServiceState.STANDBY if self._is_ready else ServiceState.DOWN)
+            return self._view_of(ServiceState.PRIMARY)
+        return self._view_of(ServiceState.STANDBY if self._is_ready else ServiceState.DOWN)
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
         del finish_recovery
         if not self._service.is_running:
             await guard.step("start")
-            await self._pause(0.1, 0.5)
-            self._may_fail("the start")
+            await self._sleep_between(0.1, 0.5)
+            self._maybe_fail("the start")
             self._service.start()
         self._is_ready = True
 
     async def stop(self, guard: Guard) -> Position | None:
         await guard.step("stop")
-        self._forget()
-        return NOWHERE
+        self._demote()
+        return FIXED_POSITION
 
     async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - always permitted
-        self._forget()
+        self._demote()
 
-    def _forget(self) -> None:
+    def _demote(self) -> None:
         self._is_ready = False
-        self._service.forget()
+        self._service.clear_leader_marker()
 
-    async def _lead(self) -> None:
+    async def _activate(self) -> None:
         if self._service.is_running:
-            self._world.say(self._host.name, "service.promoted", self._service.end_promotion(0, is_seen=True))
-            self._world.invariants.promoted(self._host, self._life)
+            self._world.log_event(self._host.name, "service.promoted", self._service.end_promotion(0, is_requester_running=True))
+            self._world.invariants.on_promotion(self._host, self._agent)
         else:
-            self._service.marked_in = self._host.boot
+            self._service.promoted_in_boot = self._host.boot_number

@@ -14,10 +14,10 @@ from agent.decision.lease import RATE_ERROR, Terms
 from agent.simulation.network import NetworkConditions
 
 GROUP = "pg-main"
-CALM_S = 4.0
+WARM_UP_S = 4.0
 """The time that the group gets to start before the first fault."""
-FAULTS_S = 60.0
-NAMES = ("h1", "h2", "h3")
+FAULT_PHASE_S = 60.0
+HOST_NAMES = ("h1", "h2", "h3")
 CONSUL_NAMES = ("c1", "c2", "c3")
 
 
@@ -53,7 +53,7 @@ class Plan:
     action_failures: float = 0.0
     stream_share: float = 0.7
     """The probability that a streaming standby catches up completely in one step."""
-    faults_s: float = FAULTS_S
+    faults_s: float = FAULT_PHASE_S
     kinds: tuple[str, ...] = field(default=())
     saves_every_s: float | None = None
     """For Redis, the interval between saves to disk. With None it never saves, and a restart loses everything."""
@@ -70,21 +70,27 @@ class Plan:
 
     @property
     def hosts(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys((*NAMES, *self.spec.nodes, *(server for servers in self.consul_clusters for server in servers))))
+        return tuple(dict.fromkeys((*HOST_NAMES, *self.spec.nodes, *(server for servers in self.consul_clusters for server in servers))))
 
     @property
     def consul_clusters(self) -> tuple[tuple[str, ...], ...]:
-        return self.clusters or (CONSUL_NAMES if self.consul_apart else NAMES,)
+        return self.clusters or (CONSUL_NAMES if self.consul_apart else HOST_NAMES,)
 
 
-RARE = ("restore_snapshot", "delete_key")
+RARE_KINDS = ("restore_snapshot", "delete_key")
 RARE_SHARE = 0.15
 """Faults that often need an operator are drawn in few runs, so that most runs have to heal by themselves.
 
 The nodes detect a restored Consul by their saved state. If their state directories are lost or restored too, nothing can detect it. That
 combination is not supported, and is never drawn.
 """
-TERMS = (*((Terms(5.0, 0.5), 1.0),) * 6, (Terms(8.0, 0.8), 2.0), (Terms(8.0, 0.8), 2.0), (Terms(3.0, 0.3), 0.6), (Terms(2.0, 0.3), 0.4))
+TIMEOUT_CHOICES = (
+    *((Terms(5.0, 0.5), 1.0),) * 6,
+    (Terms(8.0, 0.8), 2.0),
+    (Terms(8.0, 0.8), 2.0),
+    (Terms(3.0, 0.3), 0.6),
+    (Terms(2.0, 0.3), 0.4),
+)
 """The timeouts and renewal periods to draw from. The default is the most frequent, because shorter ones make a run slower."""
 
 
@@ -110,14 +116,14 @@ def base_spec() -> GroupSpec:
 
 
 def draw_spec(rng: Random) -> GroupSpec:
-    terms, renew_s = rng.choice(TERMS)
+    terms, renew_s = rng.choice(TIMEOUT_CHOICES)
     with_witness = rng.random() < 0.25
     base = base_spec()
-    names = NAMES[:2] if with_witness else NAMES
+    names = HOST_NAMES[:2] if with_witness else HOST_NAMES
     return replace(
         base,
         members={name: base.members[name] for name in names},
-        witnesses=NAMES[2:] if with_witness else (),
+        witnesses=HOST_NAMES[2:] if with_witness else (),
         terms=terms,
         renew_s=renew_s,
         patience_s=rng.choice((terms.ttl_s, 2 * terms.ttl_s)),
@@ -128,7 +134,7 @@ def draw_spec(rng: Random) -> GroupSpec:
     )
 
 
-def draw_weather(rng: Random) -> NetworkConditions:
+def draw_network_conditions(rng: Random) -> NetworkConditions:
     if rng.random() < 0.4:
         return NetworkConditions(loss=0.0, copies=0.0, slow=0.01)
     return NetworkConditions(loss=rng.choice((0.0, 0.01, 0.05)), copies=rng.choice((0.0, 0.02, 0.1)), slow=rng.choice((0.02, 0.1, 0.3)))
@@ -137,35 +143,35 @@ def draw_weather(rng: Random) -> NetworkConditions:
 def draw_faults(rng: Random, kinds: tuple[str, ...], lengths_s: tuple[float, float], faults_s: float) -> tuple[FaultEvent, ...]:
     """Draw faults at random intervals of a few seconds. The leader is the most frequent target."""
     events: list[FaultEvent] = []
-    pause_s = rng.choice((1.5, 3.0, 6.0))
-    at_s = CALM_S + rng.uniform(0.0, 2.0)
-    while at_s < CALM_S + faults_s:
-        target = rng.choice(("leader", "leader", "other", "other", *NAMES))
+    mean_interval_s = rng.choice((1.5, 3.0, 6.0))
+    at_s = WARM_UP_S + rng.uniform(0.0, 2.0)
+    while at_s < WARM_UP_S + faults_s:
+        target = rng.choice(("leader", "leader", "other", "other", *HOST_NAMES))
         events.append(FaultEvent(at_s, rng.choice(kinds), target, rng.uniform(*lengths_s), rng.random()))
-        at_s += rng.expovariate(1 / pause_s)
+        at_s += rng.expovariate(1 / mean_interval_s)
     return tuple(events)
 
 
 def draw(seed: int, kinds: tuple[str, ...], drift: float = RATE_ERROR) -> Plan:
     """Return the plan of one seed. `drift` is the largest error of a clock's rate; more than RATE_ERROR is not supported."""
     rng = Random(seed)  # noqa: S311 - a simulation is seeded, not secret
-    common = [kind for kind in kinds if kind not in RARE or rng.random() < RARE_SHARE]
-    if "restore_snapshot" in common:
-        common = [kind for kind in common if kind not in ("lose_state", "restore_disk")]
-    used = tuple(sorted(rng.sample(common, rng.randint(2, max(2, len(common) * 2 // 3)))))
+    available_kinds = [kind for kind in kinds if kind not in RARE_KINDS or rng.random() < RARE_SHARE]
+    if "restore_snapshot" in available_kinds:
+        available_kinds = [kind for kind in available_kinds if kind not in ("lose_state", "restore_disk")]
+    used_kinds = tuple(sorted(rng.sample(available_kinds, rng.randint(2, max(2, len(available_kinds) * 2 // 3)))))
     spec = draw_spec(rng)
-    edge = rng.random() < 0.5
+    has_extreme_drift = rng.random() < 0.5
     rates = {
-        name: (1 + (rng.choice((-drift, drift)) if edge else rng.uniform(-drift, drift)), 1 + rng.uniform(-drift, drift))
-        for name in (*NAMES, *CONSUL_NAMES)
+        name: (1 + (rng.choice((-drift, drift)) if has_extreme_drift else rng.uniform(-drift, drift)), 1 + rng.uniform(-drift, drift))
+        for name in (*HOST_NAMES, *CONSUL_NAMES)
     }
     longest_s = rng.choice((3.0, 3 * spec.terms.ttl_s, 20.0))
     return Plan(
         seed=seed,
         spec=spec,
         rates=rates,
-        weather=draw_weather(rng),
-        faults=draw_faults(rng, used, (0.3, longest_s), FAULTS_S),
+        weather=draw_network_conditions(rng),
+        faults=draw_faults(rng, used_kinds, (0.3, longest_s), FAULT_PHASE_S),
         consul_apart=rng.random() < 0.5,
         has_kernel_layer=rng.random() < 0.6,
         has_vip=rng.random() < 0.5,
@@ -173,6 +179,6 @@ def draw(seed: int, kinds: tuple[str, ...], drift: float = RATE_ERROR) -> Plan:
         slow_promotions=rng.random() < 0.2,
         action_failures=rng.choice((0.0, 0.0, 0.1, 0.4)),
         stream_share=rng.choice((0.9, 0.7, 0.3)),
-        kinds=used,
+        kinds=used_kinds,
         runs_before=rng.choice(tuple(spec.members)) if rng.random() < 0.25 else None,
     )

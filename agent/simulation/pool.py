@@ -23,19 +23,19 @@ Item = TypeVar("Item")
 ResultT = TypeVar("ResultT")
 
 FORK = multiprocessing.get_context("fork")
-JOIN_S = 5.0
+JOIN_TIMEOUT_S = 5.0
 
 
 class WorkerDied(QuorateError):
     """A worker process was killed by a signal or ran out of memory."""
 
 
-def cores() -> int:
+def cpu_count() -> int:
     """Return the number of processors that this process may use."""
     return len(os.sched_getaffinity(0))
 
 
-def spread(work: Callable[[Item], ResultT], items: Sequence[Item], jobs: int) -> Generator[ResultT, None, None]:
+def parallel_map(work: Callable[[Item], ResultT], items: Sequence[Item], jobs: int) -> Generator[ResultT, None, None]:
     """Yield `work(item)` for each item, in order of completion. Raise `WorkerDied` if a worker is killed.
 
     Closing or exhausting the generator ends all workers.
@@ -44,28 +44,28 @@ def spread(work: Callable[[Item], ResultT], items: Sequence[Item], jobs: int) ->
     if count <= 1:
         yield from map(work, items)
         return
-    taken = FORK.Value("q", 0)
+    next_index = FORK.Value("q", 0)
 
     def serve(pipe: Connection) -> None:
         parent = os.getppid()
         while os.getppid() == parent:
-            with taken.get_lock():
-                number = taken.value
-                taken.value = taken.value + 1
-            if number >= len(items):
+            with next_index.get_lock():
+                index = next_index.value
+                next_index.value = next_index.value + 1
+            if index >= len(items):
                 pipe.send((True, None))
                 return
-            pipe.send((False, work(items[number])))
+            pipe.send((False, work(items[index])))
 
     with _workers(serve, count) as pipes:
         open_pipes = set(pipes)
         while open_pipes:
             for pipe in wait(open_pipes):
-                is_done, answer = _receive(cast("Connection", pipe))
+                is_done, result = _receive(cast("Connection", pipe))
                 if is_done:
                     open_pipes.remove(cast("Connection", pipe))
                 else:
-                    yield cast("ResultT", answer)
+                    yield cast("ResultT", result)
 
 
 def _receive(pipe: Connection) -> tuple[bool, object]:
@@ -82,38 +82,38 @@ def _workers(serve: Callable[[Connection], None], count: int) -> Iterator[list[C
     pipes: list[Connection] = []
     try:
         for _ in range(count):
-            mine, theirs = FORK.Pipe(duplex=False)
-            pipes.append(mine)
+            reader, writer = FORK.Pipe(duplex=False)
+            pipes.append(reader)
             # Workers are daemons because Ctrl-C can arrive between this function and the caller's block. Only the program's exit ends them
             # then.
-            processes.append(FORK.Process(target=_begin, args=(serve, theirs), daemon=True))
-            with _deaf():
+            processes.append(FORK.Process(target=_worker_main, args=(serve, writer), daemon=True))
+            with _sigint_blocked():
                 processes[-1].start()
-            theirs.close()
+            writer.close()
         yield pipes
     finally:
         for process in processes:
             if process.pid is not None:
                 process.terminate()
-                process.join(JOIN_S)
+                process.join(JOIN_TIMEOUT_S)
         for pipe in pipes:
             pipe.close()
 
 
 @contextmanager
-def _deaf() -> Iterator[None]:
+def _sigint_blocked() -> Iterator[None]:
     """Block SIGINT within the block, so that a new worker cannot receive it before it ignores it.
 
     Ctrl-C is sent to every process of the terminal, but only the parent should handle it.
     """
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
         yield
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
 
 
-def _begin(serve: Callable[[Connection], None], pipe: Connection) -> None:
+def _worker_main(serve: Callable[[Connection], None], pipe: Connection) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
     try:

@@ -19,18 +19,18 @@ if TYPE_CHECKING:
     from agent.simulation.host import Host
     from agent.simulation.world import World
 
-SYSTEM = "7000000000000000001"
-DROPPED_AFTER_S = 6.0
+SYSTEM_IDENTIFIER = "7000000000000000001"
+SENDER_TIMEOUT_S = 6.0
 """A walsender is dropped after its standby has not replied for this long."""
 
 
 @dataclass(slots=True)
-class Sender:
+class WalSender:
     """The primary's walsender for one standby."""
 
-    number: int
-    reply: str
-    flushed: int
+    pid: int
+    reply_stamp: str
+    flushed_lsn: int
     replied_s: float
 
 
@@ -51,11 +51,11 @@ class Database:
     The other engines subclass it, and override what differs (engines.py).
     """
 
-    falls_by_fence: ClassVar[bool] = True
+    is_killed_by_fence: ClassVar[bool] = True
     """Whether a fence kills it. Otherwise a fence only removes the VIP."""
-    forgets: ClassVar[bool] = False
+    may_lose_data_on_restart: ClassVar[bool] = False
     """Whether a restart may lose data, including the promotion that made it the primary."""
-    looked_at_every_s: ClassVar[float] = 0.075
+    watchdog_poll_s: ClassVar[float] = 0.075
     """How soon the watchdog notices that it has become active."""
 
     host: Host
@@ -83,10 +83,10 @@ class Database:
     """Whether it runs with outdated settings, so that a promotion would crash it."""
     promoting: int | None = None
     """The ID of the promotion that is in progress, if any."""
-    senders: dict[str, Sender] = field(default_factory=dict)
-    acknowledged: int = 0
+    senders: dict[str, WalSender] = field(default_factory=dict)
+    acknowledged_lsn: int = 0
     """How many writes of `log` have been acknowledged to clients."""
-    life: int = 0
+    generation: int = 0
     """A counter that increases whenever its processes start or are killed."""
     checkpoint: int = 1
     """The position of the last checkpoint, which is all that can be read while it is stopped."""
@@ -109,7 +109,7 @@ class Database:
         return self.state is ServiceState.PRIMARY
 
     @property
-    def serves(self) -> bool:
+    def is_serving(self) -> bool:
         """Whether it responds as the primary to a client that reaches it."""
         return self.state is ServiceState.PRIMARY and not self.is_frozen
 
@@ -123,16 +123,16 @@ class Database:
         """Whether it has no data that the group recognises."""
         return False
 
-    def stands_by(self, leader: str) -> bool:
+    def is_standby_of(self, leader: str) -> bool:
         """Return whether it is a healthy standby of this leader."""
         return self.state is ServiceState.STANDBY and self.receiving and self.upstream == leader
 
-    def told(self) -> str:
+    def describe(self) -> str:
         """Describe its upstream and its data, for the trace."""
         source = f" from {self.upstream}{'' if self.receiving else ' (not receiving)'}" if self.upstream else ""
         return f"{source}, timeline {self.timeline}, {self.lsn} writes"
 
-    def answer(self) -> tuple[bool, str] | None:
+    def probe(self) -> tuple[bool, str] | None:
         """Return whether it accepts writes, and a message, as a probe sees it. Return None if it does not respond."""
         if self.is_frozen:
             return None
@@ -155,7 +155,7 @@ class Database:
         self.is_frozen = False
         self.is_busy = False
         self.senders.clear()
-        self.life += 1
+        self.generation += 1
 
     def lose_power(self) -> None:
         """Stop it because its host has lost power."""
@@ -165,12 +165,12 @@ class Database:
         """Start it, whatever the caller: read-only if it is sealed, and otherwise in its previous role."""
         if self.is_running or not self.initialised:
             return
-        self.life += 1
+        self.generation += 1
         self.checkpoint = self.lsn
         self.is_outdated = False
         was_primary = bool(self.history) and not self.sealed
         self.state = ServiceState.PRIMARY if was_primary else ServiceState.STANDBY
-        self.acknowledged = self.lsn
+        self.acknowledged_lsn = self.lsn
         if was_primary:
             self.upstream = None
 
@@ -183,15 +183,15 @@ class Database:
         self.effective_lsn = self.lsn
         self.upstream = None
         self.receiving = False
-        self.acknowledged = self.checkpoint = self.lsn
+        self.acknowledged_lsn = self.checkpoint = self.lsn
 
-    def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
+    def end_promotion(self, timeline: int, *, is_requester_running: bool) -> str:
         """Finish a promotion, and return a message for the trace. It is sealed again only if the requesting agent is running."""
         self.become_primary(timeline)
-        self.sealed = is_seen
+        self.sealed = is_requester_running
         return f"to timeline {timeline}"
 
-    def belong_to_an_older_group(self, primary: str) -> None:
+    def set_up_as_existing_cluster(self, primary: str) -> None:
         """Set it up as part of a cluster that predates the agents: a primary that was promoted once, or one of its standbys."""
         self.timeline = 2
         self.history = (Branch(1, 1),)
@@ -199,21 +199,21 @@ class Database:
         if self.host.name == primary:
             self.state = ServiceState.PRIMARY
             self.sealed = False
-            self.acknowledged = self.lsn
+            self.acknowledged_lsn = self.lsn
         else:
             self.upstream = primary
 
     # ------------------------------------------------------------------ streaming
 
     @property
-    def sends(self) -> bool:
+    def can_send_wal(self) -> bool:
         """Whether a standby can stream from it."""
         return self.is_running and not self.is_frozen
 
-    def is_beginning_of(self, other: Database) -> bool:
+    def is_prefix_of(self, other: Database) -> bool:
         return other.lsn >= self.lsn and other.log[: self.lsn] == self.log
 
-    def lets_in(self, standby: Database) -> bool:
+    def accepts_standby(self, standby: Database) -> bool:
         """Return whether a walsender would serve the standby.
 
         The standby must be on the same timeline number, or on an ancestor, and not past its end. Like Postgres, this does not compare the
@@ -223,7 +223,7 @@ class Database:
             return standby.lsn <= self.lsn
         return any(branch.timeline == standby.timeline and standby.lsn <= branch.switch_lsn for branch in self.history)
 
-    def copy_of(self, source: Database) -> None:
+    def copy_from(self, source: Database) -> None:
         """Replace its data with a full copy of the source's."""
         self.log = list(source.log)
         self.timeline = source.timeline
@@ -231,7 +231,7 @@ class Database:
         self.initialised = True
         self.checkpoint = self.lsn
 
-    def take(self, source: Database) -> None:
+    def receive_from(self, source: Database) -> None:
         """Receive everything that the source has."""
         self.log = list(source.log)
         self.timeline = source.timeline
@@ -242,14 +242,20 @@ class Database:
         for name, sender in self.senders.items():
             is_sync = name in self.sync_names
             yield Replica(
-                name, streaming=True, flushed_lsn=sender.flushed, is_sync=is_sync, sender=sender.number, reply=sender.reply, owes=False
+                name,
+                streaming=True,
+                flushed_lsn=sender.flushed_lsn,
+                is_sync=is_sync,
+                sender_pid=sender.pid,
+                reply_stamp=sender.reply_stamp,
+                has_unflushed_wal=False,
             )
 
-    def can_acknowledge_up_to(self) -> int:
+    def acknowledgeable_lsn(self) -> int:
         """Return the position that all synchronous standbys have flushed."""
         if not all(name in self.senders for name in self.sync_names):
-            return self.acknowledged
-        return min([self.lsn, *(self.senders[name].flushed for name in self.sync_names)])
+            return self.acknowledged_lsn
+        return min([self.lsn, *(self.senders[name].flushed_lsn for name in self.sync_names)])
 
 
 class Replication:
@@ -257,19 +263,19 @@ class Replication:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._writes = 0
+        self._write_count = 0
         self.written_wall_s: dict[int, float] = {}
         """The wall time of each write, without any clock error."""
-        self._senders = 0
+        self._sender_count = 0
 
     def step(self) -> None:
         """Advance one step: clients write, standbys receive and reply, and commits are acknowledged."""
         databases = [host.database for host in self._world.members]
         for database in databases:
             if database.is_writable and not database.is_frozen and not database.is_full:
-                self._writes += 1
-                database.log.append(self._writes)
-                self.written_wall_s[self._writes] = UNIX_TIME_S + self._world.now_s
+                self._write_count += 1
+                database.log.append(self._write_count)
+                self.written_wall_s[self._write_count] = UNIX_TIME_S + self._world.now_s
         for database in databases:
             self._receive(database)
         for database in databases:
@@ -288,43 +294,43 @@ class Replication:
     def _receive(self, database: Database) -> None:
         source = self._source(database)
         name = database.host.name
-        if source is None or not source.sends:
+        if source is None or not source.can_send_wal:
             database.receiving = False
             return
         network = self._world.network
-        there = source.host.name
-        if not network.passes(there, name) or (not network.passes(name, there) and not database.receiving):
+        source_name = source.host.name
+        if not network.can_send(source_name, name) or (not network.can_send(name, source_name) and not database.receiving):
             database.receiving = False
             return
-        if not self._joins(database, source):
+        if not self._connect(database, source):
             database.receiving = False
             return
         if not database.receiving:
-            self._senders += 1
-            source.senders[name] = Sender(self._senders, str(self._world.now_s), database.lsn, self._world.now_s)
+            self._sender_count += 1
+            source.senders[name] = WalSender(self._sender_count, str(self._world.now_s), database.lsn, self._world.now_s)
         database.receiving = True
-        if not database.is_beginning_of(source):
-            self._world.invariants.broken("one-history", f"{name} receives from {there}, whose history is another one")
+        if not database.is_prefix_of(source):
+            self._world.invariants.fail("one-history", f"{name} receives from {source_name}, whose history is another one")
         if self._world.rng.random() < self._world.plan.stream_share and not database.is_full:
-            database.take(source)
+            database.receive_from(source)
         sender = source.senders.get(name)
-        if sender is not None and network.passes(name, there):
-            sender.flushed = database.lsn
-            sender.reply = str(self._world.now_s)
+        if sender is not None and network.can_send(name, source_name):
+            sender.flushed_lsn = database.lsn
+            sender.reply_stamp = str(self._world.now_s)
             sender.replied_s = self._world.now_s
 
-    def _joins(self, database: Database, source: Database) -> bool:
+    def _connect(self, database: Database, source: Database) -> bool:
         """Return whether the standby can stream from the source."""
-        return source.lets_in(database)
+        return source.accepts_standby(database)
 
     def _drop_senders(self, database: Database) -> None:
         """Drop the walsenders of standbys that have disconnected. One that vanished without closing its connection takes a timeout."""
         for name, sender in list(database.senders.items()):
             other = self._world.hosts[name]
-            streams = other.database.receiving and other.database.upstream == database.host.name
-            ends = other.is_up and not other.is_frozen and self._world.network.passes(name, database.host.name)
-            has_disconnected = ends and not streams and not other.database.is_frozen
-            has_timed_out = self._world.now_s - sender.replied_s > DROPPED_AFTER_S
+            is_streaming = other.database.receiving and other.database.upstream == database.host.name
+            can_disconnect = other.is_up and not other.is_frozen and self._world.network.can_send(name, database.host.name)
+            has_disconnected = can_disconnect and not is_streaming and not other.database.is_frozen
+            has_timed_out = self._world.now_s - sender.replied_s > SENDER_TIMEOUT_S
             if has_disconnected or has_timed_out:
                 del database.senders[name]
 
@@ -332,7 +338,7 @@ class Replication:
         """Acknowledge the writes that are safe, if the server is serving clients."""
         if not database.host.serves_clients:
             return
-        upto = database.can_acknowledge_up_to()
-        if upto > database.acknowledged:
-            self._world.invariants.acknowledged(database, database.log[database.acknowledged : upto])
-            database.acknowledged = upto
+        safe_lsn = database.acknowledgeable_lsn()
+        if safe_lsn > database.acknowledged_lsn:
+            self._world.invariants.on_writes_acknowledged(database, database.log[database.acknowledged_lsn : safe_lsn])
+            database.acknowledged_lsn = safe_lsn

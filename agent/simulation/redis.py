@@ -22,23 +22,23 @@ from agent.decision.view import Branch, ServiceState, ServiceView
 from agent.simulation.clocks import UNIX_TIME_S
 from agent.simulation.postgres import Database, Replication
 from agent.simulation.service import POLL_S, SimulatedService
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 
-COPY_TIMEOUT_S = 6.0
-COPY_SHARE = 0.3
+FULL_SYNC_TIMEOUT_S = 6.0
+FULL_SYNC_PROBABILITY = 0.3
 """The probability that a full synchronisation finishes in one step."""
-NOTED_EVERY_S = 1.0
-KEPT_DATES = 8
-UNSYNCED_WRITES = 10
+RECORD_INTERVAL_S = 1.0
+MAX_RECORDED_POSITIONS = 8
+MAX_UNSYNCED_WRITES = 10
 """The most writes that a power cut can lose, because the append-only file is synced every second."""
 
 
-class Data(NamedTuple):
+class DataSet(NamedTuple):
     """A data set in memory or in a file. `origin` identifies the empty server on which it began."""
 
     log: tuple[int, ...]
     replication_id: int
-    earlier: tuple[int, int]
+    previous_stream: tuple[int, int]
     """The previous replication ID, and the offset up to which it is the same stream."""
     timeline: int
     history: tuple[Branch, ...]
@@ -46,27 +46,27 @@ class Data(NamedTuple):
 
 
 @dataclass(slots=True)
-class Server(Database):
+class RedisServer(Database):
     """A Redis server. `timeline` is the group's number for its replication ID, or 0 if it has none. Offsets count writes."""
 
-    forgets = True
-    looked_at_every_s = 0.25
+    may_lose_data_on_restart = True
+    watchdog_poll_s = 0.25
 
     log: list[int] = field(default_factory=list)
     timeline: int = 0
     replication_id: int = 0
-    earlier: tuple[int, int] = (0, 0)
+    previous_stream: tuple[int, int] = (0, 0)
     origin: int = 0
-    saved: Data | None = None
-    noted: ServiceState | None = None
+    saved: DataSet | None = None
+    recorded_role: ServiceState | None = None
     """The role that the agent has recorded for this process, for the watchdog."""
-    dates: list[Position] = field(default_factory=list)
+    recorded_positions: list[Position] = field(default_factory=list)
     """The positions that the agent recorded for the append-only file, oldest first."""
     is_reloaded: bool = False
     """Whether its data was loaded from the append-only file, which gives it a new replication ID."""
     is_unloadable: bool = False
     """Whether the append-only file is damaged, so that it cannot start."""
-    kept: set[int] = field(default_factory=set)
+    preserved_writes: set[int] = field(default_factory=set)
     """The writes in the files that were set aside before a full synchronisation."""
     received_s: float | None = None
     """When this process last had a link to its primary, in world time."""
@@ -76,25 +76,25 @@ class Server(Database):
         """Whether the recorded role is primary, or None if no role was recorded for this process."""
         if not self.is_running:
             return False
-        return None if self.noted is None else self.noted is ServiceState.PRIMARY
+        return None if self.recorded_role is None else self.recorded_role is ServiceState.PRIMARY
 
     @property
     def is_blank(self) -> bool:
-        return self.timeline == 0 and self.date is None
+        return self.timeline == 0 and self.recorded_position is None
 
     @property
-    def date(self) -> Position | None:
+    def recorded_position(self) -> Position | None:
         """A lower bound of a reloaded server's position, or None if it was not reloaded or the position is unknown."""
-        dates = (date for date in reversed(self.dates) if date.lsn <= self.lsn)
-        return next(dates, None) if self.is_reloaded and not self.is_unloadable else None
+        positions = (position for position in reversed(self.recorded_positions) if position.lsn <= self.lsn)
+        return next(positions, None) if self.is_reloaded and not self.is_unloadable else None
 
     @property
-    def _appends(self) -> bool:
+    def _is_append_only(self) -> bool:
         return self.host.world.plan.appends
 
     @property
     def writes_in_files(self) -> set[int]:
-        if self._appends:
+        if self._is_append_only:
             return set(self.log)
         return set() if self.saved is None else set(self.saved.log)
 
@@ -107,7 +107,7 @@ class Server(Database):
 
     def save(self) -> None:
         """Save all data to the dump file."""
-        self.saved = Data(tuple(self.log), self.replication_id, self.earlier, self.timeline, self.history, self.origin)
+        self.saved = DataSet(tuple(self.log), self.replication_id, self.previous_stream, self.timeline, self.history, self.origin)
 
     def shut_down(self) -> None:
         """Save once more, if periodic saves are enabled."""
@@ -117,62 +117,62 @@ class Server(Database):
     def kill(self) -> None:
         """Kill the process. Only saved data remains."""
         if self.is_running:
-            super(Server, self).kill()
-            self.noted = None
+            super(RedisServer, self).kill()
+            self.recorded_role = None
             self.received_s = None
-            if self._appends:
-                self._load(Data(tuple(self.log), self._new_id(), (0, 0), 0, (), self.origin))
+            if self._is_append_only:
+                self._load(DataSet(tuple(self.log), self._new_id(), (0, 0), 0, (), self.origin))
                 self.is_reloaded = True
             else:
-                self._load(self.saved or self._nothing())
+                self._load(self.saved or self._empty_data_set())
 
     def lose_power(self) -> None:
         self.kill()
-        if self._appends:
-            del self.log[max(1, self.lsn - self.host.world.rng.randint(0, UNSYNCED_WRITES)) :]
+        if self._is_append_only:
+            del self.log[max(1, self.lsn - self.host.world.rng.randint(0, MAX_UNSYNCED_WRITES)) :]
 
-    def begin_anew(self) -> None:
+    def discard_data(self) -> None:
         """Discard the data that it could not load, and start again from an empty data set."""
-        self._load(self._nothing())
-        self.dates.clear()
+        self._load(self._empty_data_set())
+        self.recorded_positions.clear()
         self.is_reloaded = self.is_unloadable = False
 
-    def _nothing(self) -> Data:
-        return Data((), self._new_id(), (0, 0), 0, (), self._new_id())
+    def _empty_data_set(self) -> DataSet:
+        return DataSet((), self._new_id(), (0, 0), 0, (), self._new_id())
 
     def _new_id(self) -> int:
         return self.host.world.next_number()
 
-    def _load(self, data: Data) -> None:
-        log, self.replication_id, self.earlier, self.timeline, self.history, self.origin = data
+    def _load(self, data: DataSet) -> None:
+        log, self.replication_id, self.previous_stream, self.timeline, self.history, self.origin = data
         self.log = list(log)
 
     def start(self) -> None:
         if self.is_running or self.is_unloadable:
             return
-        self.life += 1
+        self.generation += 1
         self.state = self.role_in_file
-        self.acknowledged = self.lsn
+        self.acknowledged_lsn = self.lsn
         if self.state is ServiceState.PRIMARY:  # it starts with a replication ID that the group does not know
             self.upstream = None
-            self._begin_stream(0)
+            self._start_stream(0)
 
-    def end_promotion(self, timeline: int, *, is_seen: bool) -> str:
+    def end_promotion(self, timeline: int, *, is_requester_running: bool) -> str:
         """Finish a promotion in memory only. The configuration file still makes it a replica."""
-        del is_seen
-        self._begin_stream(timeline)
+        del is_requester_running
+        self._start_stream(timeline)
         self.state = ServiceState.PRIMARY
         self.promoting = None
         self.upstream = None
         self.receiving = False
-        self.acknowledged = self.lsn
+        self.acknowledged_lsn = self.lsn
         return f"to timeline {timeline}, with {self.lsn - 1} writes"
 
-    def _begin_stream(self, timeline: int) -> None:
+    def _start_stream(self, timeline: int) -> None:
         self.log = self.log or [0]
-        self.earlier = (self.replication_id, self.lsn)
+        self.previous_stream = (self.replication_id, self.lsn)
         self.replication_id = self._new_id()
-        parent = self.date or self.position
+        parent = self.recorded_position or self.position
         self.history = (Branch(parent.timeline, parent.lsn),)
         self.timeline = timeline
         self.is_reloaded = False
@@ -180,27 +180,27 @@ class Server(Database):
     # ------------------------------------------------------------------ streaming
 
     @property
-    def sends(self) -> bool:
+    def can_send_wal(self) -> bool:
         """Whether a replica can stream from it. A replica that has no link to its own primary sends nothing."""
         return not self.is_frozen and (self.state is ServiceState.PRIMARY or (self.is_running and self.receiving))
 
-    def lets_in(self, standby: Database) -> bool:
+    def accepts_standby(self, standby: Database) -> bool:
         """Return whether the replica can continue with a partial resynchronisation."""
-        assert isinstance(standby, Server)
+        assert isinstance(standby, RedisServer)
         if standby.replication_id == self.replication_id:
             return standby.lsn <= self.lsn
-        return standby.replication_id == self.earlier[0] and standby.lsn <= self.earlier[1]
+        return standby.replication_id == self.previous_stream[0] and standby.lsn <= self.previous_stream[1]
 
-    def take(self, source: Database) -> None:
-        assert isinstance(source, Server)
-        data = Data(tuple(source.log), source.replication_id, source.earlier, source.timeline, source.history, source.origin)
+    def receive_from(self, source: Database) -> None:
+        assert isinstance(source, RedisServer)
+        data = DataSet(tuple(source.log), source.replication_id, source.previous_stream, source.timeline, source.history, source.origin)
         self._load(data)
         self.is_reloaded = False
 
-    def copy_of(self, source: Database) -> None:
+    def copy_from(self, source: Database) -> None:
         """Perform a full synchronisation. The transferred dump file is kept, and the append-only file is rewritten."""
-        self.take(source)
-        self.dates.clear()
+        self.receive_from(source)
+        self.recorded_positions.clear()
         self.save()
 
 
@@ -213,17 +213,19 @@ class RedisReplication(Replication):
         for host in self._world.members:
             server = host.database
             is_due = every_s is not None and self._world.now_s % every_s < 0.1
-            if is_due and isinstance(server, Server) and server.is_running and not server.is_frozen and not server.is_full:
+            if is_due and isinstance(server, RedisServer) and server.is_running and not server.is_frozen and not server.is_full:
                 server.save()
 
-    def _joins(self, database: Database, source: Database) -> bool:
-        assert isinstance(database, Server)
-        assert isinstance(source, Server)
-        if not source.lets_in(database):
-            if self._world.rng.random() >= COPY_SHARE:
+    def _connect(self, database: Database, source: Database) -> bool:
+        assert isinstance(database, RedisServer)
+        assert isinstance(source, RedisServer)
+        if not source.accepts_standby(database):
+            if self._world.rng.random() >= FULL_SYNC_PROBABILITY:
                 return False
-            self._world.invariants.replaced(database.host, source.host, is_by_nothing=database.lsn > 1 and source.origin > database.origin)
-            database.copy_of(source)
+            self._world.invariants.on_full_resync(
+                database.host, source.host, source_restarted_empty=database.lsn > 1 and source.origin > database.origin
+            )
+            database.copy_from(source)
         database.received_s = self._world.now_s
         return True
 
@@ -231,54 +233,54 @@ class RedisReplication(Replication):
 class SimulatedRedisAdapter(SimulatedService):
     """The Redis adapter of one agent process."""
 
-    guarded_as = Kind.NOTED
-    _ended_at: Position | None = None
+    guarded_as = TargetKind.NOTED
+    _stopped_at: Position | None = None
     """The position at which it was stopped cleanly, until it runs again."""
     _is_promoting = False
-    _dated_s = -NOTED_EVERY_S
-    _primary_at: Position | None = None
-    _fault = ""
+    _last_recorded_s = -RECORD_INTERVAL_S
+    _last_primary_position: Position | None = None
+    _start_error = ""
     """Why it failed to start, until it responds again."""
 
     async def read(self, timeout_s: float) -> ServiceView:
         view = await super().read(timeout_s)
         if view.state is ServiceState.STANDBY and not self._is_promoting:
-            self._note(ServiceState.STANDBY)
-        self._note_date()
+            self._record_role(ServiceState.STANDBY)
+        self._record_position()
         return replace(view, is_append_only=self._world.plan.appends)
 
-    def _note_date(self) -> None:
+    def _record_position(self) -> None:
         """Record the position of the append-only file, if the group knows the server's replication ID."""
         server = self._database
         now_s = self._world.now_s
-        assert isinstance(server, Server)
-        is_due = self._world.plan.appends and now_s - self._dated_s >= NOTED_EVERY_S
+        assert isinstance(server, RedisServer)
+        is_due = self._world.plan.appends and now_s - self._last_recorded_s >= RECORD_INTERVAL_S
         if is_due and server.is_running and not server.is_frozen and server.timeline:
-            self._dated_s = now_s
-            server.dates = [*server.dates[1 - KEPT_DATES :], server.position]
-        if self._primary_at is not None and not server.is_running:
-            server.dates = [*server.dates[1 - KEPT_DATES :], self._primary_at]
+            self._last_recorded_s = now_s
+            server.recorded_positions = [*server.recorded_positions[1 - MAX_RECORDED_POSITIONS :], server.position]
+        if self._last_primary_position is not None and not server.is_running:
+            server.recorded_positions = [*server.recorded_positions[1 - MAX_RECORDED_POSITIONS :], self._last_primary_position]
         if not server.is_frozen:
-            self._primary_at = server.position if self._world.plan.appends and server.is_writable else None
+            self._last_primary_position = server.position if self._world.plan.appends and server.is_writable else None
 
-    def _note(self, role: ServiceState) -> None:
+    def _record_role(self, role: ServiceState) -> None:
         server = self._database
-        assert isinstance(server, Server)
+        assert isinstance(server, RedisServer)
         if server.is_running:
-            server.noted = role
+            server.recorded_role = role
 
     def _view(self, database: Database, state: ServiceState) -> ServiceView:
         """Return the server's view. A stopped server has a position only if it was stopped cleanly."""
-        assert isinstance(database, Server)
+        assert isinstance(database, RedisServer)
         if state is ServiceState.DOWN:
-            return ServiceView(state, position=self._ended_at, sealed=True, unwell=self._fault)
-        self._ended_at = None
-        self._fault = ""
+            return ServiceView(state, position=self._stopped_at, sealed=True, unhealthy_reason=self._start_error)
+        self._stopped_at = None
+        self._start_error = ""
         if state is ServiceState.HUNG:
             return ServiceView(state, is_busy=database.is_busy)
         return ServiceView(
             state,
-            position=database.date or database.position,
+            position=database.recorded_position or database.position,
             is_reloaded=database.is_reloaded,
             history=database.history if database.timeline else (),
             upstream=database.upstream,
@@ -288,50 +290,50 @@ class SimulatedRedisAdapter(SimulatedService):
             last_write_wall_s=self._received_wall_s(database) if state is ServiceState.STANDBY else None,
         )
 
-    def _received_wall_s(self, server: Server) -> float | None:
+    def _received_wall_s(self, server: RedisServer) -> float | None:
         return None if server.received_s is None else UNIX_TIME_S + server.received_s + self._host.clocks.wall_offset_s
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
         await super().start_isolated(guard, finish_recovery=finish_recovery)
         if not self._database.is_running:
-            self._fault = "it does not start: its append-only file is damaged"
-            raise ActionError(self._fault)
+            self._start_error = "it does not start: its append-only file is damaged"
+            raise ActionError(self._start_error)
 
     async def stop(self, guard: Guard) -> Position | None:
-        self._ended_at = await super().stop(guard)
-        return self._ended_at
+        self._stopped_at = await super().stop(guard)
+        return self._stopped_at
 
     async def keep_files(self) -> Path | None:
         server = self._database
-        assert isinstance(server, Server)
-        server.kept.update(server.writes_in_files)
+        assert isinstance(server, RedisServer)
+        server.preserved_writes.update(server.writes_in_files)
         return self.data_dir
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         """Follow the leader, and wait until the full synchronisation has finished."""
         del mode
         server = self._database
-        assert isinstance(server, Server)
+        assert isinstance(server, RedisServer)
         if not server.is_running:
             if server.is_unloadable:
-                server.begin_anew()
+                server.discard_data()
             await self.start(guard)
         await self.follow(leader, guard)
         waited_s = 0.0
-        while not self._running().receiving:
+        while not self._require_running().receiving:
             await asyncio.sleep(POLL_S)
             waited_s += POLL_S
-            if waited_s > COPY_TIMEOUT_S:
+            if waited_s > FULL_SYNC_TIMEOUT_S:
                 raise ActionError(f"its link to {leader} does not come up")
 
-    async def _see_through(self, database: Database, timeline: int, guard: Guard) -> None:
+    async def _run_promotion(self, database: Database, timeline: int, guard: Guard) -> None:
         """Promote the server, which must have no upstream. The new role is recorded for the watchdog first."""
         if database.upstream is not None:
             raise ActionError("it still receives: it is not promoted")
-        self._note(ServiceState.PRIMARY)
+        self._record_role(ServiceState.PRIMARY)
         self._is_promoting = True
         try:
-            await super()._see_through(database, timeline, guard)
+            await super()._run_promotion(database, timeline, guard)
         finally:
             self._is_promoting = False
 

@@ -15,39 +15,41 @@ from agent.decision.lease import RATE_ERROR
 from agent.simulation import run
 from agent.simulation.engines import EngineName
 from agent.simulation.plan import Plan
-from agent.simulation.pool import spread
-from agent.simulation.report import Tally
-from agent.simulation.shrink import Shrunk, shrink
+from agent.simulation.pool import parallel_map
+from agent.simulation.report import RunTotals
+from agent.simulation.shrink import ShrinkResult, shrink
 
-ProgressCallback = Callable[[Tally, float], None]
+ProgressCallback = Callable[[RunTotals, float], None]
 """Called after each run with the totals so far and the elapsed seconds."""
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class SearchResult:
     """The result of a search. `is_complete` is false if it was interrupted."""
 
-    tally: Tally
+    totals: RunTotals
     seconds: float
-    is_whole: bool
+    is_complete: bool
 
 
-def search(seeds: range, jobs: int, told: ProgressCallback, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Found:
+def search(
+    seeds: range, jobs: int, on_progress: ProgressCallback, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES
+) -> SearchResult:
     """Run all seeds. After Ctrl-C, return the results so far. Call it inside `quiet`."""
-    tally = Tally()
-    began_s = time.monotonic()
-    is_whole = True
+    totals = RunTotals()
+    started_s = time.monotonic()
+    is_complete = True
     try:
-        with closing(spread(functools.partial(run.run_seed, drift=drift, engine=engine), seeds, jobs)) as endings:
-            for timed in endings:
-                tally.add(timed)
-                told(tally, time.monotonic() - began_s)
+        with closing(parallel_map(functools.partial(run.run_seed, drift=drift, engine=engine), seeds, jobs)) as results:
+            for timed in results:
+                totals.add(timed)
+                on_progress(totals, time.monotonic() - started_s)
     except KeyboardInterrupt:
-        is_whole = False
-    return Found(tally, time.monotonic() - began_s, is_whole)
+        is_complete = False
+    return SearchResult(totals, time.monotonic() - started_s, is_complete)
 
 
-def shrink_seed(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Shrunk | None:
+def shrink_seed(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> ShrinkResult | None:
     """Shrink the plan of a failed seed. Call it inside `quiet`.
 
     Return None if it does not fail again, which means that the run was not deterministic.
@@ -55,7 +57,7 @@ def shrink_seed(seed: int, drift: float = RATE_ERROR, engine: EngineName = Engin
     return shrink_plan(run.draw(seed, drift, engine))
 
 
-def shrink_plan(plan: Plan) -> Shrunk | None:
+def shrink_plan(plan: Plan) -> ShrinkResult | None:
     """Shrink a failing plan, or return None if it does not fail. Call it inside `quiet`."""
-    ending = run.run(plan)
-    return None if ending.broken is None else shrink(plan, ending)
+    result = run.run(plan)
+    return None if result.violation is None else shrink(plan, result)

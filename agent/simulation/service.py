@@ -14,8 +14,8 @@ from actions.base import ActionError, Guard
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
-from agent.simulation.postgres import SYSTEM, Database
-from agent.watchdog.deadline import Kind
+from agent.simulation.postgres import SYSTEM_IDENTIFIER, Database
+from agent.watchdog.deadline import TargetKind
 
 if TYPE_CHECKING:
     from agent.simulation.life import AgentProcess
@@ -24,7 +24,7 @@ POLL_S = 0.05
 PROMOTE_TIMEOUT_S = 10.0
 STOP_TIMEOUT_S = 3.0
 FOLLOW_TIMEOUT_S = 10.0
-OUTDATED = "its settings are too low"
+OUTDATED_MESSAGE = "its settings are too low"
 
 
 class SimulatedService:
@@ -32,12 +32,12 @@ class SimulatedService:
 
     data_dir = Path("/data")
     owner_uid = 1000
-    guarded_as = Kind.POSTGRES
+    guarded_as = TargetKind.POSTGRES
 
-    def __init__(self, life: AgentProcess) -> None:
-        self._life = life
-        self._world = life.world
-        self._host = life.host
+    def __init__(self, agent: AgentProcess) -> None:
+        self._agent = agent
+        self._world = agent.world
+        self._host = agent.host
         self._wrote_to: Position | None = None
         """As in the real adapter, the last position at which it was seen as a primary, unless it was seen as a standby since."""
 
@@ -63,30 +63,30 @@ class SimulatedService:
         return self._view(database, database.state)
 
     def _view(self, database: Database, state: ServiceState) -> ServiceView:
-        answers = state in (ServiceState.STANDBY, ServiceState.PRIMARY)
+        is_responding = state in (ServiceState.STANDBY, ServiceState.PRIMARY)
         if not database.initialised:
             return ServiceView(ServiceState.DOWN, initialised=False)
         if state is ServiceState.HUNG:
             return ServiceView(state, is_busy=database.is_busy)
         if state is ServiceState.STARTING:
-            return ServiceView(state, must_restart="it needs WAL before it accepts connections")
-        if answers:
+            return ServiceView(state, restart_reason="it needs WAL before it accepts connections")
+        if is_responding:
             self._wrote_to = database.position if state is ServiceState.PRIMARY else None
-        outdated_reason = OUTDATED if database.is_outdated and answers else ""
+        outdated_reason = OUTDATED_MESSAGE if database.is_outdated and is_responding else ""
         return ServiceView(
             state=state,
-            position=database.position if answers else self._position_offline(database),
+            position=database.position if is_responding else self._position_offline(database),
             history=database.history,
-            system_identifier=SYSTEM,
-            upstream=database.upstream if answers else None,
-            receiving=database.receiving and answers,
+            system_identifier=SYSTEM_IDENTIFIER,
+            upstream=database.upstream if is_responding else None,
+            receiving=database.receiving and is_responding,
             sealed=database.sealed,
-            sync_names=database.sync_names if answers else (),
-            replays_late=database.is_delayed and state is ServiceState.STANDBY,
+            sync_names=database.sync_names if is_responding else (),
+            is_delayed=database.is_delayed and state is ServiceState.STANDBY,
             sync_effective_lsn=database.effective_lsn,
             replicas=tuple(database.replicas()) if state is ServiceState.PRIMARY else (),
-            unwell="its disk is full" if database.is_full else outdated_reason,
-            must_restart=outdated_reason,
+            unhealthy_reason="its disk is full" if database.is_full else outdated_reason,
+            restart_reason=outdated_reason,
             pending_restore="a point-in-time restore is not finished" if database.has_pending_restore else "",
             last_write_wall_s=self._world.replication.written_wall_s.get(database.log[-1]) if state is ServiceState.STANDBY else None,
         )
@@ -94,19 +94,19 @@ class SimulatedService:
     def _position_offline(self, database: Database) -> Position:
         """Return the position of the last checkpoint, or a later one if this agent process saw the server write more."""
         position = Position(database.timeline, database.checkpoint)
-        seen = self._wrote_to
-        return position if seen is None or seen.timeline != position.timeline else max(seen, position)
+        last_seen = self._wrote_to
+        return position if last_seen is None or last_seen.timeline != position.timeline else max(last_seen, position)
 
     # ------------------------------------------------------------------ actions
 
-    async def _pause(self, low_s: float, high_s: float) -> None:
+    async def _sleep_between(self, low_s: float, high_s: float) -> None:
         await asyncio.sleep(self._world.rng.uniform(low_s, high_s))
 
-    def _may_fail(self, what: str) -> None:
+    def _maybe_fail(self, action: str) -> None:
         if self._world.rng.random() < self._world.action_failures:
-            raise ActionError(f"injected failure: {what}")
+            raise ActionError(f"injected failure: {action}")
 
-    def _running(self) -> Database:
+    def _require_running(self) -> Database:
         database = self._database
         if not database.is_running or database.is_frozen:
             raise ActionError("it does not answer")
@@ -117,8 +117,8 @@ class SimulatedService:
         archive = None if database.is_running else database.archive
         await self.start_isolated(guard, finish_recovery=False)
         if archive is not None and database.is_running and database.timeline < archive.timeline:
-            self._world.invariants.losses.overwritten(self._host, archive)
-            database.copy_of(archive)
+            self._world.invariants.losses.on_overwrite(self._host, archive)
+            database.copy_from(archive)
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:  # noqa: ARG002 - recovery always finishes here
         database = self._database
@@ -127,10 +127,10 @@ class SimulatedService:
         await guard.step("seal")
         database.sealed = True
         await guard.step("start")
-        await self._pause(0.1, 0.5)
+        await self._sleep_between(0.1, 0.5)
         if not database.initialised:
             raise ActionError("there is no data to start")
-        self._may_fail("the start")
+        self._maybe_fail("the start")
         if not database.is_running:
             database.upstream = None
             database.start()
@@ -142,52 +142,52 @@ class SimulatedService:
         """
         database = self._database
         await guard.step("stop")
-        if self._host.is_stubborn:
+        if self._host.refuses_to_stop:
             raise ActionError("it does not stop")
         if database.is_frozen:
             await asyncio.sleep(STOP_TIMEOUT_S)
         waited_s = 0.0
-        clean = database.is_running and not database.is_frozen
-        while clean and waited_s < STOP_TIMEOUT_S and self._behind(database):
+        is_clean = database.is_running and not database.is_frozen
+        while is_clean and waited_s < STOP_TIMEOUT_S and self._has_lagging_standby(database):
             await asyncio.sleep(POLL_S)
             waited_s += POLL_S
-        clean = clean and database.is_running and not self._behind(database)
+        is_clean = is_clean and database.is_running and not self._has_lagging_standby(database)
         position = database.position
         if database.is_running and not database.is_frozen:
             database.shut_down()
         self._host.kill_service("stopped")
-        return position if clean else None
+        return position if is_clean else None
 
-    def _behind(self, database: Database) -> bool:
-        return any(sender.flushed < database.lsn for sender in database.senders.values())
+    def _has_lagging_standby(self, database: Database) -> bool:
+        return any(sender.flushed_lsn < database.lsn for sender in database.senders.values())
 
     async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - nothing may delay a fence
-        await self._pause(0.002, 0.03)
+        await self._sleep_between(0.002, 0.03)
         self._host.fence_service("its agent")
 
     async def stop_receiving(self, guard: Guard) -> Position:
-        database = self._running()
+        database = self._require_running()
         await guard.step("stop_receiving")
-        await self._pause(0.01, 0.08)
-        if self._running() is not database or database.state is not ServiceState.STANDBY:
+        await self._sleep_between(0.01, 0.08)
+        if self._require_running() is not database or database.state is not ServiceState.STANDBY:
             raise ActionError("it is no standby")
         database.upstream = None
         database.receiving = False
         return database.position
 
     async def follow(self, leader: str, guard: Guard) -> None:
-        database = self._running()
+        database = self._require_running()
         await guard.step("follow")
-        await self._pause(0.02, 0.15)
-        if self._running().state is not ServiceState.STANDBY:
+        await self._sleep_between(0.02, 0.15)
+        if self._require_running().state is not ServiceState.STANDBY:
             raise ActionError("it is no standby")
-        self._may_fail("to follow")
+        self._maybe_fail("to follow")
         database.upstream = leader
         database.receiving = False
-        async with guard.patience.lasts():
+        async with guard.wait.scope():
             for _ in range(round(FOLLOW_TIMEOUT_S / POLL_S)):
                 await asyncio.sleep(POLL_S)
-                if self._running().receiving:
+                if self._require_running().receiving:
                     return
         raise ActionError(f"no stream from {leader} within {FOLLOW_TIMEOUT_S:g} s")
 
@@ -199,93 +199,93 @@ class SimulatedService:
 
     async def _rewind(self, leader: str, guard: Guard) -> None:
         database = self._database
-        self._source(leader)
+        self._require_primary(leader)
         await guard.step("recover")
         self._host.kill_service("stopped for a rewind")
         await guard.step("rewind")
-        source = self._source(leader)
+        source = self._require_primary(leader)
         if source.timeline != database.timeline:
-            self._world.invariants.losses.overwritten(self._host, source)
+            self._world.invariants.losses.on_overwrite(self._host, source)
         database.initialised = False  # if the rewind is interrupted from here on, only a new base backup helps
-        await self._pause(0.3, 1.5)
-        source = self._source(leader)
-        self._may_fail("the rewind")
+        await self._sleep_between(0.3, 1.5)
+        source = self._require_primary(leader)
+        self._maybe_fail("the rewind")
         if source.timeline != database.timeline:  # for the same timeline number, pg_rewind reports that no rewind is required
-            database.copy_of(source)
+            database.copy_from(source)
         database.initialised = True
         await guard.step("settings")
-        await self._begin_as_standby_of(leader, guard)
+        await self._start_as_standby_of(leader, guard)
 
     async def _copy(self, leader: str, guard: Guard) -> None:
         database = self._database
         await guard.step("stop")
         self._host.kill_service("stopped for a copy")
         await guard.step("fetch")
-        await self._pause(0.8, 3.0)
-        source = self._source(leader)
-        self._may_fail("the copy")
+        await self._sleep_between(0.8, 3.0)
+        source = self._require_primary(leader)
+        self._maybe_fail("the copy")
         await guard.step("swap")
-        self._world.invariants.losses.overwritten(self._host, source)
+        self._world.invariants.losses.on_overwrite(self._host, source)
         database.initialised = False
-        await self._pause(0.01, 0.05)
-        database.copy_of(source)
-        await self._begin_as_standby_of(leader, guard)
+        await self._sleep_between(0.01, 0.05)
+        database.copy_from(source)
+        await self._start_as_standby_of(leader, guard)
 
-    async def _begin_as_standby_of(self, leader: str, guard: Guard) -> None:
+    async def _start_as_standby_of(self, leader: str, guard: Guard) -> None:
         await guard.step("start")
-        await self._pause(0.1, 0.3)
+        await self._sleep_between(0.1, 0.3)
         self._database.sealed = True
         self._database.start()
         await guard.step("follow")
         self._database.upstream = leader
 
-    def _source(self, leader: str) -> Database:
+    def _require_primary(self, leader: str) -> Database:
         host = self._world.hosts[leader]
-        linked = host.is_up and not host.is_frozen and self._world.network.are_linked(self._host.name, leader)
-        if not linked or host.database.state is not ServiceState.PRIMARY or host.database.is_frozen:
+        is_reachable = host.is_up and not host.is_frozen and self._world.network.are_linked(self._host.name, leader)
+        if not is_reachable or host.database.state is not ServiceState.PRIMARY or host.database.is_frozen:
             raise ActionError(f"{leader} does not answer as a primary")
         return host.database
 
-    async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
-        database = self._running()
-        life = database.life
+    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
+        database = self._require_running()
+        generation = database.generation
         await guard.step("set_sync_names")
-        await self._pause(0.01, 0.06)
-        self._running().sync_names = sync_names or ()
+        await self._sleep_between(0.01, 0.06)
+        self._require_running().sync_names = sync_names or ()
         database.effective_lsn = None
         if database.state is ServiceState.STANDBY:
             await guard.step("place_history")
             await guard.step("promote")
             guard.permit()
-            if self._running().life != life:
+            if self._require_running().generation != generation:
                 raise ActionError("it is not the one that was armed any more")
-            self._may_fail("the promotion")
+            self._maybe_fail("the promotion")
             if database.is_full:
                 raise ActionError("the promotion failed: no space left on device")
             if database.is_outdated:
                 self._host.kill_service("it could not be promoted as it was started")
                 raise ActionError("it went down while it was promoted")
-            timeline = max([database.timeline, *(p.timeline for p in known)]) + 1
-            await self._see_through(database, timeline, guard)
+            timeline = max([database.timeline, *(promotion.timeline for promotion in promotions)]) + 1
+            await self._run_promotion(database, timeline, guard)
         await guard.step("seal")
         database.sealed = True
-        self._keep_permission(guard)
+        self._kill_unless_permitted(guard)
 
-    async def _see_through(self, database: Database, timeline: int, guard: Guard) -> None:
-        self._host.begin_promotion(timeline, self._life)
+    async def _run_promotion(self, database: Database, timeline: int, guard: Guard) -> None:
+        self._host.begin_promotion(timeline, self._agent)
         waited_s = 0.0
         while database.promoting is not None:
-            self._keep_permission(guard)
+            self._kill_unless_permitted(guard)
             await asyncio.sleep(POLL_S)
             waited_s += 0.0 if self._host.is_promotion_stuck else POLL_S
             if waited_s > PROMOTE_TIMEOUT_S:
                 self._host.kill_service("its promotion came too late")
                 raise ActionError("the promotion did not end in time")
-        self._keep_permission(guard)
+        self._kill_unless_permitted(guard)
         if not database.is_writable:
             raise ActionError("it went down while it was promoted")
 
-    def _keep_permission(self, guard: Guard) -> None:
+    def _kill_unless_permitted(self, guard: Guard) -> None:
         try:
             guard.permit()
         except BaseException:
@@ -301,11 +301,11 @@ class SimulatedService:
         self._database.sealed = False
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        database = self._running()
+        database = self._require_running()
         await guard.step("set_sync_names")
         guard.permit()
-        await self._pause(0.005, 0.05)
-        if self._running().state is not ServiceState.PRIMARY:
+        await self._sleep_between(0.005, 0.05)
+        if self._require_running().state is not ServiceState.PRIMARY:
             raise ActionError("the server is read-only")
         database.sync_names = names
         database.effective_lsn = database.lsn

@@ -10,9 +10,9 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from agent.decision.group import Candidacy, GroupSpec, Sites, SyncStandby
-from agent.decision.order import SILENCE_S
+from agent.decision.order import ASSUME_DOWN_AFTER_S
 from agent.simulation import disasters, faults
-from agent.simulation.plan import CALM_S, CONSUL_NAMES, NAMES, FaultEvent, Plan
+from agent.simulation.plan import CONSUL_NAMES, HOST_NAMES, WARM_UP_S, FaultEvent, Plan
 
 if TYPE_CHECKING:
     from agent.simulation.host import Host
@@ -20,35 +20,35 @@ if TYPE_CHECKING:
 
 EAST = "east"
 WEST = "west"
-THIRD = "third"
-WESTERN = {"h4": Candidacy(70), "h5": Candidacy(60)}
-WESTERN_CONSUL = "c4"
-ONE_CONSUL = (7,)
-TWO_CONSULS = (8, 9)
+WITNESS_SITE = "third"
+WEST_MEMBERS = {"h4": Candidacy(70), "h5": Candidacy(60)}
+WEST_CONSUL = "c4"
+ONE_CONSUL_DIGITS = (7,)
+TWO_CONSULS_DIGITS = (8, 9)
 """The last digits of the seeds that have sites."""
 SITE_FAULT_SHARE = 0.25
 LOST_SITE_SHARE = 0.5
 
 
 def in_three_sites(plan: Plan, sync_standby: SyncStandby, failover_delay_s: float) -> Plan:
-    of = {"h1": EAST, "h2": EAST, "h3": THIRD, "h4": WEST, "h5": WEST}
-    members = {name: plan.spec.members[name] for name in NAMES[:2]} | WESTERN
-    spec = replace(plan.spec, members=members, witnesses=("h3",), sites=Sites(of, sync_standby, failover_delay_s))
+    node_sites = {"h1": EAST, "h2": EAST, "h3": WITNESS_SITE, "h4": WEST, "h5": WEST}
+    members = {name: plan.spec.members[name] for name in HOST_NAMES[:2]} | WEST_MEMBERS
+    spec = replace(plan.spec, members=members, witnesses=("h3",), sites=Sites(node_sites, sync_standby, failover_delay_s))
     servers = CONSUL_NAMES if plan.consul_apart else ("h1", "h3", "h4")
-    return _placed(plan, spec, {**dict(zip(CONSUL_NAMES, (EAST, THIRD, WEST), strict=True)), **of}, (servers,))
+    return _with_placement(plan, spec, {**dict(zip(CONSUL_NAMES, (EAST, WITNESS_SITE, WEST), strict=True)), **node_sites}, (servers,))
 
 
-def in_two_sites(plan: Plan, western_members: int) -> Plan:
-    western = dict(list(WESTERN.items())[:western_members])
-    of = dict.fromkeys(plan.spec.nodes, EAST) | dict.fromkeys(western, WEST)
-    spec = replace(plan.spec, members={**plan.spec.members, **western}, sites=Sites(of)).with_active_site(EAST)
-    clusters = (CONSUL_NAMES, (WESTERN_CONSUL,)) if plan.consul_apart else (NAMES, ("h4",))
-    return _placed(plan, spec, {**dict.fromkeys((*NAMES, *CONSUL_NAMES), EAST), WESTERN_CONSUL: WEST, **of}, clusters)
+def in_two_sites(plan: Plan, west_member_count: int) -> Plan:
+    west_members = dict(list(WEST_MEMBERS.items())[:west_member_count])
+    node_sites = dict.fromkeys(plan.spec.nodes, EAST) | dict.fromkeys(west_members, WEST)
+    spec = replace(plan.spec, members={**plan.spec.members, **west_members}, sites=Sites(node_sites)).with_active_site(EAST)
+    clusters = (CONSUL_NAMES, (WEST_CONSUL,)) if plan.consul_apart else (HOST_NAMES, ("h4",))
+    return _with_placement(plan, spec, {**dict.fromkeys((*HOST_NAMES, *CONSUL_NAMES), EAST), WEST_CONSUL: WEST, **node_sites}, clusters)
 
 
-def _placed(plan: Plan, spec: GroupSpec, site_of: dict[str, str], clusters: tuple[tuple[str, ...], ...]) -> Plan:
+def _with_placement(plan: Plan, spec: GroupSpec, site_of: dict[str, str], clusters: tuple[tuple[str, ...], ...]) -> Plan:
     """Return the plan with these sites. The additional hosts reuse the clock rates of the first ones."""
-    rates = {**dict(zip((*WESTERN, WESTERN_CONSUL), plan.rates.values(), strict=False)), **plan.rates}
+    rates = {**dict(zip((*WEST_MEMBERS, WEST_CONSUL), plan.rates.values(), strict=False)), **plan.rates}
     runs_before = plan.runs_before if plan.runs_before in spec.members else None
     return replace(plan, spec=spec, site_of=site_of, clusters=clusters, rates=rates, runs_before=runs_before)
 
@@ -67,8 +67,8 @@ def links_of(world: World, site: str) -> list[tuple[str, str]]:
 
 
 def site_off(world: World, host: Host, fault: FaultEvent) -> None:
-    for each in hosts_in(world, host.site):
-        faults.power_off(world, each, fault)
+    for site_host in hosts_in(world, host.site):
+        faults.power_off(world, site_host, fault)
 
 
 def site_cut(world: World, host: Host, fault: FaultEvent) -> None:
@@ -77,59 +77,59 @@ def site_cut(world: World, host: Host, fault: FaultEvent) -> None:
 
 def site_stalls(world: World, host: Host, fault: FaultEvent) -> None:
     """Kill every service in the site and keep it from running, while the agents and Consul stay healthy."""
-    for each in hosts_in(world, host.site):
-        each.kill_service("its storage stalled")
-        faults.data_disk_full(world, each, fault)
+    for site_host in hosts_in(world, host.site):
+        site_host.kill_service("its storage stalled")
+        faults.data_disk_full(world, site_host, fault)
 
 
 def stop_standby_consul(world: World, _: Host, fault: FaultEvent) -> None:
     for consul in world.consuls.values():
         if consul is not world.consul:
-            consul.down.update(consul.servers)
-            world.after(fault.length_s, consul.down.clear)
-    world.changed()
-    world.after(fault.length_s, world.changed)
+            consul.stopped_servers.update(consul.servers)
+            world.after(fault.length_s, consul.stopped_servers.clear)
+    world.on_topology_change()
+    world.after(fault.length_s, world.on_topology_change)
 
 
 def move_site(world: World, host: Host, fault: FaultEvent) -> None:
     """Have an operator run `switchover --site` on this host, and sometimes cancel it."""
-    world.operator.move(host, cancel_after_s=4 * fault.pick if fault.pick < disasters.CANCEL_SHARE else None)
+    world.operator.switch_site(host, cancel_after_s=4 * fault.pick if fault.pick < disasters.CANCEL_SHARE else None)
 
 
 def lose_site(world: World, host: Host, fault: FaultEvent) -> None:
     """Cut the site off until the faults end. Its hosts also lose power, or its storage stalls, for `length_s`."""
-    world.needs_person = True
-    world.network.lasting_cuts.update(links_of(world, host.site))
-    strike = site_off if fault.pick < 0.6 else site_stalls
-    strike(world, host, fault)
-    world.changed()
+    world.needs_operator = True
+    world.network.persistent_cuts.update(links_of(world, host.site))
+    injector = site_off if fault.pick < 0.6 else site_stalls
+    injector(world, host, fault)
+    world.on_topology_change()
 
 
-OF_ONE_CONSUL = (site_off, site_cut, site_stalls)
-OF_TWO_CONSULS = (*OF_ONE_CONSUL, stop_standby_consul, move_site, move_site, move_site)
-TABLE: dict[str, faults.Strike] = {strike.__name__: strike for strike in (*OF_TWO_CONSULS, lose_site)}
+ONE_CONSUL_FAULTS = (site_off, site_cut, site_stalls)
+TWO_CONSULS_FAULTS = (*ONE_CONSUL_FAULTS, stop_standby_consul, move_site, move_site, move_site)
+INJECTORS: dict[str, faults.Injector] = {injector.__name__: injector for injector in (*TWO_CONSULS_FAULTS, lose_site)}
 
 
 def with_sites(plan: Plan) -> Plan:
     """Spread the plan over two or three sites, for some seeds. Site faults replace some of the others, and a site may be lost."""
     rng = Random(f"sites {plan.seed}")  # noqa: S311 - a simulation is seeded, not secret
     digit = plan.seed % 10
-    if digit in ONE_CONSUL:
+    if digit in ONE_CONSUL_DIGITS:
         plan = in_three_sites(plan, rng.choice(tuple(SyncStandby)), rng.choice((5.0, 15.0)))
-    elif digit in TWO_CONSULS:
+    elif digit in TWO_CONSULS_DIGITS:
         plan = in_two_sites(plan, rng.choice((1, 2)))
     else:
         return plan
-    strikes: tuple[faults.Strike, ...] = OF_TWO_CONSULS if digit in TWO_CONSULS else OF_ONE_CONSUL
+    injectors: tuple[faults.Injector, ...] = TWO_CONSULS_FAULTS if digit in TWO_CONSULS_DIGITS else ONE_CONSUL_FAULTS
     events = [
-        replace(fault, kind=rng.choice(strikes).__name__) if fault.kind in faults.TABLE and rng.random() < SITE_FAULT_SHARE else fault
+        replace(fault, kind=rng.choice(injectors).__name__) if fault.kind in faults.INJECTORS and rng.random() < SITE_FAULT_SHARE else fault
         for fault in plan.faults
     ]
-    if any(fault.kind in disasters.TABLE for fault in events) or rng.random() >= LOST_SITE_SHARE:
+    if any(fault.kind in disasters.INJECTORS for fault in events) or rng.random() >= LOST_SITE_SHARE:
         return replace(plan, faults=tuple(events))
-    at_s = CALM_S + rng.uniform(8.0, 25.0)
-    faults_s = plan.faults_s + SILENCE_S
-    events = [replace(fault, at_s=fault.at_s + SILENCE_S - 10) if fault.at_s > at_s else fault for fault in events]
+    at_s = WARM_UP_S + rng.uniform(8.0, 25.0)
+    faults_s = plan.faults_s + ASSUME_DOWN_AFTER_S
+    events = [replace(fault, at_s=fault.at_s + ASSUME_DOWN_AFTER_S - 10) if fault.at_s > at_s else fault for fault in events]
     events.append(FaultEvent(at_s, lose_site.__name__, "leader", rng.uniform(30.0, 100.0), rng.random()))
-    events += [FaultEvent(at_s, disasters.call_operator.__name__, "other", CALM_S + faults_s - at_s, 0.0)] * rng.choice((1, 2))
+    events += [FaultEvent(at_s, disasters.call_operator.__name__, "other", WARM_UP_S + faults_s - at_s, 0.0)] * rng.choice((1, 2))
     return replace(plan, faults=tuple(sorted(events, key=lambda fault: fault.at_s)), faults_s=faults_s)

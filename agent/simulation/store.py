@@ -14,7 +14,7 @@ from agent.decision.transaction import Entry, Operation, Transaction, Verb
 
 
 @dataclass(frozen=True, slots=True)
-class Image:
+class StoreBackup:
     """A backup of the store."""
 
     index: int
@@ -33,26 +33,26 @@ class Store:
 
     def run(self, transaction: Transaction) -> Committed | Refused:
         """Apply the transaction atomically."""
-        work = dict(self.entries)
+        entries = dict(self.entries)
         index = self.index + 1
         for number, operation in enumerate(transaction):
-            refusal = self._apply(work, operation, index)
+            refusal = self._apply(entries, operation, index)
             if refusal:
                 return Refused(number, f"{operation.verb} {operation.key}: {refusal}")
-        self.entries = work
+        self.entries = entries
         self.index = index
         return Committed(index)
 
-    def _apply(self, work: dict[str, Entry], op: Operation, index: int) -> str:
+    def _apply(self, entries: dict[str, Entry], op: Operation, index: int) -> str:
         """Apply one operation to `entries`. Return why it was refused, or an empty string if it succeeded."""
-        entry = work.get(op.key)
-        refusal = self._objection(entry, op)
+        entry = entries.get(op.key)
+        refusal = self._check_operation(entry, op)
         if refusal:
             return refusal
         if op.verb in (Verb.CHECK_INDEX, Verb.CHECK_NOT_EXISTS, Verb.CHECK_SESSION):
             return ""
         if op.verb is Verb.DELETE_CAS:
-            work.pop(op.key, None)
+            entries.pop(op.key, None)
             return ""
         if op.verb is Verb.LOCK:
             session = op.session
@@ -60,10 +60,10 @@ class Store:
             session = None
         else:
             session = entry.session
-        work[op.key] = Entry(b"" if op.value is None else op.value, index, session)
+        entries[op.key] = Entry(b"" if op.value is None else op.value, index, session)
         return ""
 
-    def _objection(self, entry: Entry | None, op: Operation) -> str:
+    def _check_operation(self, entry: Entry | None, op: Operation) -> str:
         index = 0 if entry is None else entry.index
         holder = None if entry is None else entry.session
         match op.verb:
@@ -86,10 +86,10 @@ class Store:
         return ""
 
     def snapshot(self) -> Snapshot:
-        last = self._snapshot
-        if last is None or last.index != self.index or last.entries is not self.entries:
-            last = self._snapshot = Snapshot(self.index, self.entries)
-        return last
+        cached = self._snapshot
+        if cached is None or cached.index != self.index or cached.entries is not self.entries:
+            cached = self._snapshot = Snapshot(self.index, self.entries)
+        return cached
 
     def end_session(self, session: str) -> None:
         """End a session with Consul's `release` behaviour: its keys are unlocked and keep their values, and their index advances."""
@@ -97,9 +97,9 @@ class Store:
             return
         self.sessions.discard(session)
         self.index += 1
-        freed = {key: replace(entry, session=None, index=self.index) for key, entry in self.entries.items() if entry.session == session}
-        if freed:
-            self.entries = self.entries | freed
+        unlocked = {key: replace(entry, session=None, index=self.index) for key, entry in self.entries.items() if entry.session == session}
+        if unlocked:
+            self.entries = self.entries | unlocked
 
     def delete(self, key: str) -> None:
         """Delete a key, as an operator might."""
@@ -108,11 +108,11 @@ class Store:
 
     # ------------------------------------------------------------------ backups
 
-    def image(self) -> Image:
-        return Image(self.index, self.entries, frozenset(self.sessions))
+    def take_backup(self) -> StoreBackup:
+        return StoreBackup(self.index, self.entries, frozenset(self.sessions))
 
-    def restore(self, image: Image) -> None:
+    def restore(self, backup: StoreBackup) -> None:
         """Restore the keys, indexes and sessions of a backup, including sessions that have ended since."""
-        self.index = image.index
-        self.entries = image.entries
-        self.sessions = set(image.sessions)
+        self.index = backup.index
+        self.entries = backup.entries
+        self.sessions = set(backup.sessions)

@@ -12,9 +12,9 @@ from enum import Enum
 from agent.coordination.values import VoteValue, decode
 from agent.decision.lease import LeaseRecord, lease_key
 from agent.simulation.host import Host
-from agent.simulation.invariants import SENTENCES
+from agent.simulation.invariants import DESCRIPTIONS
 from agent.simulation.plan import GROUP, Plan
-from agent.simulation.world import Line, World
+from agent.simulation.world import TraceLine, World
 from agent.toolkit.instant import Instant, has_passed, remaining_s
 
 
@@ -28,33 +28,33 @@ class Tone(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Word:
+class EventType:
     """The meaning of an event name in the trace's third column."""
 
     meaning: str
     tone: Tone = Tone.PLAIN
 
 
-WORDS: Mapping[str, Word] = {
-    "FAULT": Word("a fault is injected on the host for this long (agent/simulation/faults.py)", Tone.FAULT),
-    "GATE": Word("a directed schedule delays or drops this request to Consul, or its response", Tone.FAULT),
-    "OPERATOR": Word("an operator runs a command on this host, or finds its plan stale (agent/simulation/operator.py)", Tone.FAULT),
-    "HEALED": Word("all faults have ended; a primary must now come back", Tone.GOOD),
-    "is": Word("the agent's state changed (agent/decision/situation.py)"),
-    "done": Word("a command succeeded (renewals are omitted)", Tone.GOOD),
-    "FAILED": Word("a command failed", Tone.BAD),
-    "lease.taken": Word("a takeover was committed in Consul: this host holds the lease in a new epoch", Tone.GOOD),
-    "service.promoted": Word("the server became the primary or the active instance", Tone.GOOD),
-    "service.down": Word("the server's last process has exited", Tone.BAD),
-    "agent.started": Word("the agent started"),
-    "agent.killed": Word("the agent was killed; the server and the watchdog keep running", Tone.BAD),
-    "host.shutdown": Word("the host began an orderly shutdown, which ends when its agent has left the group"),
-    "host.down": Word("the host lost power", Tone.BAD),
-    "host.up": Word("the host booted, which resets its clocks, kernel and watchdog"),
-    "disk.restored": Word("the data directory was restored to an earlier state"),
-    "consul.leader": Word("this server became the Consul leader"),
-    "vip.off": Word("the VIP was removed from this host"),
-    "BROKEN": Word("an invariant was violated, which ends the run", Tone.BAD),
+EVENTS: Mapping[str, EventType] = {
+    "FAULT": EventType("a fault is injected on the host for this long (agent/simulation/faults.py)", Tone.FAULT),
+    "GATE": EventType("a directed schedule delays or drops this request to Consul, or its response", Tone.FAULT),
+    "OPERATOR": EventType("an operator runs a command on this host, or finds its plan stale (agent/simulation/operator.py)", Tone.FAULT),
+    "HEALED": EventType("all faults have ended; a primary must now come back", Tone.GOOD),
+    "is": EventType("the agent's state changed (agent/decision/situation.py)"),
+    "done": EventType("a command succeeded (renewals are omitted)", Tone.GOOD),
+    "FAILED": EventType("a command failed", Tone.BAD),
+    "lease.taken": EventType("a takeover was committed in Consul: this host holds the lease in a new epoch", Tone.GOOD),
+    "service.promoted": EventType("the server became the primary or the active instance", Tone.GOOD),
+    "service.down": EventType("the server's last process has exited", Tone.BAD),
+    "agent.started": EventType("the agent started"),
+    "agent.killed": EventType("the agent was killed; the server and the watchdog keep running", Tone.BAD),
+    "host.shutdown": EventType("the host began an orderly shutdown, which ends when its agent has left the group"),
+    "host.down": EventType("the host lost power", Tone.BAD),
+    "host.up": EventType("the host booted, which resets its clocks, kernel and watchdog"),
+    "disk.restored": EventType("the data directory was restored to an earlier state"),
+    "consul.leader": EventType("this server became the Consul leader"),
+    "vip.off": EventType("the VIP was removed from this host"),
+    "BROKEN": EventType("an invariant was violated, which ends the run", Tone.BAD),
 }
 """The meaning of each event, by the first word of a trace line's third column."""
 
@@ -64,19 +64,19 @@ COLUMNS = "seconds since the start, host (h: a member or witness, c: a Consul se
 def legend() -> Iterator[str]:
     """Yield the lines that explain how to read a trace."""
     yield f"Each line is an event: {COLUMNS}."
-    width = max(map(len, WORDS))
-    yield from (f"  {name:<{width}}  {word.meaning}" for name, word in WORDS.items())
+    width = max(map(len, EVENTS))
+    yield from (f"  {name:<{width}}  {event_type.meaning}" for name, event_type in EVENTS.items())
 
 
 def meaning_of(invariant: str) -> str:
     """Return the description of an invariant."""
-    return SENTENCES.get(invariant, "no task of the agent ends with an unexpected exception")
+    return DESCRIPTIONS.get(invariant, "no task of the agent ends with an unexpected exception")
 
 
-def tone(line: Line) -> Tone:
+def tone(line: TraceLine) -> Tone:
     """Return the emphasis of a trace line."""
-    word = WORDS.get(line.what.split(" ", maxsplit=1)[0])
-    return Tone.PLAIN if word is None else word.tone
+    event_type = EVENTS.get(line.event.split(" ", maxsplit=1)[0])
+    return Tone.PLAIN if event_type is None else event_type.tone
 
 
 def describe(plan: Plan) -> Iterator[str]:
@@ -89,12 +89,12 @@ def describe(plan: Plan) -> Iterator[str]:
         f"seed {plan.seed}: {engine}members {', '.join(spec.members)}{witnesses}; {spec.durability.value}, ttl {spec.terms.ttl_s:g} s, "
         f"fence_budget {spec.terms.fence_budget_s:g} s, on_crash {spec.on_crash.value}, {failsafe}"
     )
-    yield f"world: {', '.join(_world(plan))}"
+    yield f"world: {', '.join(_describe_world(plan))}"
     yield f"faults: {len(plan.faults) or 'none'}"
     yield from (f"  {fault}" for fault in plan.faults)
 
 
-def _world(plan: Plan) -> Iterator[str]:
+def _describe_world(plan: Plan) -> Iterator[str]:
     yield "Consul on separate hosts" if plan.consul_apart else "Consul on the same hosts"
     if plan.spec.sites is not None:
         yield "sites " + " and ".join(
@@ -103,8 +103,8 @@ def _world(plan: Plan) -> Iterator[str]:
         yield "one Consul in each" if len(plan.clusters) > 1 else f"sync_standby {plan.spec.sites.sync_standby.value}"
     yield "with the kernel fence" if plan.has_kernel_layer else "without the kernel fence"
     yield "with a VIP" if plan.has_vip else "without a VIP"
-    weather = plan.weather
-    yield f"messages: {weather.loss:.0%} lost, {weather.copies:.0%} twice, {weather.slow:.0%} slow"
+    conditions = plan.weather
+    yield f"messages: {conditions.loss:.0%} lost, {conditions.copies:.0%} twice, {conditions.slow:.0%} slow"
     if plan.runs_before:
         yield f"{plan.runs_before} is the primary before any agent starts"
     if plan.spec.engine == "redis":
@@ -118,28 +118,28 @@ def _world(plan: Plan) -> Iterator[str]:
         yield "slow promotions"
     if plan.action_failures:
         yield f"{plan.action_failures:.0%} of the actions fail"
-    worst = max(abs(rate - 1) for rates in plan.rates.values() for rate in rates)
-    yield f"clock drift up to {worst:.2%}" if worst else "no clock drift"
+    max_drift = max(abs(rate - 1) for rates in plan.rates.values() for rate in rates)
+    yield f"clock drift up to {max_drift:.2%}" if max_drift else "no clock drift"
 
 
 # ------------------------------------------------------------------ the final state
 
 
-def states(world: World) -> Iterator[str]:
+def describe_final_state(world: World) -> Iterator[str]:
     """Yield the final state: the lease and the votes in Consul, and then one line for each host."""
-    yield from _lease(world)
-    yield from (f"{host.name}: {'; '.join(_host(host))}" for host in world.members)
-    yield from (f"{host.name}: {'; '.join(_agent(host))}" for host in world.voters if host not in world.members)
+    yield from _describe_lease(world)
+    yield from (f"{host.name}: {'; '.join(_describe_host(host))}" for host in world.members)
+    yield from (f"{host.name}: {'; '.join(_describe_agent(host))}" for host in world.voters if host not in world.members)
 
 
-def _lease(world: World) -> Iterator[str]:
+def _describe_lease(world: World) -> Iterator[str]:
     snapshot = world.consul.store.snapshot()
-    record = world.invariants.record_in(snapshot)
+    record = world.invariants.lease_in(snapshot)
     leader = f"led by {world.consul.leader}" if world.consul.leader is not None else "without a leader"
     if record is None:
         yield f"Consul ({leader}): {'an unreadable lease' if lease_key(GROUP) in snapshot.entries else 'no lease'}"
         return
-    yield f"Consul ({leader}): epoch {record.epoch}, sequence {record.sequence}, {record.state.value} by {record.holder}{_more(record)}"
+    yield f"Consul ({leader}): epoch {record.epoch}, sequence {record.sequence}, {record.state.value} by {record.holder}{_pause_suffix(record)}"
     votes = []
     for voter in record.voters:
         entry = snapshot.entries.get(f"{GROUP}/votes/{voter}")
@@ -149,11 +149,11 @@ def _lease(world: World) -> Iterator[str]:
     yield f"votes ({record.votes_needed} needed): {', '.join(votes) or 'none'}"
 
 
-def _more(record: LeaseRecord) -> str:
+def _pause_suffix(record: LeaseRecord) -> str:
     return ", paused" if record.paused else ""
 
 
-def _host(host: Host) -> Iterator[str]:
+def _describe_host(host: Host) -> Iterator[str]:
     if not host.is_up:
         yield "off"
         return
@@ -161,26 +161,26 @@ def _host(host: Host) -> Iterator[str]:
         yield "frozen"
     database = host.database
     frozen = " FROZEN" if database.is_frozen else ""
-    yield f"service {database.state.value}{frozen}{database.told()}"
+    yield f"service {database.state.value}{frozen}{database.describe()}"
     if host.serves_clients:
         yield "SERVES CLIENTS"
-    yield from _agent(host)
-    yield from _fences(host)
+    yield from _describe_agent(host)
+    yield from _describe_fences(host)
 
 
-def _agent(host: Host) -> Iterator[str]:
-    life = host.life
-    if life is None:
+def _describe_agent(host: Host) -> Iterator[str]:
+    agent = host.agent
+    if agent is None:
         yield "no agent"
         return
-    yield f"agent {'frozen' if life.is_frozen else 'runs'}, {host.world.situation_of(host.name) or 'not decided yet'}"
-    tenure = life.knowledge.tenure
-    deadline = life.tools.owned_deadline
-    if tenure is not None:
-        yield f"holds epoch {tenure.epoch}, {_left(deadline, host)}"
+    yield f"agent {'frozen' if agent.is_frozen else 'runs'}, {host.world.situation_of(host.name) or 'not decided yet'}"
+    held_lease = agent.runtime_state.held_lease
+    deadline = agent.tools.effective_deadline
+    if held_lease is not None:
+        yield f"holds epoch {held_lease.epoch}, {_describe_deadline(deadline, host)}"
 
 
-def _left(deadline: Instant | None, host: Host) -> str:
+def _describe_deadline(deadline: Instant | None, host: Host) -> str:
     if deadline is None:
         return "without a deadline"
     if has_passed(deadline, host.now()):
@@ -188,7 +188,7 @@ def _left(deadline: Instant | None, host: Host) -> str:
     return f"{remaining_s(deadline, host.now()):.2f} s left"
 
 
-def _fences(host: Host) -> Iterator[str]:
+def _describe_fences(host: Host) -> Iterator[str]:
     watchdog = host.watchdog
     state = watchdog.state
     if not watchdog.is_alive or watchdog.is_frozen:
@@ -196,16 +196,16 @@ def _fences(host: Host) -> Iterator[str]:
     elif state is None or state.deadline is None:
         yield "watchdog not armed"
     else:
-        yield f"watchdog armed for epoch {state.deadline.epoch}, {_left(Instant(*state.deadline.at), host)}{' SUSPENDED' * state.suspended}"
+        yield f"watchdog armed for epoch {state.deadline.epoch}, {_describe_deadline(Instant(*state.deadline.at), host)}{' SUSPENDED' * state.suspended}"
     if host.world.plan.has_kernel_layer:
         yield f"door {host.port.read().state.value}"
-    if host.address.stands:
+    if host.vip.is_assigned:
         yield "has the VIP"
 
 
-def page(world: World, last: int = 40) -> str:
+def format_failure(world: World, last_lines: int = 40) -> str:
     """Return a failure as plain text: its plan, the end of its trace, and each host's final state. The world must have kept its trace."""
-    hidden = max(0, len(world.trace) - last)
+    hidden = max(0, len(world.trace) - last_lines)
     lines = [*describe(world.plan), "", *legend(), "", *((f"({hidden} lines before)",) if hidden else ())]
     lines += [str(line) for line in world.trace[hidden:]]
-    return "\n".join([*lines, "", *states(world)])
+    return "\n".join([*lines, "", *describe_final_state(world)])

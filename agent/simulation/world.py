@@ -21,51 +21,51 @@ from agent.engines.postgres.rules import newest_promotion
 from agent.simulation import disasters, faults, site_faults
 from agent.simulation.clocks import HostClocks
 from agent.simulation.consul import Commit, Consul
-from agent.simulation.engines import parts_of
+from agent.simulation.engines import engine_parts
 from agent.simulation.host import Host
-from agent.simulation.invariants import Broken, Invariants
+from agent.simulation.invariants import Invariants, InvariantViolation
 from agent.simulation.life import AgentProcess
 from agent.simulation.network import Network
 from agent.simulation.operator import Operator
-from agent.simulation.plan import CALM_S, GROUP, FaultEvent, Plan
-from agent.simulation.redis import Server
-from agent.simulation.store import Image
+from agent.simulation.plan import GROUP, WARM_UP_S, FaultEvent, Plan
+from agent.simulation.redis import RedisServer
+from agent.simulation.store import StoreBackup
 
 STEP_S = 0.1
 """The interval between two client writes, and between two steps of replication."""
 HEALED_WITHIN_S = 90.0
-IMAGE_EVERY_S = 5.0
-MOST_EVENTS = 2_000_000
-STRIKES = {**faults.TABLE, **disasters.TABLE, **site_faults.TABLE}
+BACKUP_INTERVAL_S = 5.0
+MAX_EVENTS = 2_000_000
+INJECTORS = {**faults.INJECTORS, **disasters.INJECTORS, **site_faults.INJECTORS}
 
 
 @dataclass(frozen=True, slots=True)
-class Line:
+class TraceLine:
     """One line of a trace."""
 
     at_s: float
     host: str
-    what: str
+    event: str
     sentence: str
 
     def __str__(self) -> str:
-        return f"{self.at_s:8.3f} {self.host:<4} {self.what:<22} {self.sentence}"
+        return f"{self.at_s:8.3f} {self.host:<4} {self.event:<22} {self.sentence}"
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class RunResult:
     """The result of a run. `violation` names the violated invariant. `healed_s` is the time from healing until there was a primary."""
 
     seed: int
-    broken: str | None
+    violation: str | None
     sentence: str
     at_s: float
     healed_s: float | None
     promotions: int
     takeovers: int
     events: int
-    needs_person: bool
-    trace: tuple[Line, ...] = field(default=(), repr=False)
+    needs_operator: bool
+    trace: tuple[TraceLine, ...] = field(default=(), repr=False)
 
 
 class World:
@@ -75,24 +75,24 @@ class World:
         self.plan = plan
         self.rng = Random(plan.seed)  # noqa: S311 - a simulation is seeded, not secret
         self.now_s = 0.0
-        self.count = 0
-        self.numbers = 0
-        self.trace: list[Line] = []
+        self.sequence = 0
+        self.last_number = 0
+        self.trace: list[TraceLine] = []
         self.keeps_trace = keeps_trace
         self.action_failures = plan.action_failures
         """The share of actions that fail. It drops to zero when the faults end."""
-        self.graveyard: list[AgentProcess] = []
-        self.images: list[Image] = []
-        self.armed_step: tuple[str, int] | None = None
+        self.exited_agents: list[AgentProcess] = []
+        self.consul_backups: list[StoreBackup] = []
+        self.kill_at_step: tuple[str, int] | None = None
         """The host whose agent is to be killed, and after how many more command steps."""
-        self.needs_person = False
+        self.needs_operator = False
         """Whether the rules cannot continue by themselves, so that the operator may use `failover` and `recover`."""
         self.has_restored_disk = False
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
-        self._events = 0
+        self._event_count = 0
         self._situations: dict[str, str] = {}
-        self.parts = parts_of(plan)
-        self.network = Network(self, weather=plan.weather)
+        self.parts = engine_parts(plan)
+        self.network = Network(self, conditions=plan.weather)
         self.invariants = Invariants(self)
         self.operator = Operator(self)
         self.hosts: dict[str, Host] = {}
@@ -107,36 +107,36 @@ class World:
         """The Consul cluster in which the newest lease was written."""
         self.highest_epoch = 0
         for consul in self.consuls.values():
-            consul.on_commit = partial(self._committed, consul)
+            consul.on_commit = partial(self._on_commit, consul)
         self.replication = self.parts.replication(self)
         if plan.runs_before:
             for host in self.members:
-                host.database.belong_to_an_older_group(plan.runs_before)
+                host.database.set_up_as_existing_cluster(plan.runs_before)
 
-    def _committed(self, consul: Consul, commit: Commit) -> None:
-        record = Invariants.record_in(commit.after)
+    def _on_commit(self, consul: Consul, commit: Commit) -> None:
+        record = Invariants.lease_in(commit.after)
         if record is not None and record.epoch > self.highest_epoch:
             self.highest_epoch = record.epoch
             if consul is not self.consul:
                 self.consul = consul
-                self.images = []
+                self.consul_backups = []
         if consul is self.consul:
-            self.invariants.committed(commit)
+            self.invariants.on_commit(commit)
 
     # ------------------------------------------------------------------ time
 
     def at(self, at_s: float, event: Callable[[], None]) -> None:
-        self.count += 1
-        heapq.heappush(self._queue, (at_s, self.count, event))
+        self.sequence += 1
+        heapq.heappush(self._queue, (at_s, self.sequence, event))
 
     def after(self, seconds: float, event: Callable[[], None]) -> None:
         self.at(self.now_s + seconds, event)
 
     def next_number(self) -> int:
-        self.numbers += 1
-        return self.numbers
+        self.last_number += 1
+        return self.last_number
 
-    def run_until(self, end_s: float, enough: Callable[[], bool] | None = None) -> None:
+    def run_until(self, end_s: float, is_done: Callable[[], bool] | None = None) -> None:
         """Process events until `end_s`, or until `is_done` returns true after a replication step."""
         queue = self._queue
         while queue and queue[0][0] <= end_s:
@@ -145,104 +145,106 @@ class World:
             try:
                 event()
             finally:
-                self.invariants.check()
-            self._events += 1
-            if self._events > MOST_EVENTS:
-                raise Broken("progress-after-heal", "the world does not come to rest", self.now_s)
-            if enough is not None and self._stepped and enough():
+                self.invariants.raise_if_violated()
+            self._event_count += 1
+            if self._event_count > MAX_EVENTS:
+                raise InvariantViolation("progress-after-heal", "the world does not come to rest", self.now_s)
+            if is_done is not None and self._has_stepped and is_done():
                 return
-            self._stepped = False
+            self._has_stepped = False
         self.now_s = max(self.now_s, end_s)
 
-    _stepped = False
+    _has_stepped = False
 
     def _step(self) -> None:
-        self._stepped = True
+        self._has_stepped = True
         self.replication.step()
         for host in self.voters:
-            if host.life is not None:
-                host.life.check()
-        self.invariants.look()
+            if host.agent is not None:
+                host.agent.raise_if_failed()
+        self.invariants.check_writers()
         self.operator.watch_sites()
         if self.plan.has_vip:
-            self.invariants.look_at_addresses()
+            self.invariants.check_vip_expiry()
         self.after(STEP_S, self._step)
 
-    def _keep_image(self) -> None:
-        self.images.append(self.consul.store.image())
-        del self.images[:-6]
+    def _take_backups(self) -> None:
+        self.consul_backups.append(self.consul.store.take_backup())
+        del self.consul_backups[:-6]
         for host in self.members:
             host.take_snapshot()
-        self.after(IMAGE_EVERY_S, self._keep_image)
+        self.after(BACKUP_INTERVAL_S, self._take_backups)
 
     # ------------------------------------------------------------------ one run
 
-    def run(self, *, heals: bool = True) -> Ending:
+    def run(self, *, heals: bool = True) -> RunResult:
         """Run from the first start until the group has healed. Without `heals`, stop when the faults end."""
         healed_s: float | None = None
         try:
-            self.begin()
-            self.run_until(CALM_S + self.plan.faults_s)
+            self.start()
+            self.run_until(WARM_UP_S + self.plan.faults_s)
             if not heals:
-                return self._ending(None, None)
+                return self._result(None, None)
             faults.heal(self)
-            began_s = self.now_s
-            if not self.needs_person and not self.invariants.has_overrides:  # an order that was submitted earlier may still be carried out
-                self.run_until(began_s + HEALED_WITHIN_S, lambda: self.is_well() or self.invariants.has_overrides)
-            if not self.needs_person and self.invariants.has_overrides:
-                self._wait_until_well((OrderKind.REINIT,))
-            if not self.is_well() and (self.needs_person or self._is_lost()):
-                self._wait_until_well(tuple(OrderKind))
-            if not self.is_well():
-                sentence = f"no primary that all follow {self.now_s - began_s:.0f} s after all healed: {self.state()}"
-                self.invariants.broken("progress-after-heal", sentence)
-            healed_s = self.now_s - began_s
+            healed_at_s = self.now_s
+            if (
+                not self.needs_operator and not self.invariants.has_overrides
+            ):  # an order that was submitted earlier may still be carried out
+                self.run_until(healed_at_s + HEALED_WITHIN_S, lambda: self.is_healthy() or self.invariants.has_overrides)
+            if not self.needs_operator and self.invariants.has_overrides:
+                self._wait_until_healthy((OrderKind.REINIT,))
+            if not self.is_healthy() and (self.needs_operator or self._check_needs_operator()):
+                self._wait_until_healthy(tuple(OrderKind))
+            if not self.is_healthy():
+                sentence = f"no primary that all follow {self.now_s - healed_at_s:.0f} s after all healed: {self.summary()}"
+                self.invariants.fail("progress-after-heal", sentence)
+            healed_s = self.now_s - healed_at_s
             leader = self.primary()
             assert leader is not None
             self.invariants.final_check(leader)
-        except Broken as broken:
-            return self._ending(broken, None)
-        return self._ending(None, healed_s)
+        except InvariantViolation as violation:
+            return self._result(violation, None)
+        return self._result(None, healed_s)
 
-    def _wait_until_well(self, allowed: tuple[OrderKind, ...]) -> None:
+    def _wait_until_healthy(self, allowed: tuple[OrderKind, ...]) -> None:
         """Wait for the group to become healthy, while an operator runs only the allowed commands.
 
         An operator who could always override would hide rules that fail to make progress.
         """
-        self.operator.attend(HEALED_WITHIN_S, kinds=allowed)
-        self.run_until(self.now_s + HEALED_WITHIN_S, self.is_well)
+        self.operator.follow_advice(HEALED_WITHIN_S, kinds=allowed)
+        self.run_until(self.now_s + HEALED_WITHIN_S, self.is_healthy)
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Start the agents, and schedule the plan's faults."""
         for host in self.voters:
             host.start_agent()
         self.at(STEP_S, self._step)
-        self.at(IMAGE_EVERY_S, self._keep_image)
+        self.at(BACKUP_INTERVAL_S, self._take_backups)
         for fault in self.plan.faults:
-            self.at(fault.at_s, lambda f=fault: self._strike(f))  # type: ignore[misc]
+            self.at(fault.at_s, lambda event=fault: self._inject(event))  # type: ignore[misc]
 
-    def _strike(self, fault: FaultEvent) -> None:
-        host = self.choose(fault.target, fault.pick)
-        self.say(host.name, f"FAULT {fault.kind}", f"for {fault.length_s:.2f} s")
-        STRIKES[fault.kind](self, host, fault)
+    def _inject(self, fault: FaultEvent) -> None:
+        host = self.resolve_target(fault.target, fault.pick)
+        self.log_event(host.name, f"FAULT {fault.kind}", f"for {fault.length_s:.2f} s")
+        INJECTORS[fault.kind](self, host, fault)
 
-    def _ending(self, broken: Broken | None, healed_s: float | None) -> Ending:
-        return Ending(
+    def _result(self, violation: InvariantViolation | None, healed_s: float | None) -> RunResult:
+        return RunResult(
             seed=self.plan.seed,
-            broken=None if broken is None else broken.name,
-            sentence="" if broken is None else broken.sentence,
+            violation=None if violation is None else violation.name,
+            sentence="" if violation is None else violation.sentence,
             at_s=self.now_s,
             healed_s=healed_s,
             promotions=self.invariants.promotions,
             takeovers=self.invariants.takeovers,
-            events=self._events,
-            needs_person=self.needs_person,
+            events=self._event_count,
+            needs_operator=self.needs_operator,
             trace=tuple(self.trace),
         )
 
     # ------------------------------------------------------------------ queries and callbacks
 
-    def choose(self, target: str, pick: float) -> Host:
+    def resolve_target(self, target: str, pick: float) -> Host:
         """Return the host that a fault's target (`leader`, `other` or a name) means at this moment."""
         if target in self.hosts:
             return self.hosts[target]
@@ -253,66 +255,66 @@ class World:
         return others[int(pick * len(others))]
 
     def _holder(self) -> Host | None:
-        record = Invariants.record_in(self.consul.store.snapshot())
+        record = Invariants.lease_in(self.consul.store.snapshot())
         return None if record is None else self.hosts.get(record.holder)
 
     def primary(self) -> Host | None:
         return next((host for host in self.members if host.database.state is ServiceState.PRIMARY), None)
 
-    def is_well(self) -> bool:
+    def is_healthy(self) -> bool:
         """Return whether a primary holds the lease and serves clients, and all other members stream from it."""
         leader = self.primary()
-        if leader is None or not leader.serves_clients or leader.life is None or leader.life.knowledge.tenure is None:
+        if leader is None or not leader.serves_clients or leader.agent is None or leader.agent.runtime_state.held_lease is None:
             return False
-        if self.needs_person and not self._is_coordinated(leader.life):
+        if self.needs_operator and not self._is_coordinated(leader.agent):
             return False
-        if self.plan.has_vip and not leader.address.stands:
+        if self.plan.has_vip and not leader.vip.is_assigned:
             return False
-        return all(host is leader or host.database.stands_by(leader.name) for host in self.members)
+        return all(host is leader or host.database.is_standby_of(leader.name) for host in self.members)
 
     def _is_coordinated(self, leader: AgentProcess) -> bool:
         """Return whether the lease is in Consul and every node accepts it. In failsafe mode a primary can outlive Consul's data."""
-        record = Invariants.record_in(self.consul.store.snapshot())
-        tenure = leader.knowledge.tenure
-        is_current = record is not None and tenure is not None and record.nonce == tenure.record.nonce
-        return is_current and all(host.life is not None and not host.life.knowledge.went_back for host in self.voters)
+        record = Invariants.lease_in(self.consul.store.snapshot())
+        held_lease = leader.runtime_state.held_lease
+        is_current = record is not None and held_lease is not None and record.nonce == held_lease.record.nonce
+        return is_current and all(host.agent is not None and not host.agent.runtime_state.went_back for host in self.voters)
 
     def situation_of(self, host: str) -> str:
         """Return the state that the host's agent last reported, or an empty string if it has not decided yet."""
         return self._situations.get(host, "")
 
-    def state(self) -> str:
+    def summary(self) -> str:
         """Return a one-line summary of all members."""
         return "; ".join(
             f"{host.name} {host.database.state.value}{' receiving' * host.database.receiving} {self.situation_of(host.name)}"
             for host in self.members
         )
 
-    def changed(self) -> None:
+    def on_topology_change(self) -> None:
         """Re-evaluate Consul's leadership after a host or a link went up or down."""
         for consul in self.consuls.values():
-            consul.review()
+            consul.check_leadership()
 
-    def passing(self, host: Host, command: str, step: str) -> None:
+    def before_step(self, host: Host, command: str, step: str) -> None:
         """Kill the host's agent just before this step of a command, if a fault is armed for it."""
-        if self.armed_step is None or self.armed_step[0] != host.name:
+        if self.kill_at_step is None or self.kill_at_step[0] != host.name:
             return
-        left = self.armed_step[1] - 1
-        self.armed_step = (host.name, left) if left else None
-        if not left:
-            self.say(host.name, "FAULT dies at", f"{command}/{step}")
-            life = host.life
-            if life is not None:
-                life.has_ended = True  # none of its code runs after this callback
+        remaining_steps = self.kill_at_step[1] - 1
+        self.kill_at_step = (host.name, remaining_steps) if remaining_steps else None
+        if not remaining_steps:
+            self.log_event(host.name, "FAULT dies at", f"{command}/{step}")
+            agent = host.agent
+            if agent is not None:
+                agent.has_exited = True  # none of its code runs after this callback
             host.kill_agent()
 
-    def decided(self, host: Host, decision: Decision) -> None:
+    def on_decision(self, host: Host, decision: Decision) -> None:
         name = decision.situation.value
         if self._situations.get(host.name) != name:
             self._situations[host.name] = name
-            self.say(host.name, f"is {name}", decision.reason)
+            self.log_event(host.name, f"is {name}", decision.reason)
 
-    def _is_lost(self) -> bool:
+    def _check_needs_operator(self) -> bool:
         """Return whether the rules cannot continue by design, and set `needs_operator` if so.
 
         That is the case if the lease key is gone and no holder is left to recreate it, if no member has any data, if restored disks have
@@ -320,41 +322,46 @@ class World:
         """
         is_blank = all(host.database.is_blank for host in self.members)
         is_destroyed = self.has_restored_disk and not self.invariants.has_complete_candidate()
-        is_keyless = lease_key(GROUP) not in self.consul.store.entries
-        is_misplaced = self._is_only_in_the_standby_site() or self._chosen_member_lost_data() or self._is_only_beyond_the_fork()
-        self.needs_person = self.needs_person or is_blank or is_destroyed or is_keyless or is_misplaced
-        return self.needs_person
+        is_key_missing = lease_key(GROUP) not in self.consul.store.entries
+        is_data_only_on_ineligible = (
+            self._is_only_in_the_standby_site() or self._chosen_member_lost_data() or self._is_only_beyond_the_fork()
+        )
+        self.needs_operator = self.needs_operator or is_blank or is_destroyed or is_key_missing or is_data_only_on_ineligible
+        return self.needs_operator
 
     def _is_only_beyond_the_fork(self) -> bool:
         """Return whether the last primary lost its data before any replica had it, and the others are past the point of its promotion."""
-        record = Invariants.record_in(self.consul.store.snapshot())
+        record = Invariants.lease_in(self.consul.store.snapshot())
         last = None if record is None else newest_promotion(record)
-        kept = [host.database for host in self.members if not host.database.is_blank]
-        return last is not None and all(each.forgets and each.timeline < last.timeline and each.lsn > last.switch_lsn for each in kept)
+        with_data = [host.database for host in self.members if not host.database.is_blank]
+        return last is not None and all(
+            database.may_lose_data_on_restart and database.timeline < last.timeline and database.lsn > last.switch_lsn
+            for database in with_data
+        )
 
     def _chosen_member_lost_data(self) -> bool:
         """Return whether the member that an operator chose restarted before its promotion, with less data than the plan showed."""
-        record = Invariants.record_in(self.consul.store.snapshot())
+        record = Invariants.lease_in(self.consul.store.snapshot())
         if record is None or not record.overrides:
             return False
         last = record.overrides[-1]
         if last.node != record.holder:
             return False
-        has_led = any(promotion.epoch >= last.epoch and not promotion.is_reserved for promotion in record.promotions)
-        return not has_led and self.hosts[last.node].database.position < last.position
+        was_promoted = any(promotion.epoch >= last.epoch and not promotion.is_reserved for promotion in record.promotions)
+        return not was_promoted and self.hosts[last.node].database.position < last.position
 
     def _is_only_in_the_standby_site(self) -> bool:
         """Return whether every Redis in the active site has restarted with less data than a member of the other site has."""
-        servers = [host for host in self.members if isinstance(host.database, Server)]
+        servers = [host for host in self.members if isinstance(host.database, RedisServer)]
         active = [host for host in servers if self.consuls.get(host.site, self.consul) is self.consul]
         return bool(active) and max(host.database.position for host in active) < max(host.database.position for host in servers)
 
-    def say(self, host: str, what: str, sentence: str) -> None:
+    def log_event(self, host: str, event: str, sentence: str) -> None:
         """Add a line to the trace, if the world keeps one."""
         if self.keeps_trace:
-            self.trace.append(Line(self.now_s, host, what, sentence))
+            self.trace.append(TraceLine(self.now_s, host, event, sentence))
 
 
-def simulate(plan: Plan, *, keeps_trace: bool = False) -> Ending:
+def simulate(plan: Plan, *, keeps_trace: bool = False) -> RunResult:
     """Run a plan, and return the result."""
     return World(plan, keeps_trace=keeps_trace).run()

@@ -20,14 +20,14 @@ CAP_NET_ADMIN = 12
 CAP_IPC_LOCK = 14
 CAP_SYS_NICE = 23
 CAP_SYS_RESOURCE = 24
-FOR_THE_WATCHDOG = (CAP_KILL, CAP_NET_ADMIN, CAP_IPC_LOCK, CAP_SYS_NICE, CAP_SYS_RESOURCE)
+WATCHDOG_CAPABILITIES = (CAP_KILL, CAP_NET_ADMIN, CAP_IPC_LOCK, CAP_SYS_NICE, CAP_SYS_RESOURCE)
 """Needed to kill another user's unit, remove a VIP, lock memory, run with real-time priority and avoid the OOM killer."""
 CAP_DAC_OVERRIDE = 1
 CAP_DAC_READ_SEARCH = 2
 CAP_SETGID = 6
 CAP_SETUID = 7
 CAP_NET_RAW = 13
-FOR_CHECKS = (CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_KILL, CAP_SETGID, CAP_SETUID, CAP_NET_RAW)
+CHECK_CAPABILITIES = (CAP_DAC_OVERRIDE, CAP_DAC_READ_SEARCH, CAP_KILL, CAP_SETGID, CAP_SETUID, CAP_NET_RAW)
 """The capabilities that a root agent's check worker keeps: to access files, run and kill commands of other users, and ping."""
 _CAPABILITY_VERSION_3 = 0x20080522
 
@@ -42,13 +42,13 @@ def keep_only(capabilities: tuple[int, ...]) -> None:
         libc.capset(header, (ctypes.c_uint32 * 6)(sets[0] & mask, sets[1] & mask))
 
 
-def keep_to_ourselves() -> None:
+def clear_ambient() -> None:
     """Clear the ambient set, so that no child of this thread, or of a thread that it starts, inherits a capability."""
     _ambient(CLEAR_ALL, 0)
 
 
 @contextmanager
-def lent(capabilities: tuple[int, ...]) -> Iterator[None]:
+def inherited_by_children(capabilities: tuple[int, ...]) -> Iterator[None]:
     """Let processes that this thread starts within the block inherit these capabilities, as far as this process has them."""
     raised = [capability for capability in capabilities if _ambient(RAISE, capability)]
     try:
@@ -61,5 +61,5 @@ def lent(capabilities: tuple[int, ...]) -> Iterator[None]:
 def _ambient(operation: int, capability: int) -> bool:
     """Change the ambient set, and return whether it worked. Only a permitted and inheritable capability can be raised."""
     zero = ctypes.c_ulong(0)
-    done = ctypes.CDLL(None).prctl(PR_CAP_AMBIENT, ctypes.c_ulong(operation), ctypes.c_ulong(capability), zero, zero)
-    return bool(done == 0)
+    result = ctypes.CDLL(None).prctl(PR_CAP_AMBIENT, ctypes.c_ulong(operation), ctypes.c_ulong(capability), zero, zero)
+    return bool(result == 0)

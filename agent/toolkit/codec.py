@@ -26,7 +26,7 @@ from typing import Any, TypeVar, cast
 
 from agent.toolkit.words import shorten
 
-CLASS = "class"
+CLASS_KEY = "class"
 """The JSON key that holds a class name. It is a Python keyword, so no field can have that name."""
 
 Json = None | bool | int | float | str | list["Json"] | dict[str, "Json"]
@@ -40,7 +40,7 @@ class CodecError(ValueError):
 # ------------------------------------------------------------------ writing
 
 Writer = Callable[[Any], Json]
-PLAIN = frozenset({type(None), bool, int, str})
+PLAIN_TYPES = frozenset({type(None), bool, int, str})
 """Types whose values need no conversion to JSON."""
 
 
@@ -69,14 +69,14 @@ def _stored_name(kind: Any) -> str:
 
 
 def _dataclass_writer(kind: Any) -> Writer:
-    names = _names(kind)
-    tag = {CLASS: _stored_name(kind)} if _is_tagged(kind) else {}
+    names = _field_names(kind)
+    tag = {CLASS_KEY: _stored_name(kind)} if _is_tagged(kind) else {}
 
     def write(value: object) -> Json:
         fields: dict[str, Json] = {**tag}
         for name in names:
             item = getattr(value, name)
-            fields[name] = item if type(item) in PLAIN else to_json(item)
+            fields[name] = item if type(item) in PLAIN_TYPES else to_json(item)
         return fields
 
     return write
@@ -96,36 +96,36 @@ def _write_mapping(value: Mapping[object, object]) -> Json:
 
 
 _WRITERS: tuple[tuple[Any, Writer], ...] = (
-    (tuple(PLAIN), lambda value: cast("Json", value)),
+    (tuple(PLAIN_TYPES), lambda value: cast("Json", value)),
     (float, _write_float),
     (bytes, lambda value: base64.b64encode(value).decode("ascii")),
     ((tuple, list), lambda value: [to_json(item) for item in value]),  # a field of type `object` is read as plain JSON
     (frozenset, lambda value: sorted((to_json(item) for item in value), key=json.dumps)),
     (Mapping, _write_mapping),
 )
-_IN_ONE_LINE = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_COMPACT_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 def dumps(value: object, indent: int | None = None) -> bytes:
     """Encode the value as JSON text, on one line unless `indent` is given."""
-    encoder = _IN_ONE_LINE if indent is None else json.JSONEncoder(ensure_ascii=False, allow_nan=False, indent=indent)
+    encoder = _COMPACT_ENCODER if indent is None else json.JSONEncoder(ensure_ascii=False, allow_nan=False, indent=indent)
     return encoder.encode(to_json(value)).encode("utf-8", "surrogatepass")
 
 
 # ------------------------------------------------------------------ reading
 
 
-class _Misfit(Exception):
+class _Mismatch(Exception):
     """A decoding error, with its path. The path is built only while the error propagates, so valid input costs nothing."""
 
-    def __init__(self, problem: str, place: str = "") -> None:
+    def __init__(self, problem: str, path: str = "") -> None:
         super().__init__(problem)
         self.problem = problem
-        self.place = place
+        self.path = path
 
-    def below(self, step: str) -> _Misfit:
+    def with_parent(self, segment: str) -> _Mismatch:
         """Return the same error with `segment` prepended to its path."""
-        return _Misfit(self.problem, step + self.place)
+        return _Mismatch(self.problem, segment + self.path)
 
 
 def loads(kind: type[T], text: bytes) -> T:
@@ -139,11 +139,11 @@ def loads(kind: type[T], text: bytes) -> T:
 
 def from_json(kind: type[T], raw: object) -> T:
     """Convert plain JSON to a value of type `kind`. Raises `CodecError`."""
-    wanted: Any = kind
+    target_type: Any = kind
     try:
-        value: T = _reader(wanted)(raw)
-    except _Misfit as misfit:
-        raise CodecError(f"${misfit.place}: {misfit.problem}") from None
+        value: T = _reader(target_type)(raw)
+    except _Mismatch as mismatch:
+        raise CodecError(f"${mismatch.path}: {mismatch.problem}") from None
     return value
 
 
@@ -175,7 +175,7 @@ def _pattern_reader(kind: type[str], pattern: re.Pattern[str]) -> Reader:
 
     def read(raw: object) -> Any:
         if pattern.fullmatch(reader(raw)) is None:
-            raise _Misfit(f"{_shown(raw)} does not match {pattern.pattern}")
+            raise _Mismatch(f"{_format_value(raw)} does not match {pattern.pattern}")
         return raw
 
     return read
@@ -205,37 +205,37 @@ def _union_reader(members: tuple[Any, ...]) -> Reader:
     def read(raw: object) -> Any:
         if raw is None and is_optional:
             return None
-        found = []
-        misfits = []
+        matches = []
+        mismatches = []
         for reader in readers:
             try:
-                found.append(reader(raw))
-            except _Misfit as misfit:
-                misfits.append(misfit)
-        if len(found) != 1:
-            raise _Misfit("matches several types") if found else misfits[0]
-        return found[0]
+                matches.append(reader(raw))
+            except _Mismatch as mismatch:
+                mismatches.append(mismatch)
+        if len(matches) != 1:
+            raise _Mismatch("matches several types") if matches else mismatches[0]
+        return matches[0]
 
     return read
 
 
 def _read_items(reader: Reader, raw: object) -> list[Any]:
     if not isinstance(raw, list):
-        raise _Misfit(f"{_shown(raw)} is not a list")
-    return [_read_below(f"[{number}]", reader, item) for number, item in enumerate(raw)]
+        raise _Mismatch(f"{_format_value(raw)} is not a list")
+    return [_read_child(f"[{number}]", reader, item) for number, item in enumerate(raw)]
 
 
-def _read_below(step: str, reader: Reader, raw: object) -> Any:
+def _read_child(segment: str, reader: Reader, raw: object) -> Any:
     try:
         return reader(raw)
-    except _Misfit as misfit:
-        raise misfit.below(step) from None
+    except _Mismatch as mismatch:
+        raise mismatch.with_parent(segment) from None
 
 
 def _read_fixed(kinds: tuple[Any, ...], raw: object) -> tuple[Any, ...]:
     if not isinstance(raw, list) or len(raw) != len(kinds):
-        raise _Misfit(f"{_shown(raw)} is not a list of {len(kinds)}")
-    return tuple(_read_below(f"[{number}]", _reader(kind), item) for number, (kind, item) in enumerate(zip(kinds, raw, strict=True)))
+        raise _Mismatch(f"{_format_value(raw)} is not a list of {len(kinds)}")
+    return tuple(_read_child(f"[{number}]", _reader(kind), item) for number, (kind, item) in enumerate(zip(kinds, raw, strict=True)))
 
 
 def _read_mapping(key_kind: Any, value_kind: Any, raw: object) -> dict[Any, Any]:
@@ -246,40 +246,40 @@ def _read_mapping(key_kind: Any, value_kind: Any, raw: object) -> dict[Any, Any]
         pairs = [_read_fixed((object, object), pair) for pair in _read_items(_reader(object), raw)]
     read_key = _reader(key_kind)
     read_value = _reader(value_kind)
-    return {_read_below(f".{key} (key)", read_key, key): _read_below(f".{key}", read_value, item) for key, item in pairs}
+    return {_read_child(f".{key} (key)", read_key, key): _read_child(f".{key}", read_value, item) for key, item in pairs}
 
 
 def _read_dataclass(kind: Any, raw: object) -> Any:
     if not isinstance(raw, dict):
-        raise _Misfit(f"{_shown(raw)} is not a valid {kind.__name__}")
+        raise _Mismatch(f"{_format_value(raw)} is not a valid {kind.__name__}")
     kind = _class_of(kind, raw)
-    fields = _fields(kind)
+    fields = _field_readers(kind)
     if not raw.keys() <= fields.keys() and not getattr(kind, "may_grow", False):
-        unknown = raw.keys() - fields.keys() - {CLASS}
+        unknown = raw.keys() - fields.keys() - {CLASS_KEY}
         if unknown:
-            raise _Misfit(f"{kind.__name__} has no such field", f".{min(unknown)}")
+            raise _Mismatch(f"{kind.__name__} has no such field", f".{min(unknown)}")
     values: dict[str, Any] = {}
-    for name, (reader, is_needed) in fields.items():
+    for name, (reader, is_required) in fields.items():
         if name in raw:
             try:
                 values[name] = reader(raw[name])
-            except _Misfit as misfit:
-                raise misfit.below(f".{name}") from None
-        elif is_needed:
-            raise _Misfit(f"{kind.__name__} requires this field", f".{name}")
+            except _Mismatch as mismatch:
+                raise mismatch.with_parent(f".{name}") from None
+        elif is_required:
+            raise _Mismatch(f"{kind.__name__} requires this field", f".{name}")
     return kind(**values)
 
 
 def _class_of(kind: Any, raw: dict[str, object]) -> Any:
     if not _is_tagged(kind) and not kind.__subclasses__():
-        if CLASS in raw:
-            raise _Misfit(f"{kind.__name__} has no such field", f".{CLASS}")
+        if CLASS_KEY in raw:
+            raise _Mismatch(f"{kind.__name__} has no such field", f".{CLASS_KEY}")
         return kind
-    known = {_stored_name(each): each for each in (kind, *_descendants(kind))}
-    name = raw.get(CLASS, _stored_name(kind) if not _is_tagged(kind) else None)
-    if not isinstance(name, str) or name not in known:
-        raise _Misfit(f"{_shown(name)} is not a subclass of {kind.__name__}", f".{CLASS}")
-    return known[name]
+    by_name = {_stored_name(subclass): subclass for subclass in (kind, *_descendants(kind))}
+    name = raw.get(CLASS_KEY, _stored_name(kind) if not _is_tagged(kind) else None)
+    if not isinstance(name, str) or name not in by_name:
+        raise _Mismatch(f"{_format_value(name)} is not a subclass of {kind.__name__}", f".{CLASS_KEY}")
+    return by_name[name]
 
 
 def _descendants(kind: type[Any]) -> Iterable[type[Any]]:
@@ -295,12 +295,12 @@ def _is_tagged(kind: Any) -> bool:
 
 
 @cache
-def _names(kind: Any) -> tuple[str, ...]:
+def _field_names(kind: Any) -> tuple[str, ...]:
     return tuple(field.name for field in dataclasses.fields(kind))
 
 
 @cache
-def _fields(kind: Any) -> Mapping[str, tuple[Reader, bool]]:
+def _field_readers(kind: Any) -> Mapping[str, tuple[Reader, bool]]:
     """Return the reader of each field, and whether the field is required."""
     hints = typing.get_type_hints(kind, include_extras=True)
     return {
@@ -316,15 +316,15 @@ def _enum_reader(kind: type[Enum]) -> Reader:
         for value, member in members:
             if value == raw and type(value) is type(raw):
                 return member
-        raise _Misfit(f"{_shown(raw)} is not one of {', '.join(str(value) for value, _ in members)}")
+        raise _Mismatch(f"{_format_value(raw)} is not one of {', '.join(str(value) for value, _ in members)}")
 
     return read
 
 
-def _read_scalar(accepted: tuple[type, ...], name: str) -> Reader:
+def _scalar_reader(accepted: tuple[type, ...], name: str) -> Reader:
     def read(raw: object) -> Any:
         if not isinstance(raw, accepted) or (isinstance(raw, bool) and bool not in accepted):
-            raise _Misfit(f"{_shown(raw)} is not {name}")
+            raise _Mismatch(f"{_format_value(raw)} is not {name}")
         return raw
 
     return read
@@ -335,26 +335,26 @@ def _read_float(raw: object) -> float:
         with contextlib.suppress(OverflowError):
             if math.isfinite(raw):
                 return float(raw)
-    raise _Misfit(f"{_shown(raw)} is not a number")
+    raise _Mismatch(f"{_format_value(raw)} is not a number")
 
 
 def _read_bytes(raw: object) -> bytes:
     try:
-        return base64.b64decode(_read_scalar((str,), "base64")(raw), validate=True)
+        return base64.b64decode(_scalar_reader((str,), "base64")(raw), validate=True)
     except (binascii.Error, ValueError) as error:
-        raise _Misfit(f"{_shown(raw)} is not base64") from error
+        raise _Mismatch(f"{_format_value(raw)} is not base64") from error
 
 
-def _shown(raw: object) -> str:
+def _format_value(raw: object) -> str:
     return shorten(repr(raw), 60)
 
 
 _SCALARS: dict[Any, Reader] = {
-    type(None): _read_scalar((type(None),), "null"),
-    bool: _read_scalar((bool,), "true or false"),
-    int: _read_scalar((int,), "an integer"),
+    type(None): _scalar_reader((type(None),), "null"),
+    bool: _scalar_reader((bool,), "true or false"),
+    int: _scalar_reader((int,), "an integer"),
     float: _read_float,
-    str: _read_scalar((str,), "a string"),
+    str: _scalar_reader((str,), "a string"),
     bytes: _read_bytes,
     object: lambda raw: raw,
 }

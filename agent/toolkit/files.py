@@ -20,59 +20,59 @@ class StorageError(QuorateError):
     """Required state could not be written to disk. Nothing that depends on it may be sent."""
 
 
-class PerhapsWritten(StorageError):
+class WriteOutcomeUnknown(StorageError):
     """A write failed or timed out after the point of no return, so the data may be on disk or may still arrive."""
 
 
-def private_folder(path: Path) -> Path:
+def make_private_dir(path: Path) -> Path:
     """Create the directory with mode 0700 unless it exists, and return it. Raises `StorageError`."""
     try:
         path.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        raise failed(path, error) from error
+        raise write_error(path, error) from error
     return path
 
 
 def replace_file(path: Path, content: bytes, durable: bool) -> None:
     """Replace the file atomically. If `durable`, the contents survive a power failure once this returns. Raises `StorageError`."""
-    draft = path.with_name(f"{path.name}.new")
-    is_there = False
+    temp_path = path.with_name(f"{path.name}.new")
+    is_renamed = False
     try:
-        fd = os.open(draft, os.O_CREAT | os.O_TRUNC | os.O_WRONLY | os.O_CLOEXEC, 0o600)
+        fd = os.open(temp_path, os.O_CREAT | os.O_TRUNC | os.O_WRONLY | os.O_CLOEXEC, 0o600)
         try:
             write_all(fd, content)
             if durable:
                 os.fsync(fd)
         finally:
             os.close(fd)
-        draft.replace(path)
-        is_there = True
+        temp_path.replace(path)
+        is_renamed = True
         if durable:
-            sync_folder(path.parent)
+            sync_directory(path.parent)
     except OSError as error:
         with contextlib.suppress(OSError):
-            draft.unlink()
-        sentence = str(failed(path, error))
-        raise (PerhapsWritten(sentence) if is_there else StorageError(sentence)) from error
+            temp_path.unlink()
+        sentence = str(write_error(path, error))
+        raise (WriteOutcomeUnknown(sentence) if is_renamed else StorageError(sentence)) from error
 
 
 def write_all(fd: int, content: bytes) -> None:
     """Write all of `content`, continuing after partial writes."""
-    left = memoryview(content)
-    while left:
-        left = left[os.write(fd, left) :]
+    remaining = memoryview(content)
+    while remaining:
+        remaining = remaining[os.write(fd, remaining) :]
 
 
-def sync_folder(folder: Path) -> None:
+def sync_directory(directory: Path) -> None:
     """Flush the directory's entries to disk."""
-    fd = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(fd)
     finally:
         os.close(fd)
 
 
-def failed(path: Path, error: OSError) -> StorageError:
+def write_error(path: Path, error: OSError) -> StorageError:
     """Return a StorageError with a one-line message for a failed write."""
     return StorageError(f"cannot write {path}: {error.strerror or error}")
 
@@ -83,7 +83,7 @@ def reason_of(error: StorageError) -> str:
     return (cause.strerror if isinstance(cause, OSError) else None) or str(error)
 
 
-def open_without_waiting(path: str, flags: int) -> int:
+def open_nonblocking(path: str, flags: int) -> int:
     """An opener for `open`. A named pipe that has no writer reads as empty instead of blocking."""
     descriptor = os.open(path, flags | os.O_NONBLOCK)
     os.set_blocking(descriptor, True)
@@ -92,7 +92,7 @@ def open_without_waiting(path: str, flags: int) -> int:
 
 def open_regular(path: Path) -> BinaryIO:
     """Open a file for reading. Raises OSError for a pipe or a device, which could block forever or never end."""
-    file = open(path, "rb", opener=open_without_waiting)  # noqa: SIM115 - the caller closes it
+    file = open(path, "rb", opener=open_nonblocking)  # noqa: SIM115 - the caller closes it
     if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
         file.close()
         raise OSError(errno.EINVAL, "not a regular file")

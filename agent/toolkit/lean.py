@@ -13,7 +13,7 @@ from typing import cast
 
 
 @contextmanager
-def without(library: str) -> Iterator[None]:
+def blocked_import(library: str) -> Iterator[None]:
     """Make an import of `library` fail within the block, as if it were not installed. Has no effect if it is already imported."""
     if library in sys.modules:
         yield

@@ -16,7 +16,7 @@ def missing_mount(directory: Path, fstab: Path = FSTAB, mounts: Path = MOUNTS) -
     except OSError:
         return None
     resolved = directory.resolve()
-    return next((each for each in (resolved, *resolved.parents[:-1]) if each in missing), None)
+    return next((path for path in (resolved, *resolved.parents[:-1]) if path in missing), None)
 
 
 def _mount_points(table: Path) -> set[Path]:
@@ -25,4 +25,4 @@ def _mount_points(table: Path) -> set[Path]:
 
 
 def _unescaped(field: str) -> Path:
-    return Path(re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), field))
+    return Path(re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), field))

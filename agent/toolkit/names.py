@@ -24,8 +24,8 @@ class UnresolvedName(OSError):
 
 def look_up(host: str) -> list[str]:
     """Return the distinct addresses of a host name. Blocks. Raises OSError or UnicodeError."""
-    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    return list(dict.fromkeys(str(entry[4][0]) for entry in found))
+    entries = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys(str(entry[4][0]) for entry in entries))
 
 
 def is_address(host: str) -> bool:
@@ -64,39 +64,39 @@ class Resolver:
             raise UnresolvedName(0, f"{clean(host)} is not a valid host name") from None
 
 
-class LastKnown:
+class FallbackResolver:
     """Resolves names, and falls back to a name's last addresses when its lookup fails or takes longer than `timeout_s`."""
 
-    def __init__(self, patience_s: float, lookup: Lookup = look_up) -> None:
-        self.patience_s = patience_s
+    def __init__(self, timeout_s: float, lookup: Lookup = look_up) -> None:
+        self.timeout_s = timeout_s
         self._lookup = lookup
-        self._resolver = Resolver(self._learn)
-        self._known: dict[str, list[str]] = {}
-        self._lost: set[str] = set()
+        self._resolver = Resolver(self._look_up_and_store)
+        self._last_addresses: dict[str, list[str]] = {}
+        self._failing: set[str] = set()
         """Names whose last completed lookup failed."""
 
     async def resolve(self, host: str) -> list[str]:
         """Return the current or the last known addresses. Raises UnresolvedName only for a name that has never been resolved."""
-        return (await self.find(host))[0]
+        return (await self.resolve_with_status(host))[0]
 
-    async def find(self, host: str) -> tuple[list[str], bool]:
+    async def resolve_with_status(self, host: str) -> tuple[list[str], bool]:
         """Return the addresses as `resolve` does, and whether the name still resolves."""
-        if host not in self._known:
+        if host not in self._last_addresses:
             return await self._resolver.resolve(host), True
         with contextlib.suppress(UnresolvedName, TimeoutError):
-            async with asyncio.timeout(self.patience_s):
+            async with asyncio.timeout(self.timeout_s):
                 return await self._resolver.resolve(host), True
-        return self._known[host], host not in self._lost
+        return self._last_addresses[host], host not in self._failing
 
-    def _learn(self, host: str) -> list[str]:
+    def _look_up_and_store(self, host: str) -> list[str]:
         """Look up a name and store the result. This runs in the lookup's thread, so a late result is available to the next call."""
         try:
-            found = self._known[host] = self._lookup(host)
+            addresses = self._last_addresses[host] = self._lookup(host)
         except (OSError, UnicodeError):
-            self._lost.add(host)
+            self._failing.add(host)
             raise
-        self._lost.discard(host)
-        return found
+        self._failing.discard(host)
+        return addresses
 
 
 RESOLVER = Resolver()

@@ -12,7 +12,7 @@ from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, Pl
 from agent.toolkit.units import DURATION_PATTERN, SIZE_PATTERN, format_duration, format_size, parse_duration_s, parse_size_bytes
 
 
-def absolute(path: Path) -> Path:
+def require_absolute(path: Path) -> Path:
     """Return the path, or raise ValueError if it is relative. A configuration must not depend on the daemon's working directory."""
     if not path.is_absolute():
         hint = "; a variable is written ${HOME}" if str(path)[:1] in "~$" else ""
@@ -20,19 +20,19 @@ def absolute(path: Path) -> Path:
     return path
 
 
-def parsed(parse: Callable[[str], object], text: str, expected: str, *, fits: bool = True) -> str:
+def normalise(parse: Callable[[str], object], text: str, expected: str, *, is_valid: bool = True) -> str:
     """Return the text as `parse` formats it. Raises ValueError with the message `expected` if parsing fails or `is_valid` is False."""
     with contextlib.suppress(ValueError):
-        if fits:
+        if is_valid:
             return str(parse(text))
     raise ValueError(expected)
 
 
-def _duration_or_never(written: object) -> float | Literal["never"]:
-    if written == "never":
+def _duration_or_never(value: object) -> float | Literal["never"]:
+    if value == "never":
         return "never"
     try:
-        seconds = parse_duration_s(written)
+        seconds = parse_duration_s(value)
     except ValueError as error:
         raise ValueError(f"{error}; for no limit, write never") from None
     if not seconds > 0:
@@ -40,7 +40,7 @@ def _duration_or_never(written: object) -> float | Literal["never"]:
     return seconds
 
 
-AbsolutePath = Annotated[Path, AfterValidator(absolute)]
+AbsolutePath = Annotated[Path, AfterValidator(require_absolute)]
 DurationOrZero = Annotated[
     float,
     BeforeValidator(parse_duration_s),

@@ -12,13 +12,13 @@ from collections.abc import Callable
 from typing import Protocol
 
 from agent.toolkit.linux import pidfd_open
-from agent.toolkit.processes import STARTED, stat_fields
+from agent.toolkit.processes import START_TIME_FIELD, stat_fields
 
 
 def process_start_time(pid: int) -> int | None:
     """Return the process's start time in clock ticks since boot, or None if there is no such process."""
     try:
-        return int(stat_fields(pid)[STARTED])
+        return int(stat_fields(pid)[START_TIME_FIELD])
     except OSError:
         return None
 
@@ -57,21 +57,21 @@ class ProcessWatch:
             os.close(descriptor)
             return loop.call_soon(callback).cancel
         self._watches[descriptor] = (loop, callback)
-        loop.add_reader(descriptor, self._ended, descriptor)
+        loop.add_reader(descriptor, self._on_exit, descriptor)
         watched = self._watches[descriptor]
-        return lambda: self._give_up(descriptor) if self._watches.get(descriptor) is watched else None
+        return lambda: self._cancel(descriptor) if self._watches.get(descriptor) is watched else None
 
     def close(self) -> None:
         """Cancel all watches without calling their callbacks."""
         for descriptor in tuple(self._watches):
-            self._give_up(descriptor)
+            self._cancel(descriptor)
 
-    def _ended(self, descriptor: int) -> None:
+    def _on_exit(self, descriptor: int) -> None:
         _, callback = self._watches[descriptor]
-        self._give_up(descriptor)
+        self._cancel(descriptor)
         callback()
 
-    def _give_up(self, descriptor: int) -> None:
+    def _cancel(self, descriptor: int) -> None:
         loop, _ = self._watches.pop(descriptor)
         if not loop.is_closed():
             loop.remove_reader(descriptor)

@@ -12,12 +12,12 @@ from pathlib import Path
 
 from agent.toolkit.machine import boot_id
 
-STARTED = 19
+START_TIME_FIELD = 19
 """The position of the start time, in clock ticks since boot, in the result of `stat_fields`."""
 
 
 @dataclass(frozen=True, slots=True)
-class Life:
+class ProcessIdentity:
     """The identity of one process. `started` is in clock ticks since boot; `namespace` is where pid and ticks are valid."""
 
     pid: int
@@ -36,29 +36,29 @@ def cpu_time_s(fields: list[bytes]) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def own_life() -> Life:
+def current_process() -> ProcessIdentity:
     """Return the identity of this process."""
-    return life_of(os.getpid())
+    return process_identity(os.getpid())
 
 
-def life_of(pid: int) -> Life:
+def process_identity(pid: int) -> ProcessIdentity:
     """Return the identity of a process. Raises OSError if there is no such process."""
-    return Life(pid, int(stat_fields(pid)[STARTED]), boot_id(), _namespace())
+    return ProcessIdentity(pid, int(stat_fields(pid)[START_TIME_FIELD]), boot_id(), _namespace())
 
 
-def is_over(life: Life, here: Life) -> bool:
+def has_exited(process: ProcessIdentity, observer: ProcessIdentity) -> bool:
     """Return whether `process` has exited, as far as `observer` can tell. A zombie counts as exited, because it runs no code."""
-    if life.boot != here.boot:
+    if process.boot != observer.boot:
         return True
-    if life.namespace != here.namespace:
+    if process.namespace != observer.namespace:
         return False
     try:
-        fields = stat_fields(life.pid)
+        fields = stat_fields(process.pid)
     except PermissionError:
         return False
     except (FileNotFoundError, ProcessLookupError):
         return True
-    return int(fields[STARTED]) != life.started or fields[0] in {b"Z", b"X", b"x"}
+    return int(fields[START_TIME_FIELD]) != process.started or fields[0] in {b"Z", b"X", b"x"}
 
 
 def _namespace() -> str:

@@ -24,28 +24,28 @@ class ReloadingFile(Generic[T]):
     def __init__(self, files: Sequence[Path], make: Callable[[], T]) -> None:
         self._files = tuple(files)
         self._make = make
-        self._kept: tuple[FileSignature, T] | None = None
-        self._told: FileSignature | None = None
+        self._cached: tuple[FileSignature, T] | None = None
+        self._warned_signature: FileSignature | None = None
 
     def get(self) -> T:
         """Return the value for the current files, or the last good value. If there has never been one, the error of `make` is raised."""
-        seen = tuple(_look_at(file) for file in self._files)
-        if self._kept is not None and self._kept[0] == seen:
-            return self._kept[1]
+        signature = tuple(_file_signature(file) for file in self._files)
+        if self._cached is not None and self._cached[0] == signature:
+            return self._cached[1]
         try:
-            self._kept = seen, self._make()
+            self._cached = signature, self._make()
         except Exception as error:
-            if self._kept is None:
+            if self._cached is None:
                 raise
-            if self._told != seen:
-                self._told = seen
+            if self._warned_signature != signature:
+                self._warned_signature = signature
                 log.warning("%s; the previous contents remain in use", error)
-        return self._kept[1]
+        return self._cached[1]
 
 
-def _look_at(file: Path) -> tuple[int, ...] | None:
+def _file_signature(file: Path) -> tuple[int, ...] | None:
     try:
-        found = file.stat()
+        status = file.stat()
     except OSError:
         return None
-    return found.st_dev, found.st_ino, found.st_mtime_ns, found.st_ctime_ns, found.st_size
+    return status.st_dev, status.st_ino, status.st_mtime_ns, status.st_ctime_ns, status.st_size

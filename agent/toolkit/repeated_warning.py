@@ -9,7 +9,7 @@ from agent.toolkit.instant import Instant, observer_elapsed_s
 
 log = structlog.get_logger()
 
-TELL_AGAIN_S = 60.0
+REPEAT_INTERVAL_S = 60.0
 
 
 class RepeatedWarning:
@@ -19,15 +19,15 @@ class RepeatedWarning:
         self._event = event
         self._group = group
         self._clock = clock
-        self._told: Instant | None = None
+        self._logged_at: Instant | None = None
 
-    def tell(self, reason: str) -> None:
+    def warn(self, reason: str) -> None:
         """Log the problem, unless it was logged within REPEAT_INTERVAL_S."""
         now = self._clock.now()
-        if self._told is None or observer_elapsed_s(self._told, now) >= TELL_AGAIN_S:
+        if self._logged_at is None or observer_elapsed_s(self._logged_at, now) >= REPEAT_INTERVAL_S:
             log.warning(self._event, group=self._group, reason=reason)
-            self._told = now
+            self._logged_at = now
 
-    def over(self) -> None:
+    def clear(self) -> None:
         """Note that the problem is resolved, so that its next occurrence is logged immediately."""
-        self._told = None
+        self._logged_at = None

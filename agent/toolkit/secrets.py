@@ -12,11 +12,11 @@ from functools import lru_cache, partial
 from pathlib import Path
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.files import open_without_waiting
+from agent.toolkit.files import open_nonblocking
 from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.words import size_text
 
-LONGEST_SECRET_BYTES = 16384
+MAX_SECRET_BYTES = 16384
 
 _SECRET_KEY = re.compile(
     r"(?:pass(?:word|wd|phrase)?|pwd|secret|token|authorization|cookie|header|dsn|api[-_]?key|private[-_]?key)s?$", re.IGNORECASE
@@ -32,8 +32,8 @@ _SECRET_TEXT = re.compile(
 def hide_secrets(text: str) -> str:
     """Return the text with tokens, and passwords in connection strings and URLs, masked."""
 
-    def mask(found: re.Match[str]) -> str:
-        return f"{found[1] or found[3] or found[5]}{MASK}"
+    def mask(match: re.Match[str]) -> str:
+        return f"{match[1] or match[3] or match[5]}{MASK}"
 
     return _SECRET_TEXT.sub(mask, text)
 
@@ -46,12 +46,12 @@ def is_secret_key(key: str) -> bool:
 def read_secret(file: Path, *, trim: bool = False) -> str:
     """Return the file's first line, with surrounding whitespace unless `trim` is set. Raises ConfigurationError, which names the file."""
     try:
-        with open(file, "rb", opener=open_without_waiting) as opened:
-            line = opened.readline(LONGEST_SECRET_BYTES + 8).removeprefix(codecs.BOM_UTF8).rstrip(b"\n").partition(b"\r")[0]
+        with open(file, "rb", opener=open_nonblocking) as stream:
+            line = stream.readline(MAX_SECRET_BYTES + 8).removeprefix(codecs.BOM_UTF8).rstrip(b"\n").partition(b"\r")[0]
     except OSError as error:
         raise ConfigurationError((f"cannot read {file}: {error.strerror or 'unknown error'}",)) from None
-    if len(line) > LONGEST_SECRET_BYTES:
-        raise ConfigurationError((f"{file}: the first line is longer than {size_text(LONGEST_SECRET_BYTES)}; expected only the secret",))
+    if len(line) > MAX_SECRET_BYTES:
+        raise ConfigurationError((f"{file}: the first line is longer than {size_text(MAX_SECRET_BYTES)}; expected only the secret",))
     try:
         secret = line.decode().strip() if trim else line.decode()
     except UnicodeDecodeError:
@@ -73,30 +73,30 @@ def _reloading_secret(file: Path, trim: bool) -> ReloadingFile[str]:
     return ReloadingFile((file,), partial(read_secret, file, trim=trim))
 
 
-def read_private_file(file: Path, most_bytes: int, otherwise: str) -> str:
+def read_private_file(file: Path, max_bytes: int, size_hint: str) -> str:
     """Return the text of a file that holds several secrets. Raises ConfigurationError if all users can access it."""
-    exposed = exposure(file)
-    if exposed is not None:
-        raise ConfigurationError((exposed,))
-    return read_small_file(file, most_bytes, otherwise)
+    warning = permission_warning(file)
+    if warning is not None:
+        raise ConfigurationError((warning,))
+    return read_small_file(file, max_bytes, size_hint)
 
 
-def read_small_file(file: Path, most_bytes: int, otherwise: str) -> str:
+def read_small_file(file: Path, max_bytes: int, size_hint: str) -> str:
     """Return the file's text. Raises ConfigurationError with one line, which ends with `size_hint` if the file exceeds `max_bytes`."""
     try:
-        with open(file, "rb", opener=open_without_waiting) as opened:
-            content = opened.read(most_bytes + 1)
+        with open(file, "rb", opener=open_nonblocking) as stream:
+            content = stream.read(max_bytes + 1)
     except OSError as error:
         raise ConfigurationError((f"cannot read {file}: {error.strerror or 'unknown error'}",)) from None
-    if len(content) > most_bytes:
-        raise ConfigurationError((f"{file}: the file is larger than {size_text(most_bytes)}; {otherwise}",))
+    if len(content) > max_bytes:
+        raise ConfigurationError((f"{file}: the file is larger than {size_text(max_bytes)}; {size_hint}",))
     try:
         return content.decode("utf-8-sig")  # strips the byte order mark that Windows adds
     except UnicodeDecodeError:
         raise ConfigurationError((f"{file}: invalid UTF-8",)) from None
 
 
-def exposure(file: Path) -> str | None:
+def permission_warning(file: Path) -> str | None:
     """Return a warning if users other than the owner and group can access the file. Return None if not, or if its mode is unknown."""
     try:
         mode = stat.S_IMODE(file.stat().st_mode)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path, PurePosixPath
 
-_IN_CONFIG = ("catalog", "compose", "consul", "examples", "kubernetes", "logrotate", "quorate.yaml", "schema.json", "systemd")
-_PLACES = ("alerts", "grafana", *(f"config/{name}" for name in _IN_CONFIG))
+_CONFIG_ENTRIES = ("catalog", "compose", "consul", "examples", "kubernetes", "logrotate", "quorate.yaml", "schema.json", "systemd")
+_SHIPPED_PATHS = ("alerts", "grafana", *(f"config/{name}" for name in _CONFIG_ENTRIES))
 
 
 def directory() -> Path:
@@ -16,6 +16,6 @@ def directory() -> Path:
 
 def paths_below(root: Path) -> list[PurePosixPath]:
     """Return the sorted relative paths of all shipped files, without the tests of the alerting rules."""
-    found = (path for place in _PLACES for path in (root / place, *(root / place).rglob("*")) if path.is_file())
-    relative = (PurePosixPath(path.relative_to(root)) for path in found)
+    files = (path for shipped_path in _SHIPPED_PATHS for path in (root / shipped_path, *(root / shipped_path).rglob("*")) if path.is_file())
+    relative = (PurePosixPath(path.relative_to(root)) for path in files)
     return sorted(path for path in relative if not {"tests", "__pycache__"} & set(path.parts))

@@ -26,25 +26,25 @@ def in_thread(work: Callable[[], T], name: str = "call") -> asyncio.Future[T]:
     The caller enforces the deadline. Work that is no longer awaited runs to its end, and its result is discarded.
     """
     loop = asyncio.get_running_loop()
-    answer: asyncio.Future[T] = loop.create_future()
+    future: asyncio.Future[T] = loop.create_future()
 
     def run() -> None:
         try:
-            settle = partial(answer.set_result, work())
+            settle = partial(future.set_result, work())
         except Exception as error:  # noqa: BLE001 - it is passed to the waiter
-            settle = partial(answer.set_exception, error)
-        _deliver(loop, answer, settle)
+            settle = partial(future.set_exception, error)
+        _deliver(loop, future, settle)
 
     threading.Thread(target=run, daemon=True, name=name[:15]).start()
-    return answer
+    return future
 
 
-class LateAnswer(Exception):
+class JobTimeout(Exception):
     """The job timed out. If `was_cancelled`, it changed nothing and never will; otherwise it may still complete."""
 
-    def __init__(self, undone: bool) -> None:
+    def __init__(self, was_cancelled: bool) -> None:
         super().__init__("the job timed out")
-        self.undone = undone
+        self.was_cancelled = was_cancelled
 
 
 class Withdrawn(Exception):
@@ -102,12 +102,12 @@ class Worker:
                 _deliver(loop, future, partial(future.set_result, result))
 
         if not self.post(job):
-            raise LateAnswer(undone=True)
+            raise JobTimeout(was_cancelled=True)
         try:
             await asyncio.wait({future}, timeout=timeout_s)
             if future.done():
                 return future.result()
-            raise LateAnswer(undone=ticket.withdraw())
+            raise JobTimeout(was_cancelled=ticket.withdraw())
         finally:
             ticket.withdraw()
             future.cancel()

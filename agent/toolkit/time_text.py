@@ -49,21 +49,21 @@ AMBIGUOUS_ZONES = {
 def parse_time(text: str) -> float:
     """Parse ISO 8601, PostgreSQL's format or the output of `format_time`, and return the Unix time. Raises ValueError."""
     match = _TIME.fullmatch(text.strip())
-    shown = f'"{clean(text, 60)}"'
+    quoted_text = f'"{clean(text, 60)}"'
     if match is None:
-        raise ValueError(f'expected a date, a time and a UTC offset, such as "{EXAMPLE}", but got {shown}')
+        raise ValueError(f'expected a date, a time and a UTC offset, such as "{EXAMPLE}", but got {quoted_text}')
     if match[2] is None:
-        raise ValueError(f'{shown} has no time zone; add "UTC" or an offset, as in "{EXAMPLE}"')
+        raise ValueError(f'{quoted_text} has no time zone; add "UTC" or an offset, as in "{EXAMPLE}"')
     zone = match[2]
     if zone.isalpha() and zone not in OFFSETS:
         problem = "an ambiguous" if zone in AMBIGUOUS_ZONES else "an unknown"
-        raise ValueError(f"{shown} has {problem} time zone; replace {zone} with {AMBIGUOUS_ZONES.get(zone, 'its UTC offset')}")
+        raise ValueError(f"{quoted_text} has {problem} time zone; replace {zone} with {AMBIGUOUS_ZONES.get(zone, 'its UTC offset')}")
     try:
         moment = datetime.fromisoformat(match[1] + OFFSETS.get(zone, zone))
     except ValueError:
-        raise ValueError(f"{shown} is not a valid date and time") from None
+        raise ValueError(f"{quoted_text} is not a valid date and time") from None
     if not 2000 <= moment.year < 3000:
-        raise ValueError(f"{shown} is out of range; expected a year from 2000 to 2999")
+        raise ValueError(f"{quoted_text} is out of range; expected a year from 2000 to 2999")
     return moment.timestamp()
 
 

@@ -59,7 +59,7 @@ class Tls:
 
 @lru_cache(maxsize=256)
 def _shared_context(tls: Tls, system_file: Path | None) -> ReloadingTlsContext:
-    files = [each for each in (system_file, tls.ca, tls.cert, tls.key, *tls.extra_ca) if isinstance(each, Path)]
+    files = [file for file in (system_file, tls.ca, tls.cert, tls.key, *tls.extra_ca) if isinstance(file, Path)]
     return ReloadingTlsContext(files, tls.load, tls.server_name)
 
 
@@ -74,7 +74,7 @@ def server_context(cert: Path, key: Path, client_ca: Path | None) -> ReloadingTl
             context.verify_mode = ssl.CERT_REQUIRED
         return context
 
-    return ReloadingTlsContext([each for each in (cert, key, client_ca) if each is not None], build)
+    return ReloadingTlsContext([file for file in (cert, key, client_ca) if file is not None], build)
 
 
 class ReloadingTlsContext(ssl.SSLContext):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Literal, Self
 from pydantic import AfterValidator, BaseModel, ConfigDict, field_validator, model_validator
 
 from agent.toolkit.hosts import is_host
-from agent.toolkit.option_types import AbsolutePath, absolute
+from agent.toolkit.option_types import AbsolutePath, require_absolute
 
 if TYPE_CHECKING:
     from agent.toolkit.tls import Tls
@@ -40,7 +40,7 @@ class TlsOptions(BaseModel):
     @field_validator("ca", "cert", "key")
     @classmethod
     def _path_is_absolute(cls, path: Path | None) -> Path | None:
-        return path if path is None or cls.allows_relative_paths else absolute(path)
+        return path if path is None or cls.allows_relative_paths else require_absolute(path)
 
     @model_validator(mode="after")
     def _key_has_cert(self) -> Self:

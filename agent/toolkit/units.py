@@ -12,35 +12,35 @@ from decimal import Decimal
 
 SECONDS_PER_UNIT = {"ms": Decimal("0.001"), "s": Decimal(1), "m": Decimal(60), "h": Decimal(3600), "d": Decimal(86400)}
 BYTES_PER_UNIT = {"B": 1, "kB": 1000, "KiB": 1 << 10, "MB": 1000**2, "MiB": 1 << 20, "GB": 1000**3, "GiB": 1 << 30}
-LONGEST_S = 365 * 24 * 3600.0
-LARGEST_BYTES = 1 << 60
+MAX_DURATION_S = 365 * 24 * 3600.0
+MAX_SIZE_BYTES = 1 << 60
 
 _QUANTITY = re.compile(r" *([0-9]{1,20}(?:\.[0-9]{1,9})?) *([A-Za-z]*) *", re.ASCII)
 
 DURATION_PATTERN = r"^[0-9]+(\.[0-9]+)?(ms|s|m|h|d)$"
 SIZE_PATTERN = r"^[0-9]+(\.[0-9]+)?(B|kB|KiB|MB|MiB|GB|GiB)$"
-_DURATION_WANTED = "expected a duration with a unit, such as 500ms, 5s, 2m or 1h"
-_SIZE_WANTED = "expected a size with a unit, such as 64kB, 16MiB or 1GiB"
+_DURATION_EXPECTED = "expected a duration with a unit, such as 500ms, 5s, 2m or 1h"
+_SIZE_EXPECTED = "expected a size with a unit, such as 64kB, 16MiB or 1GiB"
 
 
-def parse_duration_s(written: object) -> float:
+def parse_duration_s(value: object) -> float:
     """Parse a duration such as `500ms`, `1.5h` or `30d` into seconds. A float is already parsed, and is returned. Raises ValueError."""
-    if isinstance(written, float):
-        return written
-    number, unit = _quantity(written, tuple(SECONDS_PER_UNIT), _DURATION_WANTED)
+    if isinstance(value, float):
+        return value
+    number, unit = _quantity(value, tuple(SECONDS_PER_UNIT), _DURATION_EXPECTED)
     seconds = float(number * SECONDS_PER_UNIT[unit])
-    if seconds > LONGEST_S:
+    if seconds > MAX_DURATION_S:
         raise ValueError("expected a duration of at most 365 days (8760h)")
     return seconds
 
 
-def parse_size_bytes(written: object) -> int:
+def parse_size_bytes(value: object) -> int:
     """Parse a size such as `64kB` or `1.5GiB` into bytes. Raises ValueError if it is invalid or not a whole number of bytes."""
-    number, unit = _quantity(written, tuple(BYTES_PER_UNIT), _SIZE_WANTED)
+    number, unit = _quantity(value, tuple(BYTES_PER_UNIT), _SIZE_EXPECTED)
     size_bytes = number * BYTES_PER_UNIT[unit]
     if size_bytes != size_bytes.to_integral_value():
         raise ValueError("expected a whole number of bytes")
-    if size_bytes > LARGEST_BYTES:
+    if size_bytes > MAX_SIZE_BYTES:
         raise ValueError("expected a size of at most 2^60 bytes")
     return int(size_bytes)
 
@@ -63,21 +63,21 @@ def format_size(size_bytes: int) -> str:
     return f"{size_bytes}B"
 
 
-def _quantity(written: object, units: tuple[str, ...], wanted: str) -> tuple[Decimal, str]:
-    if isinstance(written, bool) or not isinstance(written, (str, int)):
-        raise ValueError(wanted)  # noqa: TRY004 pydantic reports ValueError, not TypeError
-    matched = _QUANTITY.fullmatch(str(written))
+def _quantity(value: object, units: tuple[str, ...], expected: str) -> tuple[Decimal, str]:
+    if isinstance(value, bool) or not isinstance(value, (str, int)):
+        raise ValueError(expected)  # noqa: TRY004 pydantic reports ValueError, not TypeError
+    matched = _QUANTITY.fullmatch(str(value))
     if matched is None:
-        raise ValueError(wanted)
+        raise ValueError(expected)
     number, unit = matched.groups()
     if not unit:
-        raise ValueError(f"{wanted}; a bare number needs its unit")
+        raise ValueError(f"{expected}; a bare number needs its unit")
     if unit not in units:
-        raise ValueError(wanted + _suggestion(unit, units))
+        raise ValueError(expected + _suggestion(unit, units))
     return Decimal(number), unit
 
 
 def _suggestion(unit: str, units: tuple[str, ...]) -> str:
-    by_lower = {known.lower(): known for known in units}
-    near = difflib.get_close_matches(unit.lower(), tuple(by_lower), n=1, cutoff=0.6)
-    return f" (did you mean {by_lower[near[0]]}?)" if near else ""
+    by_lower = {name.lower(): name for name in units}
+    matches = difflib.get_close_matches(unit.lower(), tuple(by_lower), n=1, cutoff=0.6)
+    return f" (did you mean {by_lower[matches[0]]}?)" if matches else ""

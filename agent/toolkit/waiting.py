@@ -8,21 +8,21 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 
-async def wait_for_event(bell: asyncio.Event, within_s: float) -> None:
+async def wait_for_event(event: asyncio.Event, timeout_s: float) -> None:
     """Wait until the event is set. The timeout also sets it, which suits loops that continue either way and then clear it.
 
     This costs a fifth as much as `asyncio.timeout`, which has to cancel and then uncancel its task.
     """
-    if bell.is_set():
+    if event.is_set():
         return
-    timer = asyncio.get_running_loop().call_later(within_s, bell.set)
+    timer = asyncio.get_running_loop().call_later(timeout_s, event.set)
     try:
-        await bell.wait()
+        await event.wait()
     finally:
         timer.cancel()
 
 
-async def wait_for_future(future: asyncio.Future[Any], within_s: float | None) -> None:
+async def wait_for_future(future: asyncio.Future[Any], timeout_s: float | None) -> None:
     """Wait for one future, more cheaply than `asyncio.wait`. Neither the timeout nor a cancellation cancels the future."""
     if future.done():
         return
@@ -34,7 +34,7 @@ async def wait_for_future(future: asyncio.Future[Any], within_s: float | None) -
             woken.set_result(None)
 
     future.add_done_callback(wake)
-    timer = None if within_s is None else loop.call_later(within_s, wake)
+    timer = None if timeout_s is None else loop.call_later(timeout_s, wake)
     try:
         await woken
     finally:

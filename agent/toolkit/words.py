@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 
-LONGEST = 200
+MAX_LINE_LENGTH = 200
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 """Characters that a terminal interprets or cannot encode: controls except tab and newline, direction overrides and lone surrogates."""
 
@@ -17,24 +17,24 @@ def without_controls(text: str) -> str:
 
 def escape_controls(json_text: str) -> str:
     """Return equivalent JSON text with all terminal control characters escaped. `json.dumps` escapes only some of them."""
-    return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", json_text)
+    return _CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", json_text)
 
 
-def clean(text: str, most: int = LONGEST) -> str:
+def clean(text: str, max_length: int = MAX_LINE_LENGTH) -> str:
     """Reduce external text to a single printable line of at most `max_length` characters."""
-    line = " ".join("".join(character if character.isprintable() else " " for character in text[: 10 * most]).split())
-    return shorten(line, most)
+    line = " ".join("".join(character if character.isprintable() else " " for character in text[: 10 * max_length]).split())
+    return shorten(line, max_length)
 
 
-def shorten(text: str, most: int) -> str:
+def shorten(text: str, max_length: int) -> str:
     """Truncate the text to `max_length` characters, ending with an ellipsis if any were removed."""
-    return text if len(text) <= most else f"{text[: most - 1]}\u2026"
+    return text if len(text) <= max_length else f"{text[: max_length - 1]}\u2026"
 
 
-def quoted(text: str) -> str:
+def as_suffix(text: str) -> str:
     """Return the cleaned text after a colon, for appending to a message, or "" if it is empty."""
-    said = clean(text)
-    return f": {said}" if said else ""
+    line = clean(text)
+    return f": {line}" if line else ""
 
 
 def format_lsn(lsn: int) -> str:
@@ -57,6 +57,6 @@ def reason_of(error: OSError) -> str:
     return clean(error.strerror or str(error)) or type(error).__name__
 
 
-def counted(number: int, noun: str) -> str:
+def pluralise(number: int, noun: str) -> str:
     """Return a count with its noun, such as `1 standby` or `2 standbys`. The plural only adds an s."""
     return f"{number} {noun}{'s' * (number != 1)}"

@@ -10,17 +10,17 @@ from actions.base import ActionError
 from actions.weights.base import ProxyState, WeightedProxy
 from agent.coordination.traffic import ProxyReport
 from agent.policies.canary import Counts
-from agent.policies.traffic import SplitState, Weights, routable
+from agent.policies.traffic import SplitState, Weights, routable_weights
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.words import clean
 
-RETRY_S = 5.0
+RETRY_INTERVAL_S = 5.0
 """The interval between attempts at the same update. An attempt may run a command."""
-MAX_PROBLEM = 300
+MAX_PROBLEM_LENGTH = 300
 
 
-class OwnProxy:
+class LocalProxy:
     """This node's proxy. `slow_s` is None if latency is not compared. The proxy's counters are read only if `is_counted`."""
 
     def __init__(self, proxy: WeightedProxy[Any], clock: Clock, slow_s: float | None, *, is_counted: bool) -> None:
@@ -32,16 +32,16 @@ class OwnProxy:
         self._failure: tuple[Instant, str] | None = None
         self._baseline: Mapping[str, Counts] = {}
 
-    async def poll(self, state: SplitState, before: ProxyReport) -> ProxyReport:
+    async def poll(self, state: SplitState, previous: ProxyReport) -> ProxyReport:
         """Apply the weights and return a new report. It continues the counts of `previous`, which may be from an earlier agent process."""
         report = replace(await self._apply(state.weights), serial=state.serial, abandoned_job=state.abandoned_job)
-        if before.serial != state.serial:
+        if previous.serial != state.serial:
             self._baseline = {}
-            before = ProxyReport()
+            previous = ProxyReport()
         if state.record is None or not state.record.is_provisional or state.has_fallen_back:
             return replace(report, open_requests={})  # they change all the time, and each change of the report is a write
-        report = replace(report, beat=before.beat + 1, counts=before.counts, unobserved=before.unobserved)
-        return await self._counted(report, before) if self._is_counted else report
+        report = replace(report, beat=previous.beat + 1, counts=previous.counts, unobserved=previous.unobserved)
+        return await self._with_counts(report, previous) if self._is_counted else report
 
     async def _read(self) -> tuple[ProxyState, str]:
         """Return the proxy's state and "", or an empty state and the error."""
@@ -51,34 +51,38 @@ class OwnProxy:
             return ProxyState(), str(error)
 
     async def _apply(self, wanted: Weights) -> ProxyReport:
-        found, read_error = await self._read()
-        target = routable(wanted, found.weights, found.missing)
+        current, read_error = await self._read()
+        target = routable_weights(wanted, current.weights, current.missing)
         if read_error:
             # A proxy that is starting needs its file, and a rollback must not depend on its API. But no unverified side is added.
             adds_a_side = any(weight and self._attempted.get(side) == 0 for side, weight in wanted.items())
             target = {} if adds_a_side or wanted == self._attempted else wanted
-        failure = await self._update(target, is_loaded=found.weights == target) if target else ""
-        if target and not failure and found.weights != target:
-            found, read_error = await self._read()
-        unavailable = "; ".join(reason for side, reason in {**found.down, **found.missing}.items() if wanted.get(side))
-        problem = unavailable or failure or read_error or found.outage
-        if not problem and any(bool(weight) != bool(found.weights.get(side)) for side, weight in wanted.items()):
+        failure = await self._update(target, is_loaded=current.weights == target) if target else ""
+        if target and not failure and current.weights != target:
+            current, read_error = await self._read()
+        unavailable = "; ".join(reason for side, reason in {**current.down, **current.missing}.items() if wanted.get(side))
+        problem = unavailable or failure or read_error or current.outage
+        if not problem and any(bool(weight) != bool(current.weights.get(side)) for side, weight in wanted.items()):
             problem = "the proxy has other weights"
         return ProxyReport(
             wanted=wanted,
-            actual=found.weights,
-            problem=clean(problem, MAX_PROBLEM),
-            missing=found.missing,
-            open_requests=found.open_requests,
-            down=found.down,
-            outage=clean(found.outage, MAX_PROBLEM),
+            actual=current.weights,
+            problem=clean(problem, MAX_PROBLEM_LENGTH),
+            missing=current.missing,
+            open_requests=current.open_requests,
+            down=current.down,
+            outage=clean(current.outage, MAX_PROBLEM_LENGTH),
         )
 
     async def _update(self, target: Weights, *, is_loaded: bool) -> str:
         """Apply the weights, and return the error or "". After a timeout, the proxy may still load them."""
         if is_loaded:
             self._failure = None
-        if self._failure is not None and target == self._attempted and observer_elapsed_s(self._failure[0], self._clock.now()) < RETRY_S:
+        if (
+            self._failure is not None
+            and target == self._attempted
+            and observer_elapsed_s(self._failure[0], self._clock.now()) < RETRY_INTERVAL_S
+        ):
             return self._failure[1]
         self._attempted = target
         self._failure = None
@@ -89,13 +93,13 @@ class OwnProxy:
             return str(error)
         return ""
 
-    async def _counted(self, report: ProxyReport, before: ProxyReport) -> ProxyReport:
+    async def _with_counts(self, report: ProxyReport, previous: ProxyReport) -> ProxyReport:
         try:
             reading = await self._proxy.counters(self._slow_s)
         except ActionError as error:
-            return replace(report, counts_problem=clean(str(error), MAX_PROBLEM))
+            return replace(report, counts_problem=clean(str(error), MAX_PROBLEM_LENGTH))
         totals = {side: Counts(**asdict(counters)) for side, counters in reading.sides.items()}
-        was_steady = not (report.problem or before.problem or before.counts_problem) and reading.unobserved == before.unobserved
+        was_steady = not (report.problem or previous.problem or previous.counts_problem) and reading.unobserved == previous.unobserved
         counts = {}
         for side, total in totals.items():
             increase = total.since(self._baseline.get(side, total))

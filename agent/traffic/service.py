@@ -10,49 +10,49 @@ from agent.configuration.group_spec import nodes_sharing_coordinator
 from agent.configuration.model import Configuration
 from agent.configuration.traffic_references import proxy_nodes
 from agent.coordination.coordinator import Snapshot
-from agent.coordination.job_marker import TRAFFIC_FOLDER
+from agent.coordination.job_marker import TRAFFIC_PREFIX
 from agent.reporting.traffic_status import TrafficStatus
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.restarting import start_loop
-from agent.traffic.tools import Tools
+from agent.traffic.tools import TrafficContext
 
 if TYPE_CHECKING:
     from agent.traffic.split import TrafficSplit
 
-WAIT_S = 10.0
+WAIT_TIMEOUT_S = 10.0
 RETRY_S = 1.0
-GAP_S = 0.05
+READ_GAP_S = 0.05
 
 
 class Traffic:
     """The splits whose proxies share this node's coordinator. A node without a proxy also shows them, and can run their rollouts."""
 
-    def __init__(self, tools: Tools) -> None:
-        self._tools = tools
+    def __init__(self, context: TrafficContext) -> None:
+        self._context = context
         self.splits: dict[str, TrafficSplit] = {}
-        self._watching: asyncio.Task[None] | None = None
+        self._watch_task: asyncio.Task[None] | None = None
         self._snapshot: Snapshot | None = None
 
     @property
-    def is_cut_off(self) -> bool:
+    def is_disconnected(self) -> bool:
         return any(split.is_connected is False for split in self.splits.values())
 
-    async def take(self, configuration: Configuration) -> None:
+    async def reconfigure(self, configuration: Configuration) -> None:
         """Apply a new configuration. The proxy of a split that was removed keeps its weights."""
-        near = nodes_sharing_coordinator(configuration, self._tools.node)
-        names = [name for name in configuration.traffic if proxy_nodes(configuration, name)[0] in near]
+        local_nodes = nodes_sharing_coordinator(configuration, self._context.node)
+        names = [name for name in configuration.traffic if proxy_nodes(configuration, name)[0] in local_nodes]
         for name in self.splits.keys() - names:
             await self.splits.pop(name).stop()
         for name in names:
             if name in self.splits:
-                await self.splits[name].take(configuration)
+                await self.splits[name].reconfigure(configuration)
                 continue
             module = await asyncio.to_thread(import_module, "agent.traffic.split")
-            self.splits[name] = await module.TrafficSplit.start(self._tools, name, configuration)
+            self.splits[name] = await module.TrafficSplit.start(self._context, name, configuration)
             if self._snapshot is not None:
-                self.splits[name].hear(self._snapshot)
+                self.splits[name].on_snapshot(self._snapshot)
         if names:
-            self._watching = self._watching or start_loop(self._watch, "traffic")
+            self._watch_task = self._watch_task or start_loop(self._watch, "traffic")
         else:
             await self.stop()
 
@@ -62,24 +62,26 @@ class Traffic:
         return tuple(split.status() for _, split in sorted(self.splits.items()))
 
     async def stop(self) -> None:
-        watching = self._watching
-        self._watching = None
+        watch_task = self._watch_task
+        self._watch_task = None
         self._snapshot = None
-        if watching is not None and watching.cancel():
-            await asyncio.wait({watching}, timeout=RETRY_S)
+        if watch_task is not None and watch_task.cancel():
+            await asyncio.wait({watch_task}, timeout=RETRY_S)
         await asyncio.gather(*(split.stop() for split in self.splits.values()))
 
     async def _watch(self) -> None:
-        coordinator = self._tools.coordinator
+        coordinator = self._context.coordinator
         while True:
             try:
-                known = self._snapshot
+                previous = self._snapshot
                 request = (
-                    coordinator.read(TRAFFIC_FOLDER, WAIT_S) if known is None else coordinator.wait(TRAFFIC_FOLDER, known.index, WAIT_S)
+                    coordinator.read(TRAFFIC_PREFIX, WAIT_TIMEOUT_S)
+                    if previous is None
+                    else coordinator.wait(TRAFFIC_PREFIX, previous.index, WAIT_TIMEOUT_S)
                 )
                 self._snapshot = await request
             except CoordinationError:
                 self._snapshot = None
             for split in self.splits.values():
-                split.hear(self._snapshot)
-            await asyncio.sleep(RETRY_S if self._snapshot is None else GAP_S)
+                split.on_snapshot(self._snapshot)
+            await asyncio.sleep(RETRY_S if self._snapshot is None else READ_GAP_S)

@@ -10,66 +10,66 @@ from typing import Self
 
 import structlog
 
-from actions.loading import Folder, load_kind
+from actions.loading import Package, load_kind
 from agent.configuration.gate_references import needs_of
 from agent.configuration.model import Configuration
 from agent.configuration.traffic_references import cloudspace_check, proxy_nodes
 from agent.coordination.coordinator import Snapshot
-from agent.coordination.traffic import ProxyReport, SplitKeys, SplitStore, keys_in
+from agent.coordination.traffic import ProxyReport, SplitKeys, SplitStore, parse_split_keys
 from agent.decision.event_kind import EventKind
 from agent.policies import traffic
 from agent.policies.balance import SideState
-from agent.policies.traffic import ALL, SplitSpec, SplitState, TrafficRecord, Weights, weights_text
+from agent.policies.traffic import ALL_PERCENT, SplitSpec, SplitState, TrafficRecord, Weights, weights_text
 from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatus
 from agent.toolkit.errors import CoordinationError, RequestRefused
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.waiting import wait_for_event
-from agent.traffic.proxy import OwnProxy
+from agent.traffic.proxy import LocalProxy
 from agent.traffic.state_file import StateFile
-from agent.traffic.tools import Tools
+from agent.traffic.tools import TrafficContext
 
 log = structlog.get_logger()
 
 POLL_S = 2.0
 ROLLOUT_POLL_S = 1.0
 WRITE_ATTEMPTS = 5
-STOP_S = 1.0
+STOP_TIMEOUT_S = 1.0
 
 
 class TrafficSplit:
     """Implements web.source.SplitSource."""
 
-    def __init__(self, tools: Tools, name: str, configuration: Configuration) -> None:
-        self._tools = tools
+    def __init__(self, context: TrafficContext, name: str, configuration: Configuration) -> None:
+        self._context = context
         self.name = name
-        self.store = SplitStore(tools.coordinator, name)
+        self.store = SplitStore(context.coordinator, name)
         self.keys: SplitKeys | None = None
         """The split's keys at the last read, however long ago that was."""
         self.is_connected: bool | None = None
         """Whether the coordinator answered the last request; None before the first."""
-        self._file = StateFile(tools.directory, name)
+        self._file = StateFile(context.directory, name)
         self._state = SplitState()
         self._report: ProxyReport | None = None
-        self._record_changed = tools.clock.now()
-        self._report_changed: dict[str, Instant] = {}
-        self._bell = asyncio.Event()
+        self._record_changed_at = context.clock.now()
+        self._report_changed_at: dict[str, Instant] = {}
+        self._wakeup = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._configure(configuration)
-        self._proxy = self._own_proxy()
+        self._proxy = self._build_local_proxy()
 
     @classmethod
-    async def start(cls, tools: Tools, name: str, configuration: Configuration) -> Self:
-        split = cls(tools, name, configuration)
+    async def start(cls, context: TrafficContext, name: str, configuration: Configuration) -> Self:
+        split = cls(context, name, configuration)
         split._state = await split._file.load()
         split._task = asyncio.create_task(split._run(), name=f"traffic {name}")
         return split
 
-    async def take(self, configuration: Configuration) -> None:
+    async def reconfigure(self, configuration: Configuration) -> None:
         before = self.section
         self._configure(configuration)
         if self.section != before:
-            self._proxy = self._own_proxy()
-        self._bell.set()
+            self._proxy = self._build_local_proxy()
+        self._wakeup.set()
 
     def _configure(self, configuration: Configuration) -> None:
         section = self.section = configuration.traffic[self.name]
@@ -81,61 +81,61 @@ class TrafficSplit:
         is_by_nodes = balance is not None and balance.by == "nodes"
         self._clusters = {side: check for side in sides if is_by_nodes and (check := cloudspace_check(configuration, section, side))}
 
-    def _own_proxy(self) -> OwnProxy | None:
-        if self._tools.node not in self.nodes:
+    def _build_local_proxy(self) -> LocalProxy | None:
+        if self._context.node not in self.nodes:
             return None
         section = self.section
         ((kind, options),) = section.proxies.items()
         slow_s = section.rollout.slow if section.compares_latency else None
-        return OwnProxy(load_kind(Folder.WEIGHTS, kind)(options), self._tools.clock, slow_s, is_counted=section.counts is None)
+        return LocalProxy(load_kind(Package.WEIGHTS, kind)(options), self._context.clock, slow_s, is_counted=section.counts is None)
 
     async def stop(self) -> None:
         if self._task is not None and self._task.cancel():
-            await asyncio.wait({self._task}, timeout=STOP_S)
+            await asyncio.wait({self._task}, timeout=STOP_TIMEOUT_S)
         self._file.close()
 
     # -------------------------------------------------------------- state
 
-    def hear(self, snapshot: Snapshot | None) -> None:
+    def on_snapshot(self, snapshot: Snapshot | None) -> None:
         """Apply a read of the traffic keys. `snapshot` is None if the coordinator did not respond."""
         self.is_connected = snapshot is not None
         if snapshot is None:
             return
         before = self.keys
-        now = self._tools.clock.now()
-        keys = self.keys = keys_in(self.name, snapshot)
+        now = self._context.clock.now()
+        keys = self.keys = parse_split_keys(self.name, snapshot)
         changed = (node for node, report in keys.reports.items() if before is not None and before.reports.get(node) != report)
-        self._report_changed |= dict.fromkeys(changed, now)
+        self._report_changed_at |= dict.fromkeys(changed, now)
         if before is None or before.shared.record != keys.shared.record:
-            self._record_changed = now
+            self._record_changed_at = now
         if before is None or _without_beat(before) != _without_beat(keys):
-            self._bell.set()
+            self._wakeup.set()
 
     def report_age_s(self, node: str) -> float | None:
         """Return the time since the node's report last changed, or None if this agent has not seen it change."""
-        changed = self._report_changed.get(node)
-        return None if changed is None else observer_elapsed_s(changed, self._tools.clock.now())
+        changed = self._report_changed_at.get(node)
+        return None if changed is None else observer_elapsed_s(changed, self._context.clock.now())
 
     def sides(self) -> Mapping[str, SideStatus]:
         return {side: self._side_status(side) for side in self._needs}
 
     def _side_status(self, side: str) -> SideStatus:
         state = self._state
-        health, sentence = self._tools.gates.health(self._needs[side])
+        health, sentence = self._context.gates.health(self._needs[side])
         return SideStatus(
             side,
             state.weights.get(side),
-            health.is_well,
+            health.is_healthy,
             sentence,
             is_recovering=side in state.recovering,
             last_rollout=None if state.record is None else state.record.rollouts.get(side),
-            is_unreachable=health.is_well is None and self._tools.gates.fails_clients(self._needs[side]),
+            is_unreachable=health.is_healthy is None and self._context.gates.fails_clients(self._needs[side]),
         )
 
     def _side_state(self, side: str) -> SideState:
-        gates = self._tools.gates
+        gates = self._context.gates
         health, _ = gates.health(self._needs[side])
-        return SideState(health.is_well, health.for_s, gates.available_nodes(self._clusters[side]) if self._clusters else 1)
+        return SideState(health.is_healthy, health.duration_s, gates.available_nodes(self._clusters[side]) if self._clusters else 1)
 
     def record_problem(self, keys: SplitKeys) -> str:
         return traffic.record_problem(self.spec, self._state, keys.shared)
@@ -153,7 +153,7 @@ class TrafficSplit:
             tuple(self._proxy_status(node) for node in self.nodes),
             serial=state.serial,
             active=active,
-            idle=self.spec.other(active) if active is not None and state.weights.get(active) == ALL and not job else None,
+            idle=self.spec.other(active) if active is not None and state.weights.get(active) == ALL_PERCENT and not job else None,
             is_balanced=is_balanced,
             is_overridden=is_balanced and record is not None and bool(record.weights),
             job=job,
@@ -165,14 +165,14 @@ class TrafficSplit:
         )
 
     def _proxy_status(self, node: str) -> ProxyStatus:
-        is_own = node == self._tools.node
+        is_own = node == self._context.node
         if is_own:
             report = self._report
         elif self.keys is None:
             report = None
         else:
             report = self.keys.reports.get(node)
-        is_reporting = is_own or (self.is_connected is True and node in self._tools.gates.living())
+        is_reporting = is_own or (self.is_connected is True and node in self._context.gates.reachable_nodes())
         problem = "" if report is None else report.problem
         if not is_reporting and self.is_connected and (report is None or report.problem or report.wanted != self._state.weights):
             problem = "its agent is unreachable, so the proxy keeps its last weights"
@@ -185,22 +185,22 @@ class TrafficSplit:
 
     async def _run(self) -> None:
         while True:
-            self._bell.clear()
+            self._wakeup.clear()
             try:
                 await self._poll()
             except Exception:  # a bug must not end the fallback
                 log.exception("traffic.internal_error", traffic=self.name)
             record = self._state.record
-            await wait_for_event(self._bell, ROLLOUT_POLL_S if record is not None and record.is_provisional else POLL_S)
+            await wait_for_event(self._wakeup, ROLLOUT_POLL_S if record is not None and record.is_provisional else POLL_S)
 
     async def _poll(self) -> None:
-        node = self._tools.node
+        node = self._context.node
         keys = self.keys
         before = self._state
-        silent_s = observer_elapsed_s(self._record_changed, self._tools.clock.now())
+        unchanged_s = observer_elapsed_s(self._record_changed_at, self._context.clock.now())
         sides = {side: self._side_state(side) for side in self.spec.sides}
-        state = self._state = traffic.next_state(self.spec, before, None if keys is None else keys.shared, sides, silent_s)
-        self._note(before, state)
+        state = self._state = traffic.next_state(self.spec, before, None if keys is None else keys.shared, sides, unchanged_s)
+        self._log_changes(before, state)
         stored = None if keys is None else keys.reports.get(node)
         if self._proxy is not None and state.weights:
             previous = self._report if self._report is not None and self._report.counts else stored
@@ -210,8 +210,8 @@ class TrafficSplit:
             with contextlib.suppress(CoordinationError):
                 await self.store.report(node, self._report)
 
-    def _note(self, before: SplitState, state: SplitState) -> None:
-        audit = self._tools.audit
+    def _log_changes(self, before: SplitState, state: SplitState) -> None:
+        audit = self._context.audit
         if state.abandoned_job != before.abandoned_job:
             sentence = f"traffic {self.name}: rollout {state.abandoned_job} no longer runs or cannot be reached; falling back"
             audit.warn(EventKind.TRAFFIC_FELL_BACK, None, None, sentence, traffic=self.name, job=state.abandoned_job)
@@ -220,34 +220,36 @@ class TrafficSplit:
 
     # -------------------------------------------------------------- operator requests
 
-    async def set_weights(self, given: Weights | None, who: str, why: str, *, is_forced: bool) -> int:
+    async def set_weights(self, requested: Weights | None, who: str, why: str, *, is_forced: bool) -> int:
         """Store an operator's weights, or end an override if they are None. Return the new serial. An open rollout ends as aborted."""
-        if given is None and self.spec.balance_hold_s is None:
+        if requested is None and self.spec.balance_hold_s is None:
             raise RequestRefused(f"{self.name} has no `balance`, so there is no override to release")
         try:
-            weights = {} if given is None else traffic.completed(self.spec, given)
+            weights = {} if requested is None else traffic.complete_weights(self.spec, requested)
         except ValueError as error:
             raise RequestRefused(str(error)) from None
         for _attempt in range(WRITE_ATTEMPTS):
             keys = await self.store.read()
             if not is_forced:
-                self._refuse_doubtful_sides(weights, keys)
+                self._refuse_unsafe_sides(weights, keys)
             stored = traffic.stored_record(self.spec, keys.shared)
             active = max(self.spec.sides, key=lambda side: (weights.get(side, 0), side == stored.active))
             serial = max(stored.serial, keys.shared.highest_serial, self._state.serial) + 1
-            rollouts = {side: each for side, each in stored.rollouts.items() if not (each.is_rejected and weights.get(side))}
+            rollouts = {side: rollout for side, rollout in stored.rollouts.items() if not (rollout.is_rejected and weights.get(side))}
             if stored.is_provisional:
-                new = self.spec.other(stored.active)
-                if new in rollouts and not weights.get(new):
-                    rollouts[new] = replace(rollouts[new], outcome="aborted")
+                new_side = self.spec.other(stored.active)
+                if new_side in rollouts and not weights.get(new_side):
+                    rollouts[new_side] = replace(rollouts[new_side], outcome="aborted")
             if await self.store.write(TrafficRecord(serial, active, weights, who=who, why=why, rollouts=rollouts), keys.index):
                 return serial
         raise RequestRefused("the weights were changed concurrently. Try again")
 
-    def _refuse_doubtful_sides(self, weights: Weights, keys: SplitKeys) -> None:
+    def _refuse_unsafe_sides(self, weights: Weights, keys: SplitKeys) -> None:
         rollouts = traffic.stored_record(self.spec, keys.shared).rollouts
         for side in self.sides().values():
-            reports = ((node, keys.reports[node]) for node in self.nodes if node in keys.reports and node in self._tools.gates.living())
+            reports = (
+                (node, keys.reports[node]) for node in self.nodes if node in keys.reports and node in self._context.gates.reachable_nodes()
+            )
             reasons = [f"on {node}, {reason}" for node, report in reports if (reason := report.unavailable(side.name))]
             reasons += [f"it is unhealthy ({side.sentence})"] if side.is_healthy is False else []
             if (last := rollouts.get(side.name)) is not None and last.is_rejected:

@@ -8,8 +8,8 @@ import structlog
 
 from agent.policies.traffic import SplitState
 from agent.toolkit.codec import CodecError, dumps, loads
-from agent.toolkit.files import StorageError, private_folder, replace_file
-from agent.toolkit.threads import LateAnswer, Worker
+from agent.toolkit.files import StorageError, make_private_dir, replace_file
+from agent.toolkit.threads import JobTimeout, Worker
 
 log = structlog.get_logger()
 
@@ -30,13 +30,13 @@ class StateFile:
             self._saved = loads(SplitState, await self._worker.run(lambda _: self._path.read_bytes(), TIMEOUT_S))
         except FileNotFoundError:
             pass
-        except (OSError, CodecError, LateAnswer) as error:
+        except (OSError, CodecError, JobTimeout) as error:
             log.warning("traffic.state_failed", path=str(self._path), reason=str(error))
         return self._saved
 
     async def save(self, state: SplitState) -> None:
         def write(_: object) -> None:
-            private_folder(self._path.parent)
+            make_private_dir(self._path.parent)
             replace_file(self._path, dumps(state), durable=True)
 
         if state == self._saved:
@@ -45,7 +45,7 @@ class StateFile:
             await self._worker.run(write, TIMEOUT_S)
             self._saved = state
             self.problem = ""
-        except (StorageError, LateAnswer) as error:
+        except (StorageError, JobTimeout) as error:
             problem = str(error) if isinstance(error, StorageError) else f"cannot write {self._path}: the disk does not respond"
             if problem != self.problem:
                 log.warning("traffic.state_failed", path=str(self._path), reason=problem)

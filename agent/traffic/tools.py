@@ -12,7 +12,7 @@ from agent.toolkit.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)
-class Tools:
+class TrafficContext:
     """The parts of the agent that splits use. `directory` is this node's state directory."""
 
     node: str

@@ -26,8 +26,8 @@ IFA_ADDRESS = 1
 IFA_LOCAL = 2
 RTA_DST = 1
 RTN_LOCAL = 2
-LARGEST_ANSWER = 65536
-HARMLESS = (0, errno.EADDRNOTAVAIL, errno.ENODEV)
+MAX_REPLY_BYTES = 65536
+HARMLESS_ERRORS = (0, errno.EADDRNOTAVAIL, errno.ENODEV)
 _HEADER = struct.Struct("=IHHII")
 _ADDRESS = struct.Struct("=BBBBI")
 _ROUTE = struct.Struct("=BBBBBBBBI")
@@ -56,14 +56,14 @@ def parse_address(text: str) -> Address | None:
     return Address(family, packed, int(length))
 
 
-def delete_message(address: Address, index: int, number: int) -> bytes:
+def delete_message(address: Address, interface_index: int, sequence: int) -> bytes:
     """Build the netlink request that removes the address from one interface and asks for an acknowledgement."""
     size = _ATTRIBUTE.size + len(address.packed)
     # For IPv4, send only the local address. With IFA_ADDRESS, the kernel would require the exact prefix with which it was added.
     kinds = (IFA_LOCAL,) if address.family == socket.AF_INET else (IFA_LOCAL, IFA_ADDRESS)
-    body = _ADDRESS.pack(address.family, address.prefix, 0, 0, index)
+    body = _ADDRESS.pack(address.family, address.prefix, 0, 0, interface_index)
     body += b"".join(_ATTRIBUTE.pack(size, kind) + address.packed for kind in kinds)
-    return _HEADER.pack(_HEADER.size + len(body), RTM_DELADDR, NLM_F_REQUEST | NLM_F_ACK, number, 0) + body
+    return _HEADER.pack(_HEADER.size + len(body), RTM_DELADDR, NLM_F_REQUEST | NLM_F_ACK, sequence, 0) + body
 
 
 def route_message(address: Address) -> bytes:
@@ -73,7 +73,7 @@ def route_message(address: Address) -> bytes:
     return _HEADER.pack(_HEADER.size + len(body), RTM_GETROUTE, NLM_F_REQUEST, 0, 0) + body
 
 
-def stands_here(text: str) -> bool:
+def is_assigned(text: str) -> bool:
     """Return whether an address such as 192.0.2.100/24 is assigned to any interface of this host.
 
     It never blocks. It raises OSError if the answer cannot be determined.
@@ -81,9 +81,9 @@ def stands_here(text: str) -> bool:
     address = parse_address(text)
     if address is None:
         return False
-    line = _line()
-    line.send(route_message(address))
-    data = line.recv(LARGEST_ANSWER)
+    netlink = _netlink_socket()
+    netlink.send(route_message(address))
+    data = netlink.recv(MAX_REPLY_BYTES)
     _, kind, _, _, _ = _HEADER.unpack_from(data)
     if kind != RTM_NEWROUTE:  # there is no route to it
         return False
@@ -96,18 +96,18 @@ def remove_address(text: str) -> str:
     address = parse_address(text)
     if address is None:
         return f"{text} is not a valid address"
-    refused = ""
+    problem = ""
     try:
-        line = _line()
+        netlink = _netlink_socket()
         for index, name in socket.if_nameindex():
             for prefix in _prefixes(address):
-                line.send(delete_message(address._replace(prefix=prefix), index, index))
-                code = _answer(line.recv(LARGEST_ANSWER))
-                if code not in HARMLESS:
-                    refused = f"cannot remove {text} from {name} ({errno.errorcode.get(code, code)})"
+                netlink.send(delete_message(address._replace(prefix=prefix), index, index))
+                code = _error_code(netlink.recv(MAX_REPLY_BYTES))
+                if code not in HARMLESS_ERRORS:
+                    problem = f"cannot remove {text} from {name} ({errno.errorcode.get(code, code)})"
     except OSError as error:
         return f"cannot remove {text} ({error.strerror})"
-    return refused
+    return problem
 
 
 def _prefixes(address: Address) -> tuple[int, ...]:
@@ -115,14 +115,14 @@ def _prefixes(address: Address) -> tuple[int, ...]:
     return (address.prefix,) if address.family == socket.AF_INET else tuple({address.prefix, 64, 128})
 
 
-def _answer(data: bytes) -> int:
+def _error_code(data: bytes) -> int:
     """Return the error number in the kernel's reply, or 0 on success. Each request gets one immediate reply."""
     _, kind, _, _, _ = _HEADER.unpack_from(data)
     return -struct.unpack_from("=i", data, _HEADER.size)[0] if kind == NLMSG_ERROR else errno.EPROTO
 
 
 @functools.cache
-def _line() -> socket.socket:
-    line = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
-    line.bind((0, 0))
-    return line
+def _netlink_socket() -> socket.socket:
+    netlink = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
+    netlink.bind((0, 0))
+    return netlink

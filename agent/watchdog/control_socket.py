@@ -13,11 +13,11 @@ import struct
 import time
 from collections.abc import Callable
 
-from agent.watchdog.protocol import LARGEST_REQUEST, Malformed, Refused, Reply, Request, decode_request, encode
+from agent.watchdog.protocol import MAX_REQUEST_BYTES, Malformed, Refused, Reply, Request, decode_request, encode
 
-MOST_CLIENTS = 16
-MESSAGES_A_TURN = 8
-ACCEPT_PAUSE_S = 0.005
+MAX_CLIENTS = 16
+MESSAGES_PER_ITERATION = 8
+ACCEPT_RETRY_S = 0.005
 
 
 class ControlSocket:
@@ -30,24 +30,24 @@ class ControlSocket:
         self._poll = select.poll()
         self._poll.register(listener, select.POLLIN)
 
-    def also_wake_for(self, handle: int) -> None:
+    def add_wakeup_fd(self, fd: int) -> None:
         """Add a file descriptor that ends a wait when it becomes readable. Its data is discarded."""
-        os.set_blocking(handle, False)
-        self._poll.register(handle, select.POLLIN)
+        os.set_blocking(fd, False)
+        self._poll.register(fd, select.POLLIN)
 
     def wait_and_serve(self, timeout_ms: int) -> None:
         """Wait up to `timeout_ms` for messages, and reply to them."""
-        for handle, _ in self._poll.poll(timeout_ms):
-            if handle == self._listener.fileno():
-                self._let_in()
-            elif handle in self._clients:
-                self._hear(self._clients[handle])
+        for fd, _ in self._poll.poll(timeout_ms):
+            if fd == self._listener.fileno():
+                self._accept()
+            elif fd in self._clients:
+                self._read_requests(self._clients[fd])
             else:
-                _drain(handle)
+                _drain(fd)
 
-    def answer(self, client: socket.socket, answer: Reply) -> None:
+    def send_reply(self, client: socket.socket, reply: Reply) -> None:
         """Send a reply, and drop the client if it is not reading. Do nothing if it has already disconnected."""
-        if self._clients.get(client.fileno()) is client and not _send(client, answer):
+        if self._clients.get(client.fileno()) is client and not _send(client, reply):
             self._drop(client)
 
     def close(self) -> None:
@@ -56,37 +56,37 @@ class ControlSocket:
             self._drop(client)
         self._listener.close()
 
-    def _let_in(self) -> None:
+    def _accept(self) -> None:
         try:
             connection, _ = self._listener.accept()
         except BlockingIOError:
             return
         except OSError:
-            time.sleep(ACCEPT_PAUSE_S)  # out of descriptors or memory; poll would return again at once
+            time.sleep(ACCEPT_RETRY_S)  # out of descriptors or memory; poll would return again at once
             return
         connection.setblocking(False)  # noqa: FBT003 - socket takes it by position only
-        refused = self._why_not(connection)
-        if refused is not None:
-            _send(connection, refused)
+        refusal = self._admission_refusal(connection)
+        if refusal is not None:
+            _send(connection, refusal)
             connection.close()
             return
         self._clients[connection.fileno()] = connection
         self._poll.register(connection, select.POLLIN)
 
-    def _why_not(self, connection: socket.socket) -> Refused | None:
+    def _admission_refusal(self, connection: socket.socket) -> Refused | None:
         _, uid, _ = struct.unpack("3i", connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
         if uid not in {0, os.geteuid()}:
             return Refused("forbidden", f"user {uid} is not allowed to connect to the watchdog of user {os.geteuid()}")
-        if len(self._clients) >= MOST_CLIENTS:
-            return Refused("busy", f"too many connections (the limit is {MOST_CLIENTS})")
+        if len(self._clients) >= MAX_CLIENTS:
+            return Refused("busy", f"too many connections (the limit is {MAX_CLIENTS})")
         return None
 
-    def _hear(self, client: socket.socket) -> None:
-        for _ in range(MESSAGES_A_TURN):
+    def _read_requests(self, client: socket.socket) -> None:
+        for _ in range(MESSAGES_PER_ITERATION):
             if client.fileno() < 0:
                 return
             try:
-                data, _, flags, _ = client.recvmsg(LARGEST_REQUEST)
+                data, _, flags, _ = client.recvmsg(MAX_REQUEST_BYTES)
             except BlockingIOError:
                 return
             except OSError:
@@ -95,13 +95,13 @@ class ControlSocket:
             if not data:
                 self._drop(client)
                 return
-            answer = self._judge(client, data, truncated=bool(flags & socket.MSG_TRUNC))
-            if answer is not None:
-                self.answer(client, answer)
+            reply = self._dispatch(client, data, truncated=bool(flags & socket.MSG_TRUNC))
+            if reply is not None:
+                self.send_reply(client, reply)
 
-    def _judge(self, client: socket.socket, data: bytes, *, truncated: bool) -> Reply | None:
+    def _dispatch(self, client: socket.socket, data: bytes, *, truncated: bool) -> Reply | None:
         if truncated:
-            return Refused("malformed", f"the message is longer than {LARGEST_REQUEST} bytes")
+            return Refused("malformed", f"the message is longer than {MAX_REQUEST_BYTES} bytes")
         try:
             return self._handle(client, decode_request(data))
         except Malformed as error:
@@ -113,17 +113,17 @@ class ControlSocket:
         client.close()
 
 
-def _send(connection: socket.socket, answer: Reply) -> bool:
+def _send(connection: socket.socket, reply: Reply) -> bool:
     try:
-        connection.send(encode(answer), socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL)
+        connection.send(encode(reply), socket.MSG_DONTWAIT | socket.MSG_NOSIGNAL)
     except OSError:
         return False
     return True
 
 
-def _drain(handle: int) -> None:
+def _drain(fd: int) -> None:
     try:
-        while os.read(handle, 64):
+        while os.read(fd, 64):
             pass
     except OSError:
         return

@@ -16,7 +16,7 @@ from enum import Enum, StrEnum
 from typing import NamedTuple
 
 NANOSECONDS = 1_000_000_000
-FARTHEST_NS = 600 * NANOSECONDS
+MAX_DEADLINE_AHEAD_NS = 600 * NANOSECONDS
 """No lease is this long. A deadline that is further ahead is a mistake, and would in effect disable fencing."""
 
 
@@ -27,7 +27,7 @@ class Moment(NamedTuple):
     raw_ns: int
 
 
-class Kind(StrEnum):
+class TargetKind(StrEnum):
     """The meaning of a target's `data_dir`, which determines what is killed and when the service counts as active."""
 
     POSTGRES = "postgres"
@@ -52,7 +52,7 @@ class Target(NamedTuple):
     uid: int
     fence_budget_s: float
     addresses: tuple[str, ...] = ()
-    kind: str = Kind.POSTGRES.value
+    kind: str = TargetKind.POSTGRES.value
 
 
 class Deadline(NamedTuple):
@@ -100,7 +100,7 @@ def has_passed(at: Moment, now: Moment) -> bool:
     return now.boot_ns >= at.boot_ns or now.raw_ns >= at.raw_ns
 
 
-def left_ns(at: Moment, now: Moment) -> int:
+def remaining_ns(at: Moment, now: Moment) -> int:
     """Return the time until the deadline by the clock that is nearer to it, or 0 if it has passed."""
     return max(0, min(at.boot_ns - now.boot_ns, at.raw_ns - now.raw_ns))
 
@@ -125,12 +125,12 @@ def expire(state: GroupState, now: Moment) -> GroupState:
     return state._replace(latched=True) if is_due(state, now) else state
 
 
-def demand_fence(state: GroupState) -> GroupState:
+def begin_fence(state: GroupState) -> GroupState:
     """Latch the state, because the agent requested a fence or an unarmed service was found writable. This ends a pause."""
     return state._replace(deadline=None, latched=True, suspended=False)
 
 
-def prove_fenced(state: GroupState) -> GroupState:
+def mark_fenced(state: GroupState) -> GroupState:
     """Clear the latch and the deadline, once all of the service's processes were seen to be gone."""
     return state._replace(deadline=None, latched=False, suspended=False)
 
@@ -151,11 +151,11 @@ def hand_over(state: GroupState, new: Deadline, now: Moment, *, proven_not_writa
         return Refusal.PASSED
     if has_passed(new.at, now):
         return Refusal.ALREADY_OVER
-    if max(new.at.boot_ns - now.boot_ns, new.at.raw_ns - now.raw_ns) > FARTHEST_NS:
+    if max(new.at.boot_ns - now.boot_ns, new.at.raw_ns - now.raw_ns) > MAX_DEADLINE_AHEAD_NS:
         return Refusal.TOO_FAR
     if needs_proof(state, new.epoch):
         return arm(state, new, proven_not_writable=proven_not_writable)
-    return move(state, new)
+    return extend(state, new)
 
 
 def arm(state: GroupState, new: Deadline, *, proven_not_writable: bool) -> GroupState | Refusal:
@@ -176,12 +176,12 @@ def adopt(state: GroupState, first: Deadline, now: Moment) -> GroupState | Refus
         return Refusal.NOT_PROVEN
     if has_passed(first.at, now):
         return Refusal.ALREADY_OVER
-    if max(first.at.boot_ns - now.boot_ns, first.at.raw_ns - now.raw_ns) > FARTHEST_NS:
+    if max(first.at.boot_ns - now.boot_ns, first.at.raw_ns - now.raw_ns) > MAX_DEADLINE_AHEAD_NS:
         return Refusal.TOO_FAR
     return state._replace(highest_epoch=first.epoch, deadline=first)
 
 
-def move(state: GroupState, new: Deadline) -> GroupState | Refusal:
+def extend(state: GroupState, new: Deadline) -> GroupState | Refusal:
     """Move the deadline forwards within its epoch. This ends a pause.
 
     The same deadline is accepted again, because the reply to the first request may have been lost.
@@ -205,9 +205,9 @@ def suspend(state: GroupState, epoch: int, now: Moment) -> GroupState | Refusal:
     return state._replace(suspended=True)
 
 
-def recall_pause(state: GroupState, kept: Deadline) -> GroupState:
+def restore_pause(state: GroupState, stored: Deadline) -> GroupState:
     """Continue a pause that an earlier watchdog process stored during this boot. Use it only for a group that has no other state."""
-    return state._replace(highest_epoch=kept.epoch, deadline=kept, suspended=True)
+    return state._replace(highest_epoch=stored.epoch, deadline=stored, suspended=True)
 
 
 def disarm(state: GroupState, now: Moment, *, proven_not_writable: bool) -> GroupState | Refusal:

@@ -19,9 +19,9 @@ import struct
 from enum import IntEnum
 
 from agent.watchdog.linux import read_without_waiting
-from agent.watchdog.process import age_s, is_member, members_of, title_of
+from agent.watchdog.process import age_s, is_service_process, service_pids, title_of
 
-YOUNG_S = 10.0
+STARTUP_GRACE_S = 10.0
 """How long a new server may run without a startup process, while it sets up shared memory, before pg_control is trusted."""
 STATUS_LINE = 7
 READY = "ready"
@@ -47,21 +47,21 @@ def is_writable(data_dir: str, uid: int) -> bool | None:
     state = control_state(data_dir)
     if state is DbState.IN_ARCHIVE_RECOVERY:
         return False
-    members = members_of(data_dir, uid)
-    if not members:
+    pids = service_pids(data_dir, uid)
+    if not pids:
         return False
-    return _judge_production(data_dir, members) if state is DbState.IN_PRODUCTION else None
+    return _is_running_as_primary(data_dir, pids) if state is DbState.IN_PRODUCTION else None
 
 
-def says_production(data_dir: str) -> bool:
+def is_in_production(data_dir: str) -> bool:
     """Return whether pg_control shows "in production". This is a cheap precondition: without it, `is_writable` is never True."""
     return _read_state(data_dir) is DbState.IN_PRODUCTION
 
 
-def lock_holder_lives(data_dir: str, uid: int) -> bool:
+def is_postmaster_alive(data_dir: str, uid: int) -> bool:
     """Return whether the pid in the lock file is a live process of this server. This needs no scan of /proc."""
     pid = abs(_lock_file(data_dir)[0])
-    return pid > 0 and is_member(pid, data_dir, uid)
+    return pid > 0 and is_service_process(pid, data_dir, uid)
 
 
 def control_state(data_dir: str) -> DbState | None:
@@ -81,20 +81,20 @@ def _read_state(data_dir: str) -> DbState | None:
         return None
 
 
-def _judge_production(data_dir: str, members: tuple[int, ...]) -> bool | None:
+def _is_running_as_primary(data_dir: str, pids: tuple[int, ...]) -> bool | None:
     """Return True if a server is really up behind a pg_control that shows "in production", or None if that is uncertain."""
-    titles = {pid: title_of(pid) for pid in members}
+    titles = {pid: title_of(pid) for pid in pids}
     servers = [pid for pid, title in titles.items() if "postgres" in title or "postmaster" in title]
     if not servers:
         return None  # only other processes, such as a shell in the data directory
     pid, status = _lock_file(data_dir)
-    if -pid in members:
+    if -pid in pids:
         return True  # single-user mode: it has no startup process and no status
-    if pid in members and status == READY:
+    if pid in pids and status == READY:
         return True
     if any(_is_startup(titles[server]) for server in servers):
         return None
-    return None if max(map(_age_s, servers)) < YOUNG_S else True
+    return None if max(map(_age_s, servers)) < STARTUP_GRACE_S else True
 
 
 def _is_startup(title: str) -> bool:
@@ -123,29 +123,29 @@ def _lock_file(data_dir: str) -> tuple[int, str]:
 def read_cached(path: str, size: int) -> bytes | None:
     """Return the first bytes of a file if they are in the page cache. Otherwise return None, and prefetch them for the next poll."""
     try:
-        handle = _open(path)
+        fd = _open(path)
     except OSError:
         return None
     buffer = bytearray(size)
     try:
-        count = read_without_waiting(handle, buffer)
+        count = read_without_waiting(fd, buffer)
     except OSError as error:
-        count = _without_nowait(handle, buffer, error)
+        count = _read_fallback(fd, buffer, error)
     finally:
-        os.close(handle)
+        os.close(fd)
     return None if count < 0 else bytes(buffer[:count])
 
 
-def _without_nowait(handle: int, buffer: bytearray, error: OSError) -> int:
+def _read_fallback(fd: int, buffer: bytearray, error: OSError) -> int:
     """Handle a failed non-blocking read, and return the number of bytes read or -1.
 
     A file system that does not support RWF_NOWAIT gets an ordinary read. It is either in memory (tmpfs) or rare.
     """
     try:
         if error.errno in {errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL}:
-            return os.preadv(handle, [buffer], 0)
+            return os.preadv(fd, [buffer], 0)
         if error.errno == errno.EAGAIN:
-            os.posix_fadvise(handle, 0, 0, os.POSIX_FADV_WILLNEED)
+            os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_WILLNEED)
     except OSError:
         return -1
     return -1

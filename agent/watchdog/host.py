@@ -18,9 +18,9 @@ from typing import NamedTuple
 from agent.watchdog.deadline import Moment
 
 MLOCK_FLAGS = 1 | 2 | 4  # current and future mappings, each page once it is touched, so that unused code stays on disk
-PRIORITY = 50
-LARGEST_LOG = 256 * 1024
-LONGEST_LINE = 500
+REAL_TIME_PRIORITY = 50
+MAX_LOG_BYTES = 256 * 1024
+MAX_LINE_LENGTH = 500
 
 
 class Privileges(NamedTuple):
@@ -31,18 +31,18 @@ class Privileges(NamedTuple):
     oom_protected: str
 
 
-def moment() -> Moment:
+def read_clocks() -> Moment:
     """Return the current time by both clocks."""
     return Moment(time.clock_gettime_ns(time.CLOCK_BOOTTIME), time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW))
 
 
 def boot_id() -> str:
     """Return the kernel's ID of this boot."""
-    handle = os.open("/proc/sys/kernel/random/boot_id", os.O_RDONLY | os.O_CLOEXEC)
+    fd = os.open("/proc/sys/kernel/random/boot_id", os.O_RDONLY | os.O_CLOEXEC)
     try:
-        return os.read(handle, 64).decode("ascii").strip()
+        return os.read(fd, 64).decode("ascii").strip()
     finally:
-        os.close(handle)
+        os.close(fd)
 
 
 def time_namespace() -> int:
@@ -53,9 +53,9 @@ def time_namespace() -> int:
         return 0
 
 
-def take_privileges() -> Privileges:
+def protect_process() -> Privileges:
     """Try to lock the memory, get real-time priority and become exempt from the out-of-memory killer."""
-    return Privileges(_lock_memory(), _be_real_time(), _avoid_oom_killer())
+    return Privileges(_lock_memory(), _set_real_time_priority(), _avoid_oom_killer())
 
 
 def _lock_memory() -> str:
@@ -66,9 +66,9 @@ def _lock_memory() -> str:
         return str(error)
 
 
-def _be_real_time() -> str:
+def _set_real_time_priority() -> str:
     try:
-        os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(PRIORITY))
+        os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(REAL_TIME_PRIORITY))
     except OSError as error:
         return str(error.strerror)
     return "yes"
@@ -76,11 +76,11 @@ def _be_real_time() -> str:
 
 def _avoid_oom_killer() -> str:
     try:
-        handle = os.open("/proc/self/oom_score_adj", os.O_WRONLY | os.O_CLOEXEC)
+        fd = os.open("/proc/self/oom_score_adj", os.O_WRONLY | os.O_CLOEXEC)
         try:
-            os.write(handle, b"-1000")
+            os.write(fd, b"-1000")
         finally:
-            os.close(handle)
+            os.close(fd)
     except OSError as error:
         return str(error.strerror)
     return "yes"
@@ -88,14 +88,14 @@ def _avoid_oom_killer() -> str:
 
 def fill_standard_streams() -> None:
     """Open /dev/null on any closed descriptor among 0, 1 and 2. Otherwise the next file opened would get that number, and log lines."""
-    for handle in range(3):
+    for fd in range(3):
         try:
-            os.fstat(handle)
+            os.fstat(fd)
         except OSError:
             os.open("/dev/null", os.O_RDWR)  # gets the lowest free descriptor, which is this one
 
 
-def complain(text: str) -> None:
+def print_error(text: str) -> None:
     """Write a start-up error to standard error, ignoring any failure."""
     try:
         os.write(2, text.encode("utf-8", "backslashreplace"))
@@ -106,24 +106,24 @@ def complain(text: str) -> None:
 class StderrLog:
     """Logs to standard error. If that is the log file that the agent created, it is truncated when it grows too large."""
 
-    def __init__(self, own_log: tuple[int, int] | None) -> None:
+    def __init__(self, log_identity: tuple[int, int] | None) -> None:
         self._poll = select.poll()
-        self._own_log = own_log
+        self._log_identity = log_identity
 
-    def say(self, line: str) -> None:
+    def log(self, line: str) -> None:
         """Write one line, or drop it if writing would block."""
-        text = f"{time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime())} watchdog[{os.getpid()}]: {line[:LONGEST_LINE]}\n"
+        text = f"{time.strftime('%Y-%m-%dT%H:%M:%SZ', time.gmtime())} watchdog[{os.getpid()}]: {line[:MAX_LINE_LENGTH]}\n"
         try:
             self._poll.register(2, select.POLLOUT)
             if any(events == select.POLLOUT for _, events in self._poll.poll(0)):
-                self._bound()
+                self._truncate_if_too_large()
                 os.write(2, text.encode("utf-8", "backslashreplace"))
         except OSError:
             return  # the terminal, the reader or the disk space is gone; fencing must go on
 
-    def _bound(self) -> None:
-        found = os.fstat(2)
-        if stat.S_ISREG(found.st_mode) and (found.st_dev, found.st_ino) == self._own_log and found.st_size > LARGEST_LOG:
+    def _truncate_if_too_large(self) -> None:
+        status = os.fstat(2)
+        if stat.S_ISREG(status.st_mode) and (status.st_dev, status.st_ino) == self._log_identity and status.st_size > MAX_LOG_BYTES:
             os.ftruncate(2, 0)
 
 
@@ -132,19 +132,19 @@ class Supervisor:
 
     def __init__(self) -> None:
         self._address = os.environ.pop("NOTIFY_SOCKET", "")
-        wanted = os.environ.pop("WATCHDOG_USEC", "")
-        mine = os.environ.pop("WATCHDOG_PID", str(os.getpid())) == str(os.getpid())
-        self._every_ns = int(wanted) * 1000 // 3 if wanted.isdigit() and mine else 0
-        self._next_ns = 0
+        timeout_us = os.environ.pop("WATCHDOG_USEC", "")
+        is_for_this_process = os.environ.pop("WATCHDOG_PID", str(os.getpid())) == str(os.getpid())
+        self._interval_ns = int(timeout_us) * 1000 // 3 if timeout_us.isdigit() and is_for_this_process else 0
+        self._next_keepalive_ns = 0
 
-    def ready(self) -> None:
+    def notify_ready(self) -> None:
         """Notify systemd that the watchdog has started."""
         self._send(b"READY=1")
 
-    def alive(self, now: Moment) -> None:
+    def notify_alive(self, now: Moment) -> None:
         """Send a keepalive if one is due, three times within each of systemd's watchdog intervals."""
-        if self._every_ns and now.raw_ns >= self._next_ns:
-            self._next_ns = now.raw_ns + self._every_ns
+        if self._interval_ns and now.raw_ns >= self._next_keepalive_ns:
+            self._next_keepalive_ns = now.raw_ns + self._interval_ns
             self._send(b"WATCHDOG=1")
 
     def extend_timeout(self) -> None:
@@ -153,7 +153,7 @@ class Supervisor:
 
     def wait_ms(self, now: Moment) -> int:
         """Return how long the main loop may sleep before the next keepalive to systemd is due."""
-        return max(0, self._next_ns - now.raw_ns) // 1_000_000 if self._every_ns else 60_000
+        return max(0, self._next_keepalive_ns - now.raw_ns) // 1_000_000 if self._interval_ns else 60_000
 
     def _send(self, message: bytes) -> None:
         if not self._address:

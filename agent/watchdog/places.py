@@ -14,56 +14,64 @@ import errno
 import os
 import signal
 
-from agent.watchdog.address import stands_here
-from agent.watchdog.deadline import Kind, Target
+from agent.watchdog.address import is_assigned
+from agent.watchdog.deadline import Target, TargetKind
 from agent.watchdog.evidence import read_cached
-from agent.watchdog.process import Life, is_alive, is_member, members_of, strike
+from agent.watchdog.process import PidAndStartTime, is_alive, is_service_process, kill_once, service_pids
 
 ROLE_FILE = "quorate.role"
 """Contains `leader` or `standby`, a pid, and that process's start time in clock ticks, so that it applies to exactly one process."""
-LARGEST_LIST = 1 << 20
+MAX_PID_LIST_BYTES = 1 << 20
 CAP_KILL = 5
 CAP_SYS_PTRACE = 19
 
 
-def strike_place(target: Target) -> tuple[int, ...]:
+def kill_target(target: Target) -> tuple[int, ...]:
     """Scan once, send SIGKILL to each process found, and return their pids. It never blocks. A VIP target has nothing to kill."""
-    if target.kind == Kind.ADDRESSES:
+    if target.kind == TargetKind.ADDRESSES:
         return ()
-    if target.kind == Kind.CGROUP:
-        return _strike_cgroup(target.data_dir)
-    found = strike(target.data_dir, target.uid)
-    noted = None if found else _note(target)[1]  # read after the kill, because that disk may hang
-    return found if noted is None else strike(target.data_dir, target.uid, noted)
+    if target.kind == TargetKind.CGROUP:
+        return _kill_cgroup(target.data_dir)
+    pids = kill_once(target.data_dir, target.uid)
+    main_process = None if pids else _read_role_file(target)[1]  # read after the kill, because that disk may hang
+    return pids if main_process is None else kill_once(target.data_dir, target.uid, main_process)
 
 
 def pids_of(target: Target) -> tuple[int, ...]:
     """Return the target's processes, parents first for a directory target. Raise OSError if they cannot be determined."""
-    if target.kind == Kind.ADDRESSES:
+    if target.kind == TargetKind.ADDRESSES:
         return ()
-    return _pids_below(target.data_dir) if target.kind == Kind.CGROUP else members_of(target.data_dir, target.uid, _note(target)[1])
+    return (
+        _cgroup_pids(target.data_dir)
+        if target.kind == TargetKind.CGROUP
+        else service_pids(target.data_dir, target.uid, _read_role_file(target)[1])
+    )
 
 
 def is_active(target: Target) -> bool | None:
     """Return whether the service is active on this host, and so needs a deadline, or None if that cannot be determined."""
-    if target.kind == Kind.ADDRESSES:
+    if target.kind == TargetKind.ADDRESSES:
         try:
-            return any(stands_here(address) for address in target.addresses)
+            return any(is_assigned(address) for address in target.addresses)
         except OSError:
             return None
-    role, noted = _note(target)
-    if noted is not None and is_alive(noted) and is_member(noted[0], target.data_dir, target.uid, noted):
+    role, main_process = _read_role_file(target)
+    if (
+        main_process is not None
+        and is_alive(main_process)
+        and is_service_process(main_process[0], target.data_dir, target.uid, main_process)
+    ):
         return role == "leader"
     try:
-        is_there = bool(pids_of(target))
+        has_processes = bool(pids_of(target))
     except OSError:
         return None
-    return None if is_there and target.kind == Kind.NOTED else is_there
+    return None if has_processes and target.kind == TargetKind.NOTED else has_processes
 
 
-def _note(target: Target) -> tuple[str, Life | None]:
+def _read_role_file(target: Target) -> tuple[str, PidAndStartTime | None]:
     """Return the role and the process in the agent's role file, or ("", None) if there is none. The process may have exited."""
-    if target.kind != Kind.NOTED:
+    if target.kind != TargetKind.NOTED:
         return "", None
     try:
         role, pid, ticks = (read_cached(os.path.join(target.data_dir, ROLE_FILE), 100) or b"").split()
@@ -72,17 +80,17 @@ def _note(target: Target) -> tuple[str, Life | None]:
         return "", None
 
 
-def may_kill(target: Target) -> bool:
+def can_kill(target: Target) -> bool:
     """Return whether this process can kill the target: as its user, by capabilities (which root may lack), or through cgroup.kill.
 
     Without CAP_SYS_PTRACE it cannot see the working directories of another user's processes. It would find none, and take that as proof
     that the service is fenced.
     """
-    if target.kind == Kind.ADDRESSES or os.geteuid() == target.uid:
+    if target.kind == TargetKind.ADDRESSES or os.geteuid() == target.uid:
         return True
-    if target.kind == Kind.CGROUP and os.access(os.path.join(target.data_dir, "cgroup.kill"), os.W_OK, effective_ids=True):
+    if target.kind == TargetKind.CGROUP and os.access(os.path.join(target.data_dir, "cgroup.kill"), os.W_OK, effective_ids=True):
         return True
-    needed = {CAP_KILL} if target.kind == Kind.CGROUP else {CAP_KILL, CAP_SYS_PTRACE}
+    needed = {CAP_KILL} if target.kind == TargetKind.CGROUP else {CAP_KILL, CAP_SYS_PTRACE}
     return all(_capabilities() >> capability & 1 for capability in needed)
 
 
@@ -91,9 +99,9 @@ def _capabilities() -> int:
     return next((int(line.split()[1], 16) for line in status.splitlines() if line.startswith(b"CapEff:")), 0)
 
 
-def _strike_cgroup(path: str) -> tuple[int, ...]:
+def _kill_cgroup(path: str) -> tuple[int, ...]:
     """Kill the whole cgroup atomically, including processes that are being forked. On an old kernel, kill them one by one."""
-    pids = _pids_below(path)
+    pids = _cgroup_pids(path)
     if pids and not _write_kill(path):
         for pid in pids:
             try:
@@ -105,32 +113,32 @@ def _strike_cgroup(path: str) -> tuple[int, ...]:
 
 def _write_kill(path: str) -> bool:
     try:
-        handle = os.open(os.path.join(path, "cgroup.kill"), os.O_WRONLY | os.O_CLOEXEC)
+        fd = os.open(os.path.join(path, "cgroup.kill"), os.O_WRONLY | os.O_CLOEXEC)
     except OSError:
         return False
     try:
-        return os.write(handle, b"1") == 1
+        return os.write(fd, b"1") == 1
     except OSError:
         return False
     finally:
-        os.close(handle)
+        os.close(fd)
 
 
-def _pids_below(path: str) -> tuple[int, ...]:
+def _cgroup_pids(path: str) -> tuple[int, ...]:
     """Return the pids in the cgroup and its descendants, or none if it does not exist. Raise OSError if it cannot be read."""
-    found: list[int] = []
+    pids: list[int] = []
     try:
-        handle = os.open(os.path.join(path, "cgroup.procs"), os.O_RDONLY | os.O_CLOEXEC)
+        fd = os.open(os.path.join(path, "cgroup.procs"), os.O_RDONLY | os.O_CLOEXEC)
         try:
-            found += [int(word) for word in os.read(handle, LARGEST_LIST).split()]
+            pids += [int(pid) for pid in os.read(fd, MAX_PID_LIST_BYTES).split()]
         finally:
-            os.close(handle)
+            os.close(fd)
         with os.scandir(path) as entries:
-            below = [entry.path for entry in entries if entry.is_dir(follow_symlinks=False)]
+            children = [entry.path for entry in entries if entry.is_dir(follow_symlinks=False)]
     except OSError as error:
         if error.errno in {errno.ENOENT, errno.ENODEV}:
             return ()
         raise
-    for child in below:
-        found += _pids_below(child)
-    return tuple(found)
+    for child in children:
+        pids += _cgroup_pids(child)
+    return tuple(pids)

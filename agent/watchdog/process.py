@@ -25,20 +25,20 @@ from typing import NamedTuple
 from agent.watchdog.deadline import NANOSECONDS
 from agent.watchdog.linux import pidfd_open, pidfd_send_signal
 
-PAUSE_S = 0.001
+KILL_INTERVAL_S = 0.001
 """The interval between kill attempts. A killed process takes about a millisecond to exit."""
-CLEAN_LOOKS = 3
+REQUIRED_EMPTY_SCANS = 3
 """One empty scan is no proof.
 
 It can miss a child that was forked after /proc was listed, by a parent that exited before it was examined.
 """
 
 
-Life = tuple[int, int]
+PidAndStartTime = tuple[int, int]
 """A pid and its `start_ticks`, which together identify one process."""
 
 
-class Place(NamedTuple):
+class ProcessFilter(NamedTuple):
     """What identifies a process of the service: the data directory as the kernel knows it, and the possible owners."""
 
     device_inode: tuple[int | None, int] | None
@@ -46,43 +46,43 @@ class Place(NamedTuple):
     deleted_text: str
     """The working directory that the kernel shows for a process whose data directory was deleted."""
     owners: frozenset[int]
-    noted: Life | None = None
+    noted: PidAndStartTime | None = None
     """The service's main process, which is included wherever it runs, because a server may change its working directory."""
 
 
-class Killed(NamedTuple):
+class KillResult(NamedTuple):
     """The result of killing a process tree: the processes that remained at the last scan, and the number that were sent SIGKILL."""
 
     left: int
     killed: int
 
 
-def members_of(data_dir: str, uid: int, noted: Life | None = None) -> tuple[int, ...]:
+def service_pids(data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> tuple[int, ...]:
     """Return the pids of the service in `data_dir`, parents first. They belong to `uid` or, when run as root, to the directory's owner."""
-    return _parents_first(_scan(_place(data_dir, uid, noted)))
+    return _parents_first(_scan(_build_filter(data_dir, uid, main_process)))
 
 
-def strike(data_dir: str, uid: int, noted: Life | None = None) -> tuple[int, ...]:
+def kill_once(data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> tuple[int, ...]:
     """Scan once, send SIGKILL to each process found, and return their pids. It never blocks."""
-    place = _place(data_dir, uid, noted)
-    found = _parents_first(_scan(place))
-    for pid in found:
-        _kill(pid, place)
-    return found
+    process_filter = _build_filter(data_dir, uid, main_process)
+    pids = _parents_first(_scan(process_filter))
+    for pid in pids:
+        _kill(pid, process_filter)
+    return pids
 
 
-def kill_tree(data_dir: str, uid: int, budget_s: float, noted: Life | None = None) -> Killed:
+def kill_tree(data_dir: str, uid: int, budget_s: float, main_process: PidAndStartTime | None = None) -> KillResult:
     """Kill repeatedly until REQUIRED_EMPTY_SCANS consecutive scans find nothing, or the budget is used up."""
     end_ns = time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) + int(budget_s * NANOSECONDS)
     killed: set[int] = set()
-    clean = 0
+    empty_scans = 0
     while True:
-        found = strike(data_dir, uid, noted)
-        killed.update(found)
-        clean = 0 if found else clean + 1
-        if clean >= CLEAN_LOOKS or time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) >= end_ns:
-            return Killed(len(found), len(killed))
-        time.sleep(PAUSE_S)
+        pids = kill_once(data_dir, uid, main_process)
+        killed.update(pids)
+        empty_scans = 0 if pids else empty_scans + 1
+        if empty_scans >= REQUIRED_EMPTY_SCANS or time.clock_gettime_ns(time.CLOCK_MONOTONIC_RAW) >= end_ns:
+            return KillResult(len(pids), len(killed))
+        time.sleep(KILL_INTERVAL_S)
 
 
 def start_ticks(pid: int) -> int:
@@ -90,11 +90,11 @@ def start_ticks(pid: int) -> int:
     return int(_stat_fields(pid)[19])
 
 
-def is_alive(life: Life) -> bool:
+def is_alive(process: PidAndStartTime) -> bool:
     """Return whether exactly this process is still running. A zombie is not."""
     try:
-        fields = _stat_fields(life[0])
-        return int(fields[19]) == life[1] and fields[0] not in {b"Z", b"X"}
+        fields = _stat_fields(process[0])
+        return int(fields[19]) == process[1] and fields[0] not in {b"Z", b"X"}
     except (OSError, ValueError, IndexError):
         return False
 
@@ -112,82 +112,82 @@ def title_of(pid: int) -> str:
         return ""
 
 
-def is_member(pid: int, data_dir: str, uid: int, noted: Life | None = None) -> bool:
+def is_service_process(pid: int, data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> bool:
     """Return whether this pid is currently a live process of the service."""
-    return _belongs(pid, _place(data_dir, uid, noted))
+    return _matches(pid, _build_filter(data_dir, uid, main_process))
 
 
-def _place(data_dir: str, uid: int, noted: Life | None = None) -> Place:
+def _build_filter(data_dir: str, uid: int, main_process: PidAndStartTime | None = None) -> ProcessFilter:
     owners = {uid}
     identity: tuple[int | None, int] | None = None
-    real = os.path.realpath(data_dir)
+    real_path = os.path.realpath(data_dir)
     try:
-        found = os.stat(data_dir)
+        status = os.stat(data_dir)
     except OSError as error:
-        if error.errno == errno.EIO and (inode := _inode_in_memory(data_dir)):
+        if error.errno == errno.EIO and (inode := _cached_inode(data_dir)):
             identity = (None, inode)
     else:
-        if real != "/":  # every daemon runs in /, so a link to it must be a mistake
-            identity = (found.st_dev, found.st_ino)
+        if real_path != "/":  # every daemon runs in /, so a link to it must be a mistake
+            identity = (status.st_dev, status.st_ino)
         if os.geteuid() == 0:
-            owners.add(found.st_uid)  # Postgres runs only as the owner of its data directory
-    return Place(identity, f"{real} (deleted)", frozenset(owners), noted)
+            owners.add(status.st_uid)  # Postgres runs only as the owner of its data directory
+    return ProcessFilter(identity, f"{real_path} (deleted)", frozenset(owners), main_process)
 
 
 @functools.cache
-def _proc() -> int:
+def _proc_fd() -> int:
     """Return a descriptor of /proc. It is opened once, so that a full file table does not prevent fencing."""
     return os.open("/proc", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
 
 
-def _scan(place: Place) -> list[int]:
-    own = os.getpid()
-    return [pid for name in os.listdir(_proc()) if name.isdigit() and (pid := int(name)) != own and _belongs(pid, place)]
+def _scan(process_filter: ProcessFilter) -> list[int]:
+    own_pid = os.getpid()
+    return [pid for name in os.listdir(_proc_fd()) if name.isdigit() and (pid := int(name)) != own_pid and _matches(pid, process_filter)]
 
 
-def _belongs(pid: int, place: Place) -> bool:
+def _matches(pid: int, process_filter: ProcessFilter) -> bool:
     try:
-        if os.stat(f"/proc/{pid}").st_uid not in place.owners:
+        if os.stat(f"/proc/{pid}").st_uid not in process_filter.owners:
             return False
-        if place.noted is not None and pid == place.noted[0] and is_alive(place.noted):
+        if process_filter.noted is not None and pid == process_filter.noted[0] and is_alive(process_filter.noted):
             return True
-        return _works_in(f"/proc/{pid}/cwd", place)
+        return _has_working_directory(f"/proc/{pid}/cwd", process_filter)
     except OSError:
         return False  # it has exited, is a zombie, or cannot be inspected (and then cannot be killed either)
 
 
-def _works_in(cwd: str, place: Place) -> bool:
+def _has_working_directory(cwd: str, process_filter: ProcessFilter) -> bool:
     """Return whether `cwd` is the data directory, without accessing any file system but the service's own. Raises OSError."""
-    where = os.readlink(cwd)
-    if where == place.deleted_text:
+    link_target = os.readlink(cwd)
+    if link_target == process_filter.deleted_text:
         return True
-    if place.device_inode is None or where == "/":  # most daemons run in /, and no guarded service does
+    if process_filter.device_inode is None or link_target == "/":  # most daemons run in /, and no guarded service does
         return False
-    device, inode = place.device_inode
-    if _inode_in_memory(cwd) not in (None, inode):
+    device, inode = process_filter.device_inode
+    if _cached_inode(cwd) not in (None, inode):
         return False
     try:
-        seen = os.stat(cwd)
+        status = os.stat(cwd)
     except OSError as error:
         if error.errno != errno.EIO:
             raise
         return device is None  # If the service's disk has failed too, no closer comparison is possible, and the process is still running.
-    return (seen.st_dev, seen.st_ino) == (device, inode)
+    return (status.st_dev, status.st_ino) == (device, inode)
 
 
-def _inode_in_memory(path: str) -> int | None:
+def _cached_inode(path: str) -> int | None:
     """Return a path's inode number without accessing its file system, or None if unknown (before Linux 5.14, or out of descriptors)."""
     try:
-        handle = os.open(path, os.O_PATH | os.O_CLOEXEC)
+        fd = os.open(path, os.O_PATH | os.O_CLOEXEC)
     except OSError:
         return None
     try:
-        lines = _read_proc(f"/proc/self/fdinfo/{handle}").splitlines()
+        lines = _read_proc(f"/proc/self/fdinfo/{fd}").splitlines()
         return next((int(line.split()[1]) for line in lines if line.startswith(b"ino:")), None)
     except OSError:
         return None
     finally:
-        os.close(handle)
+        os.close(fd)
 
 
 def _parents_first(pids: list[int]) -> tuple[int, ...]:
@@ -218,32 +218,32 @@ def _stat_fields(pid: int) -> list[bytes]:
 
 
 def _read_proc(path: str) -> bytes:
-    handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        return os.read(handle, 4096)
+        return os.read(fd, 4096)
     finally:
-        os.close(handle)
+        os.close(fd)
 
 
-def _kill(pid: int, place: Place) -> None:
+def _kill(pid: int, process_filter: ProcessFilter) -> None:
     """Send SIGKILL through a pidfd. The process is checked again after the pidfd is opened, so that a reused pid is never killed."""
     try:
-        handle = pidfd_open(pid)
+        fd = pidfd_open(pid)
     except OSError as error:
         if error.errno in {errno.ENOSYS, errno.EPERM, errno.EMFILE, errno.ENFILE, errno.ENOMEM}:
-            _kill_by_number(pid)  # it matched microseconds ago, and sparing it would be the greater risk
+            _kill_by_pid(pid)  # it matched microseconds ago, and sparing it would be the greater risk
         return
     try:
-        if _belongs(pid, place):
-            pidfd_send_signal(handle, signal.SIGKILL)
+        if _matches(pid, process_filter):
+            pidfd_send_signal(fd, signal.SIGKILL)
     except OSError as error:
         if error.errno in {errno.ENOSYS, errno.EINVAL}:
-            _kill_by_number(pid)
+            _kill_by_pid(pid)
     finally:
-        os.close(handle)
+        os.close(fd)
 
 
-def _kill_by_number(pid: int) -> None:
+def _kill_by_pid(pid: int) -> None:
     try:
         os.kill(pid, signal.SIGKILL)
     except OSError:

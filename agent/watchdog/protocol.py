@@ -13,22 +13,22 @@ from collections.abc import Mapping
 from typing import NamedTuple, TypeVar, cast
 
 from agent.watchdog.address import parse_address
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 
 VERSION = 1
 """Must equal agent.PROTOCOL_VERSION, which a test verifies. Both sides refuse any other version."""
-SOCKET = "watchdog.sock"
-LOCK = "watchdog.lock"
-GROUPS = "watchdog.groups.json"
-PAUSES = "watchdog.pauses.json"
-DEVICE = "watchdog.device.json"
-LOG = "watchdog.log"
-LARGEST_REQUEST = 8192
-LARGEST_ANSWER = 65536
-MOST_GROUPS = 32
-MOST_ADDRESSES = 16
-LONGEST_BUDGET_S = 60.0
-LONGEST_DEVICE_TIMEOUT_S = 600
+SOCKET_FILE = "watchdog.sock"
+LOCK_FILE = "watchdog.lock"
+GROUPS_FILE = "watchdog.groups.json"
+PAUSES_FILE = "watchdog.pauses.json"
+DEVICE_FILE = "watchdog.device.json"
+LOG_FILE = "watchdog.log"
+MAX_REQUEST_BYTES = 8192
+MAX_REPLY_BYTES = 65536
+MAX_GROUPS = 32
+MAX_ADDRESSES = 16
+MAX_FENCE_BUDGET_S = 60.0
+MAX_DEVICE_TIMEOUT_S = 600
 
 
 class Malformed(ValueError):
@@ -51,7 +51,7 @@ class Register(NamedTuple):
     fence_budget_s: float
     addresses: tuple[str, ...] = ()
     """The VIPs, such as `192.0.2.100/24`, to remove from this host once the service is fenced. Omitted from the message if empty."""
-    kind: str = Kind.POSTGRES.value
+    kind: str = TargetKind.POSTGRES.value
     """What `data_dir` refers to, as the value of a TargetKind. Omitted from the message for Postgres."""
     epoch: int = 0
     """With the three fields below, the first deadline of a service that is already writable and was never guarded. Otherwise 0."""
@@ -191,7 +191,7 @@ _REQUESTS: dict[str, type[Request]] = {
     "status": Status,
     "use_device": UseDevice,
 }
-_ANSWERS: dict[str, type[Reply]] = {
+_REPLIES: dict[str, type[Reply]] = {
     "greeting": Greeting,
     "done": Done,
     "acknowledged": Acknowledged,
@@ -200,20 +200,20 @@ _ANSWERS: dict[str, type[Reply]] = {
     "report": Report,
     "refused": Refused,
 }
-_NAMES: dict[type, str] = {kind: name for name, kind in (*_REQUESTS.items(), *_ANSWERS.items())}
+_NAMES: dict[type, str] = {kind: name for name, kind in (*_REQUESTS.items(), *_REPLIES.items())}
 _NO_DEFAULT = object()
 _Message = TypeVar("_Message", bound=Request | Reply)
 
 
 def encode(message: Request | Reply) -> bytes:
     """Encode a message for the socket."""
-    return json.dumps(_plain(message), separators=(",", ":")).encode()
+    return json.dumps(_to_dict(message), separators=(",", ":")).encode()
 
 
 def decode_request(data: bytes) -> Request:
     """Decode and validate a request. Raise Malformed if it is invalid."""
-    if len(data) > LARGEST_REQUEST:
-        raise Malformed(f"the message is longer than {LARGEST_REQUEST} bytes")
+    if len(data) > MAX_REQUEST_BYTES:
+        raise Malformed(f"the message is longer than {MAX_REQUEST_BYTES} bytes")
     request = _decode(_load(data), _REQUESTS)
     if isinstance(request, Register):
         check_registration(request)
@@ -222,17 +222,17 @@ def decode_request(data: bytes) -> Request:
     return request
 
 
-def decode_answer(data: bytes) -> Reply:
+def decode_reply(data: bytes) -> Reply:
     """Decode a reply. Raise Malformed if it is invalid."""
-    return _decode(_load(data), _ANSWERS)
+    return _decode(_load(data), _REPLIES)
 
 
 def check_registration(request: Register) -> None:
     """Raise Malformed unless the registration is valid. `/` is refused as a data directory, because every daemon runs there."""
     path = request.data_dir
-    if request.kind not in set(Kind):
-        raise Malformed(f"kind must be one of {', '.join(Kind)}")
-    if request.kind == Kind.ADDRESSES:
+    if request.kind not in set(TargetKind):
+        raise Malformed(f"kind must be one of {', '.join(TargetKind)}")
+    if request.kind == TargetKind.ADDRESSES:
         if path:
             raise Malformed("data_dir must be empty when only addresses are guarded")
         path = "/nothing"
@@ -242,25 +242,25 @@ def check_registration(request: Register) -> None:
         raise Malformed("data_dir is not a valid path") from None
     if not path.startswith("/") or "\0" in path or not os.path.normpath(path).strip("/") or len(path) > 4095:
         raise Malformed("data_dir must be an absolute path other than /")
-    if not 0 < request.fence_budget_s <= LONGEST_BUDGET_S:
-        raise Malformed(f"fence_budget_s must be greater than 0 and at most {LONGEST_BUDGET_S:g}")
-    if len(request.addresses) > MOST_ADDRESSES or not all(parse_address(text) for text in request.addresses):
-        raise Malformed(f"addresses must have at most {MOST_ADDRESSES} entries of the form 192.0.2.100/24")
+    if not 0 < request.fence_budget_s <= MAX_FENCE_BUDGET_S:
+        raise Malformed(f"fence_budget_s must be greater than 0 and at most {MAX_FENCE_BUDGET_S:g}")
+    if len(request.addresses) > MAX_ADDRESSES or not all(parse_address(text) for text in request.addresses):
+        raise Malformed(f"addresses must have at most {MAX_ADDRESSES} entries of the form 192.0.2.100/24")
 
 
 def check_device(request: UseDevice) -> None:
     """Raise Malformed unless the request has an absolute path and a supported timeout, or no path at all."""
     if request.path and (not request.path.startswith("/") or "\0" in request.path):
         raise Malformed("the path of the device is not absolute")
-    if request.path and not 1 <= request.timeout_s <= LONGEST_DEVICE_TIMEOUT_S:
-        raise Malformed(f"timeout_s of the device is not between 1 and {LONGEST_DEVICE_TIMEOUT_S}")
+    if request.path and not 1 <= request.timeout_s <= MAX_DEVICE_TIMEOUT_S:
+        raise Malformed(f"timeout_s of the device is not between 1 and {MAX_DEVICE_TIMEOUT_S}")
 
 
-def _plain(message: Request | Reply) -> dict[str, object]:
-    said = {key: value for key, value in message._asdict().items() if value != message._field_defaults.get(key, _NO_DEFAULT)}
-    fields: dict[str, object] = {"is": _NAMES[type(message)], **said}
+def _to_dict(message: Request | Reply) -> dict[str, object]:
+    non_default = {key: value for key, value in message._asdict().items() if value != message._field_defaults.get(key, _NO_DEFAULT)}
+    fields: dict[str, object] = {"is": _NAMES[type(message)], **non_default}
     if isinstance(message, Report):
-        fields["groups"] = [_plain(group) for group in message.groups]
+        fields["groups"] = [_to_dict(group) for group in message.groups]
     return fields
 
 
@@ -285,15 +285,21 @@ def _decode(raw: object, kinds: Mapping[str, type[_Message]]) -> _Message:
     return cast("_Message", kind._make(_checked(key, raw[key], kind.__annotations__[key]) for key in kind._fields))
 
 
-def _checked(key: str, value: object, wanted: object) -> object:
-    if wanted is int and isinstance(value, int) and not isinstance(value, bool) and 0 <= value < 1 << 63:
+def _checked(key: str, value: object, expected_type: object) -> object:
+    if expected_type is int and isinstance(value, int) and not isinstance(value, bool) and 0 <= value < 1 << 63:
         return value
-    if wanted is float and isinstance(value, int | float) and not isinstance(value, bool) and abs(value) < 1e12 and math.isfinite(value):
+    if (
+        expected_type is float
+        and isinstance(value, int | float)
+        and not isinstance(value, bool)
+        and abs(value) < 1e12
+        and math.isfinite(value)
+    ):
         return float(value)
-    if wanted is str and isinstance(value, str) and (key != "group" or 0 < len(value) < 64) and len(value) < 4096:
+    if expected_type is str and isinstance(value, str) and (key != "group" or 0 < len(value) < 64) and len(value) < 4096:
         return value
-    if wanted == tuple[str, ...] and isinstance(value, list | tuple) and all(isinstance(text, str) for text in value):
+    if expected_type == tuple[str, ...] and isinstance(value, list | tuple) and all(isinstance(text, str) for text in value):
         return tuple(value)
-    if wanted == tuple[GroupReport, ...] and isinstance(value, list):
+    if expected_type == tuple[GroupReport, ...] and isinstance(value, list):
         return tuple(_decode(group, {"group": GroupReport}) for group in value)
     raise Malformed(f"the field {key} has an invalid value")

@@ -25,33 +25,33 @@ class Fence(NamedTuple):
     """Whether fence_budget is used up, so that kill attempts are made less often."""
 
 
-class Watch:
+class GuardedGroup:
     """One group's deadline `state` and fencing progress."""
 
     def __init__(self, target: Target) -> None:
         self.state = GroupState(target)
         self.fence: Fence | None = None
-        self.last = Fenced(0, 0)
-        self.fences = 0
+        self.last_result = Fenced(0, 0)
+        self.fence_count = 0
         self.last_fence_ms = 0.0
-        self.next_look_ns = 0
+        self.next_poll_ns = 0
         self.next_scan_ns = 0
-        self.refused = ""
+        self.address_problem = ""
         """Why the last removal of an address failed. It is kept so that it is logged only once."""
-        self.end: Moment | None = None
+        self.lease_end: Moment | None = None
         """The last deadline that was handed over. Unlike `state.deadline`, it is kept during a fence until that is proven."""
-        self.is_on_trial = False
+        self.is_provisional = False
         """Whether the service was adopted while running and has had only its first deadline, so that its lease may still be refused."""
-        self.span_ns = 0
+        self.longest_lease_ns = 0
         """The longest remaining lease time that was handed over in this epoch."""
 
 
-def longest_ns(watch: Watch) -> int:
+def longest_lease_and_budget_ns(watch: GuardedGroup) -> int:
     """Return the longest time in this epoch from a hand-over until the end of the lease plus fence_budget."""
-    return watch.span_ns + _budget_ns(watch)
+    return watch.longest_lease_ns + _budget_ns(watch)
 
 
-def why_not_feed(group: str, watch: Watch, now: Moment, timeout_ns: int) -> str:
+def keepalive_objection(group: str, watch: GuardedGroup, now: Moment, timeout_ns: int) -> str:
     """Return why a device with this timeout must get no keepalive now, or an empty string if it should get one.
 
     A keepalive postpones the reset until now + timeout, which must be before the lease and fence_budget have ended. A device whose timeout
@@ -59,11 +59,11 @@ def why_not_feed(group: str, watch: Watch, now: Moment, timeout_ns: int) -> str:
     """
     if watch.fence is not None and now.raw_ns - watch.fence.began.raw_ns > _budget_ns(watch):
         return f"fencing of {group} has exceeded fence_budget"
-    if watch.end is None or timeout_ns > longest_ns(watch):
+    if watch.lease_end is None or timeout_ns > longest_lease_and_budget_ns(watch):
         return ""
-    left_ns = min(watch.end.boot_ns - now.boot_ns, watch.end.raw_ns - now.raw_ns)
-    return f"the lease of {group} has not been renewed" if left_ns + _budget_ns(watch) < timeout_ns else ""
+    remaining_ns = min(watch.lease_end.boot_ns - now.boot_ns, watch.lease_end.raw_ns - now.raw_ns)
+    return f"the lease of {group} has not been renewed" if remaining_ns + _budget_ns(watch) < timeout_ns else ""
 
 
-def _budget_ns(watch: Watch) -> int:
+def _budget_ns(watch: GuardedGroup) -> int:
     return int(watch.state.target.fence_budget_s * NANOSECONDS)

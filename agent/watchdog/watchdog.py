@@ -18,11 +18,11 @@ from agent.watchdog import host
 from agent.watchdog.control_socket import ControlSocket
 from agent.watchdog.deadline import NANOSECONDS, Moment, Refusal
 from agent.watchdog.device import Feeder
-from agent.watchdog.folder import Folder, FolderError
+from agent.watchdog.folder import StateDirectory, StateDirectoryError
 from agent.watchdog.guard import Guard
-from agent.watchdog.process import start_ticks, strike
+from agent.watchdog.process import kill_once, start_ticks
 from agent.watchdog.protocol import (
-    LOG,
+    LOG_FILE,
     VERSION,
     Adopt,
     Done,
@@ -51,93 +51,93 @@ example: quorate watchdog --state-dir /var/lib/quorate/pg1
 EXIT_OK = 0
 EXIT_REFUSED = 1
 EXIT_USAGE = 64
-IGNORED = ("SIGHUP", "SIGPIPE", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGTSTP", "SIGTTIN", "SIGTTOU")
-PAUSE_AFTER_FAULT_S = 0.01
-END_WISH_NS = 60 * NANOSECONDS
+IGNORED_SIGNALS = ("SIGHUP", "SIGPIPE", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGTSTP", "SIGTTIN", "SIGTTOU")
+RETRY_AFTER_ERROR_S = 0.01
+EXIT_REQUEST_TIMEOUT_NS = 60 * NANOSECONDS
 """How long a request to exit stays pending after the leases that were armed at the time have expired. systemd asks only once."""
-ENDING = ("SIGTERM", "SIGINT", "SIGQUIT")
+EXIT_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT")
 
 
 class Watchdog:
     """The watchdog process and its main loop."""
 
-    def __init__(self, folder: Folder) -> None:
-        self._folder = folder
-        self._voice = host.StderrLog(folder.identity_of(LOG))
+    def __init__(self, state_dir: StateDirectory) -> None:
+        self._state_dir = state_dir
+        self._logger = host.StderrLog(state_dir.identity_of(LOG_FILE))
         self._supervisor = host.Supervisor()
-        self._guard = Guard(self._voice.say, folder)
-        self._feeder = Feeder(self._voice.say)
-        self._waiting: list[tuple[socket.socket, str]] = []
+        self._guard = Guard(self._logger.log, state_dir)
+        self._feeder = Feeder(self._logger.log)
+        self._fence_waiters: list[tuple[socket.socket, str]] = []
         """The clients that are waiting for the result of a fence, each with its group."""
-        self._asked_to_end = False
-        self._end_wish_until_ns = 0
+        self._is_exit_requested = False
+        self._exit_pending_until_ns = 0
         self._next_check_ns = 0
         self._privileges = host.Privileges("no", "no", "no")
-        wake, self._wake_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
-        for name in ENDING:  # before any client can connect, so that a signal cannot leave the restored groups unguarded
-            signal.signal(getattr(signal, name), self._note_end)
-        signal.set_wakeup_fd(self._wake_end, warn_on_full_buffer=False)
-        self._door = ControlSocket(folder.listen(), self._handle)
-        self._door.also_wake_for(wake)
+        wakeup_read_fd, self._wakeup_write_fd = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        for name in EXIT_SIGNALS:  # before any client can connect, so that a signal cannot leave the restored groups unguarded
+            signal.signal(getattr(signal, name), self._on_exit_signal)
+        signal.set_wakeup_fd(self._wakeup_write_fd, warn_on_full_buffer=False)
+        self._control_socket = ControlSocket(state_dir.listen(), self._handle)
+        self._control_socket.add_wakeup_fd(wakeup_read_fd)
 
     def run(self) -> int:
         """Guard the services until an exit is requested and is safe. Return the exit code."""
         self._prepare()
         while True:
             try:
-                if self._turn():
+                if self._run_iteration():
                     return EXIT_OK
             except Exception as error:  # noqa: BLE001 - whatever the error (no memory, a bug), no other process would fence
-                self._voice.say(f"error in the main loop, retrying: {error!r}")
-                time.sleep(PAUSE_AFTER_FAULT_S)
+                self._logger.log(f"error in the main loop, retrying: {error!r}")
+                time.sleep(RETRY_AFTER_ERROR_S)
 
-    def _turn(self) -> bool:
+    def _run_iteration(self) -> bool:
         """Enforce the deadlines, then wait for requests and serve them. Return whether to exit."""
-        self._guard.turn()
-        now = host.moment()
-        self._feed(now)
-        self._answer_waiting(now)
-        self._supervisor.alive(now)
-        if self._may_end(now):
-            self._feeder.give_up()
+        self._guard.enforce()
+        now = host.read_clocks()
+        self._feed_device(now)
+        self._reply_to_fence_waiters(now)
+        self._supervisor.notify_alive(now)
+        if self._should_exit(now):
+            self._feeder.disarm()
             return True
-        self._door.wait_and_serve(self._wait_ms(now))
+        self._control_socket.wait_and_serve(self._wait_ms(now))
         return False
 
     def _prepare(self) -> None:
-        self._recall()
-        self._privileges = host.take_privileges()
+        self._restore_state()
+        self._privileges = host.protect_process()
         # A dry run with a uid that no process has. It loads the code and memory that a fence needs before they are needed.
-        strike(self._folder.path, (1 << 32) - 2)
+        kill_once(self._state_dir.path, (1 << 32) - 2)
         gc.collect()
         gc.freeze()
-        self._voice.say(
-            f"started in {self._folder.path} (memory locked: {self._privileges.memory_locked}; real-time priority: "
+        self._logger.log(
+            f"started in {self._state_dir.path} (memory locked: {self._privileges.memory_locked}; real-time priority: "
             f"{self._privileges.real_time}; OOM protection: {self._privileges.oom_protected})"
         )
-        self._supervisor.ready()
+        self._supervisor.notify_ready()
 
-    def _recall(self) -> None:
+    def _restore_state(self) -> None:
         """Continue guarding what an earlier watchdog process guarded."""
-        groups, problems = self._folder.read_groups()
-        pauses, more = self._folder.read_pauses()
-        device, rest = self._folder.read_device()
-        self._guard.remember(groups, pauses)
-        for problem in (*problems, *more, *rest):
-            self._voice.say(problem)
+        groups, group_problems = self._state_dir.read_groups()
+        pauses, pause_problems = self._state_dir.read_pauses()
+        device, device_problems = self._state_dir.read_device()
+        self._guard.restore(groups, pauses)
+        for problem in (*group_problems, *pause_problems, *device_problems):
+            self._logger.log(problem)
         if device is not None:
             self._feeder.use(device)
 
-    def _feed(self, now: Moment) -> None:
+    def _feed_device(self, now: Moment) -> None:
         """Send the device its keepalive. This runs only after all due fencing, so that an iteration that fails sends none."""
         timeout_ns = self._feeder.timeout_ns
         if timeout_ns:
-            late = self._guard.outlived_by(timeout_ns)
-            note = f", which is after the lease of {late} expires" if late else ""
-            self._feeder.turn(now, self._guard.why_not_feed(now, timeout_ns), note)
+            short_lease_group = self._guard.group_with_shorter_lease(timeout_ns)
+            note = f", which is after the lease of {short_lease_group} expires" if short_lease_group else ""
+            self._feeder.feed_if_due(now, self._guard.keepalive_objection(now, timeout_ns), note)
 
-    def _note_end(self, _number: int, _frame: FrameType | None) -> None:
-        self._asked_to_end = True
+    def _on_exit_signal(self, _number: int, _frame: FrameType | None) -> None:
+        self._is_exit_requested = True
 
     def _wait_ms(self, now: Moment) -> int:
         """Return how long the loop may sleep. It is rounded up, so that the loop does not spin through a deadline's last millisecond."""
@@ -145,36 +145,36 @@ class Watchdog:
         rounded_up_ms = -(-wait_ns // 1_000_000)
         return min(rounded_up_ms, self._supervisor.wait_ms(now))
 
-    def _may_end(self, now: Moment) -> bool:
-        asked = self._asked_to_end
-        self._asked_to_end = False
-        is_time = now.raw_ns >= self._next_check_ns
-        if is_time:
+    def _should_exit(self, now: Moment) -> bool:
+        is_requested = self._is_exit_requested
+        self._is_exit_requested = False
+        is_check_due = now.raw_ns >= self._next_check_ns
+        if is_check_due:
             self._next_check_ns = now.raw_ns + NANOSECONDS
-        if asked:
-            self._end_wish_until_ns = now.raw_ns + self._guard.longest_lease_left_ns(now) + END_WISH_NS
-        if asked or (is_time and now.raw_ns < self._end_wish_until_ns):
-            why_not = self._guard.is_needed()
-            if not why_not:
-                self._voice.say("exiting on request; services are no longer guarded")
+        if is_requested:
+            self._exit_pending_until_ns = now.raw_ns + self._guard.longest_lease_remaining_ns(now) + EXIT_REQUEST_TIMEOUT_NS
+        if is_requested or (is_check_due and now.raw_ns < self._exit_pending_until_ns):
+            blocker = self._guard.exit_blocker()
+            if not blocker:
+                self._logger.log("exiting on request; services are no longer guarded")
                 return True
             self._supervisor.extend_timeout()
-            if asked:
-                within_s = (self._end_wish_until_ns - now.raw_ns) // NANOSECONDS
-                self._voice.say(f"cannot exit yet because {why_not}; will exit if that ends within {within_s} s")
-        if not is_time:
+            if is_requested:
+                within_s = (self._exit_pending_until_ns - now.raw_ns) // NANOSECONDS
+                self._logger.log(f"cannot exit yet because {blocker}; will exit if that ends within {within_s} s")
+        if not is_check_due:
             return False
-        if self._guard.is_idle() and not self._folder.is_ours():
-            self._voice.say("exiting because the state directory was removed or replaced and no deadline is armed")
+        if self._guard.is_idle() and not self._state_dir.is_still_locked():
+            self._logger.log("exiting because the state directory was removed or replaced and no deadline is armed")
             return True
         return False
 
-    def _answer_waiting(self, now: Moment) -> None:
-        for client, group in tuple(self._waiting):
-            fenced = self._guard.fenced(group, now)
+    def _reply_to_fence_waiters(self, now: Moment) -> None:
+        for client, group in tuple(self._fence_waiters):
+            fenced = self._guard.fence_result(group, now)
             if fenced is not None:
-                self._waiting.remove((client, group))
-                self._door.answer(client, fenced)
+                self._fence_waiters.remove((client, group))
+                self._control_socket.send_reply(client, fenced)
 
     def _handle(self, client: socket.socket, request: Request) -> Reply | None:
         if isinstance(request, HandOver):
@@ -188,7 +188,7 @@ class Watchdog:
         if isinstance(request, Register):
             return self._guard.register(request)
         if isinstance(request, Adopt):
-            return self._guard.report_on(request.group)
+            return self._guard.report_group(request.group)
         if isinstance(request, Suspend):
             return self._guard.suspend(request)
         if isinstance(request, Release):
@@ -198,20 +198,20 @@ class Watchdog:
     def _use_device(self, request: UseDevice) -> Reply:
         if self._guard.is_fencing() and self._feeder.would_disarm(request):
             return Refused("device_needed", Refusal.DEVICE_NEEDED.value)
-        if self._feeder.uses(request):
+        if self._feeder.is_using(request):
             return Done()  # skip the write, which would block the only thread each time an agent connects
         try:
-            self._folder.keep_device(request)
+            self._state_dir.save_device(request)
         except OSError:
             return Refused("not_kept", Refusal.NOT_KEPT.value)
-        refused = self._feeder.use(request)
-        return Refused("device", refused) if refused else Done()
+        refusal = self._feeder.use(request)
+        return Refused("device", refusal) if refusal else Done()
 
     def _fence_now(self, client: socket.socket, group: str) -> Reply | None:
-        refused = self._guard.fence_now(group)
-        if refused is None and (client, group) not in self._waiting:
-            self._waiting.append((client, group))
-        return refused
+        refusal = self._guard.fence_now(group)
+        if refusal is None and (client, group) not in self._fence_waiters:
+            self._fence_waiters.append((client, group))
+        return refusal
 
     def _greeting(self) -> Greeting:
         return Greeting(
@@ -220,8 +220,8 @@ class Watchdog:
 
     def close(self) -> None:
         """Close all connections, which the agents notice at once, and release the state directory."""
-        self._door.close()
-        self._folder.close()
+        self._control_socket.close()
+        self._state_dir.close()
 
 
 def main(argv: list[str]) -> int:
@@ -232,14 +232,14 @@ def main(argv: list[str]) -> int:
         return EXIT_OK
     path = _state_dir_of(argv)
     if path is None:
-        host.complain("quorate watchdog: expected only --state-dir DIR; see quorate watchdog --help\n")
+        host.print_error("quorate watchdog: expected only --state-dir DIR; see quorate watchdog --help\n")
         return EXIT_USAGE
-    for name in IGNORED:
+    for name in IGNORED_SIGNALS:
         signal.signal(getattr(signal, name), signal.SIG_IGN)
     try:
-        watchdog = Watchdog(Folder(path))
-    except FolderError as error:
-        host.complain(f"quorate watchdog: {error}\n")
+        watchdog = Watchdog(StateDirectory(path))
+    except StateDirectoryError as error:
+        host.print_error(f"quorate watchdog: {error}\n")
         return EXIT_REFUSED
     os.chdir("/")
     try:

@@ -27,10 +27,10 @@ from aiohttp import web
 from agent.web.local_peer import is_loopback, uid_of_peer
 from agent.web.tokens import Bearer, Role, TokenFile
 
-_PROXIED = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
+_PROXY_HEADERS = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
 
 
-class Need(StrEnum):
+class AccessLevel(StrEnum):
     """The access level that a route requires."""
 
     PROBE = "probe"
@@ -42,8 +42,8 @@ class Need(StrEnum):
     """Another agent. No token grants this level; the handler itself requires a signature on every request."""
 
 
-_ROLES = {Need.PROBE: Role.READ, Need.READ: Role.READ, Need.WRITE: Role.OPERATOR, Need.ALERT: Role.ALERTS}
-_WRITES = frozenset({Need.WRITE, Need.ALERT})
+_ROLES = {AccessLevel.PROBE: Role.READ, AccessLevel.READ: Role.READ, AccessLevel.WRITE: Role.OPERATOR, AccessLevel.ALERT: Role.ALERTS}
+_WRITE_LEVELS = frozenset({AccessLevel.WRITE, AccessLevel.ALERT})
 
 
 @dataclass(slots=True)
@@ -53,51 +53,51 @@ class Access:
     tokens: TokenFile | None = None
     private: bool = False
 
-    async def admit(self, request: web.Request, need: Need) -> str:
+    async def authorize(self, request: web.Request, level: AccessLevel) -> str:
         """Return the client's identity for the audit log, or raise HTTP 401 or 403 with a message."""
-        if need is Need.PROBE and not self.private:
+        if level is AccessLevel.PROBE and not self.private:
             return "anybody"
-        if need is Need.PEER:
+        if level is AccessLevel.PEER:
             return "a peer"
-        bearer = self._bearer(request, need)
-        role = _ROLES[need]
+        bearer = self._bearer(request, level)
+        role = _ROLES[level]
         if bearer is not None:
-            if not bearer.may(role):
+            if not bearer.has_role(role):
                 raise web.HTTPForbidden(text=f"the token of {bearer.name} lacks the role {role.value}")
             return f"token {bearer.name}"
-        if need not in _WRITES and is_from_this_host(request):
+        if level not in _WRITE_LEVELS and is_from_this_host(request):
             return "this host"
-        if need in _WRITES and self.tokens is None:
-            return await _admit_owner(request)
+        if level in _WRITE_LEVELS and self.tokens is None:
+            return await _authorize_local_user(request)
         if self.tokens is None:  # a browser would ask for a token that cannot exist
             sentence = "requests from other hosts require a token; configure api.tokens_file"
             raise web.HTTPUnauthorized(text=sentence, headers={"WWW-Authenticate": "Bearer"})
-        raise _unauthorized(need, role)
+        raise _unauthorized(level, role)
 
-    def _bearer(self, request: web.Request, need: Need) -> Bearer | None:
-        shown = _token(request, need)
-        if shown is None:
+    def _bearer(self, request: web.Request, level: AccessLevel) -> Bearer | None:
+        token = _token(request, level)
+        if token is None:
             return None
-        bearer = None if self.tokens is None else self.tokens.bearer_of(shown)
+        bearer = None if self.tokens is None else self.tokens.bearer_of(token)
         if bearer is None:
-            raise _unauthorized(need, Role.READ, "unknown token")
+            raise _unauthorized(level, Role.READ, "unknown token")
         return bearer
 
 
-def _unauthorized(need: Need, role: Role, sentence: str = "") -> web.HTTPUnauthorized:
+def _unauthorized(level: AccessLevel, role: Role, sentence: str = "") -> web.HTTPUnauthorized:
     headers = [("WWW-Authenticate", "Bearer")]
-    if need not in _WRITES:  # in its own header, because Chromium reads only one challenge from each
+    if level not in _WRITE_LEVELS:  # in its own header, because Chromium reads only one challenge from each
         headers.append(("WWW-Authenticate", 'Basic realm="quorate: any name, the token as password"'))
     return web.HTTPUnauthorized(text=sentence or f"a token with the role {role.value} is required", headers=headers)
 
 
-def _token(request: web.Request, need: Need) -> str | None:
-    scheme, _, rest = request.headers.get("Authorization", "").partition(" ")
+def _token(request: web.Request, level: AccessLevel) -> str | None:
+    scheme, _, credentials = request.headers.get("Authorization", "").partition(" ")
     if scheme.lower() == "bearer":
-        return rest.strip()
-    if scheme.lower() == "basic" and need not in _WRITES:
+        return credentials.strip()
+    if scheme.lower() == "basic" and level not in _WRITE_LEVELS:
         try:
-            return base64.b64decode(rest, validate=True).decode("utf-8").partition(":")[2]
+            return base64.b64decode(credentials, validate=True).decode("utf-8").partition(":")[2]
         except (binascii.Error, UnicodeDecodeError):
             return ""
     return None
@@ -105,13 +105,13 @@ def _token(request: web.Request, need: Need) -> str | None:
 
 def is_from_this_host(request: web.Request) -> bool:
     """Return whether the request comes from a user of this host, and not through a proxy or from a page of another site."""
-    peer = _end(request, "peername")
-    if peer is None or not is_loopback(peer[0]) or any(name in request.headers for name in _PROXIED):
+    peer = _socket_address(request, "peername")
+    if peer is None or not is_loopback(peer[0]) or any(name in request.headers for name in _PROXY_HEADERS):
         return False
-    return _is_own_name(request.headers.get("Host", "")) and _is_same_origin(request)
+    return _is_localhost_or_ip(request.headers.get("Host", "")) and _is_same_origin(request)
 
 
-def _is_own_name(host: str) -> bool:
+def _is_localhost_or_ip(host: str) -> bool:
     name = urlsplit(f"//{host}").hostname or ""
     if name == "localhost":
         return True
@@ -127,13 +127,13 @@ def _is_same_origin(request: web.Request) -> bool:
     return origin is None or urlsplit(origin).netloc == request.headers.get("Host")
 
 
-async def _admit_owner(request: web.Request) -> str:
+async def _authorize_local_user(request: web.Request) -> str:
     """Authorise a write without a tokens file. Only the agent's own user or root on this host is allowed."""
-    peer = _end(request, "peername")
-    own = _end(request, "sockname")
-    if peer is None or own is None or not is_from_this_host(request):
+    peer = _socket_address(request, "peername")
+    local = _socket_address(request, "sockname")
+    if peer is None or local is None or not is_from_this_host(request):
         raise web.HTTPForbidden(text="write requests from other hosts require a token; configure api.tokens_file")
-    uid = await uid_of_peer(peer, own)
+    uid = await uid_of_peer(peer, local)
     if uid is None:
         raise web.HTTPForbidden(text="cannot identify the local user; configure api.tokens_file and send a token")
     if uid not in {0, os.geteuid()}:
@@ -141,6 +141,6 @@ async def _admit_owner(request: web.Request) -> str:
     return f"uid {uid}"
 
 
-def _end(request: web.Request, which: str) -> tuple[str, int] | None:
-    address = None if request.transport is None else request.transport.get_extra_info(which)
+def _socket_address(request: web.Request, key: str) -> tuple[str, int] | None:
+    address = None if request.transport is None else request.transport.get_extra_info(key)
     return (str(address[0]), int(address[1])) if isinstance(address, tuple) and len(address) >= 2 else None

@@ -12,7 +12,7 @@ from aiohttp import web
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from pydantic_core import from_json, to_json
 
-from agent.configuration.document import dotted
+from agent.configuration.document import dotted_path
 from agent.configuration.validation import Section, validate
 from agent.decision.view import IntentKind
 from agent.reporting.events import Event, EventLog, Listener, TooManyListeners
@@ -23,18 +23,18 @@ from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.words import without_controls
 from agent.web.single_flight import CachedResponse, SingleFlight
 from agent.web.source import GroupSource, StatusSource
-from agent.web.streams import WRITE_S, Streams
+from agent.web.streams import WRITE_TIMEOUT_S, Streams
 
 BodyT = TypeVar("BodyT", bound=BaseModel)
 
 WHO = web.RequestKey("who", str)
 """The client's identity, as the access rules determined it."""
 
-ASK_S = 5.0
+COORDINATOR_TIMEOUT_S = 5.0
 """The time limit for a request to the coordinator."""
 HEARTBEAT_S = 5.0
 """The interval between keepalive lines on an idle event stream, which reveal a dead listener."""
-METRICS_KEPT_S = 1.0
+METRICS_CACHE_S = 1.0
 """The metrics and the overview of many checks take long to build, so that is done in a thread, and at most this often."""
 MAX_WHO = 120
 MAX_WHY = 300
@@ -74,12 +74,12 @@ class SentinelEvent(BaseModel):
     sentence: str = Field(max_length=MAX_WHY)
 
 
-def answer(value: object, status: int = 200) -> web.Response:
+def json_response(value: object, status: int = 200) -> web.Response:
     """Return a response with the value as JSON."""
-    return written(value, status).response()
+    return cached_json(value, status).response()
 
 
-def written(value: object, status: int = 200) -> CachedResponse:
+def cached_json(value: object, status: int = 200) -> CachedResponse:
     """Serialise the value as a JSON response that can be sent to several clients."""
     return CachedResponse(to_json(value, inf_nan_mode="null") + b"\n", status=status)
 
@@ -92,103 +92,103 @@ class ApiHandlers:
         self._groups = groups
         self._metrics = metrics
         self.streams = Streams()
-        self.together = SingleFlight()
-        self._scraped = SingleFlight(METRICS_KEPT_S)
+        self.single_flight = SingleFlight()
+        self._cached_flight = SingleFlight(METRICS_CACHE_S)
 
     async def metrics(self, request: web.Request) -> web.StreamResponse:
         """Respond to a Prometheus scrape."""
         accept = ",".join(request.headers.getall("Accept", []))
 
-        async def write() -> CachedResponse:
+        async def build() -> CachedResponse:
             return CachedResponse(*await asyncio.to_thread(self._metrics.exposition, self._source.status(), accept))
 
-        return await self._scraped.answer(request, content_type_for(accept), write)
+        return await self._cached_flight.respond(request, content_type_for(accept), build)
 
     # -------------------------------------------------------------- reads
 
     async def check(self, request: web.Request) -> web.Response:
-        found = self._source.check(request.match_info["check"])
-        if found is None:
+        result = self._source.check(request.match_info["check"])
+        if result is None:
             raise web.HTTPNotFound(text="unknown check on this node")
-        return answer(found)
+        return json_response(result)
 
     async def status(self, request: web.Request, name: str = "status") -> web.StreamResponse:
         """Respond with the status document, or with its field of this name."""
 
-        async def write() -> CachedResponse:
+        async def build() -> CachedResponse:
             document = self._source.status()
-            return written(document if name == "status" else getattr(document, name))
+            return cached_json(document if name == "status" else getattr(document, name))
 
-        return await self.together.answer(request, name, write)
+        return await self.single_flight.respond(request, name, build)
 
     async def overview(self, request: web.Request) -> web.StreamResponse:
-        async def write() -> CachedResponse:
-            return written(await self._source.overview())
+        async def build() -> CachedResponse:
+            return cached_json(await self._source.overview())
 
-        return await self._scraped.answer(request, "overview", write)
+        return await self._cached_flight.respond(request, "overview", build)
 
     async def group(self, request: web.Request) -> web.Response:
-        return answer(self._group(request))
+        return json_response(self._group(request))
 
     async def explain(self, request: web.Request) -> web.Response:
-        found = self._source.explain(self._group(request).name)
-        if found is None:
+        result = self._source.explain(self._group(request).name)
+        if result is None:
             raise web.HTTPServiceUnavailable(text="the group has not been evaluated yet")
-        return answer(found)
+        return json_response(result)
 
     async def history(self, request: web.Request) -> web.StreamResponse:
         group = self._group(request).name
 
-        async def write() -> CachedResponse:
-            async with asyncio.timeout(ASK_S):
-                return written(await self._groups.history(group))
+        async def build() -> CachedResponse:
+            async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+                return cached_json(await self._groups.history(group))
 
-        return await self.together.answer(request, f"history {group}", write)
+        return await self.single_flight.respond(request, f"history {group}", build)
 
     async def intent(self, request: web.Request) -> web.Response:
         group = self._group(request).name
         identity = request.match_info["identity"]
         if not INTENT_ID.fullmatch(identity):
             raise web.HTTPNotFound(text="unknown request; expected a hexadecimal ID")
-        async with asyncio.timeout(ASK_S):
-            found = await self._groups.intent(group, identity)
-        if found is None:
+        async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+            result = await self._groups.intent(group, identity)
+        if result is None:
             raise web.HTTPNotFound(text="unknown or expired request")
-        return answer(found)
+        return json_response(result)
 
     def _group(self, request: web.Request) -> GroupStatus:
-        found = self._source.group(request.match_info["group"])
-        if found is None:
-            raise _no_group()
-        return found
+        result = self._source.group(request.match_info["group"])
+        if result is None:
+            raise _unknown_group_error()
+        return result
 
     # -------------------------------------------------------------- writes
 
     async def submit(self, request: web.Request) -> web.Response:
         """Store an operator request with its author and reason. The status is 202, because the group's leader decides on it later."""
-        wish = await json_body(IntentBody, request)
-        group = self._source.group(wish.group)
+        body = await json_body(IntentBody, request)
+        group = self._source.group(body.group)
         if group is None:
-            raise _no_group()
-        if wish.node is not None and (wish.kind is not IntentKind.SWITCHOVER or wish.node not in {m.name for m in group.members}):
-            raise web.HTTPBadRequest(text=f"node: expected a member of {wish.group}, and only for a switchover")
-        who = who_asks(request, wish.who)
+            raise _unknown_group_error()
+        if body.node is not None and (body.kind is not IntentKind.SWITCHOVER or body.node not in {member.name for member in group.members}):
+            raise web.HTTPBadRequest(text=f"node: expected a member of {body.group}, and only for a switchover")
+        who = requester_of(request, body.who)
         try:
-            async with asyncio.timeout(ASK_S):
-                identity = await self._groups.submit(wish.kind, wish.group, wish.node, who, one_line(wish.why))
+            async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+                identity = await self._groups.submit(body.kind, body.group, body.node, who, one_line(body.why))
         except CoordinationRefused:
             raise
         except (CoordinationError, TimeoutError) as error:
-            doubt = f"The request may still have been recorded; check `quorate status {wish.group}` before you retry"
-            raise web.HTTPServiceUnavailable(text=f"{str(error) or 'the coordinator timed out'}. {doubt}") from None
-        return answer({"identity": identity, "group": wish.group}, 202)
+            caveat = f"The request may still have been recorded; check `quorate status {body.group}` before you retry"
+            raise web.HTTPServiceUnavailable(text=f"{str(error) or 'the coordinator timed out'}. {caveat}") from None
+        return json_response({"identity": identity, "group": body.group}, 202)
 
     async def restart(self, request: web.Request) -> web.Response:
         """Request a restart of this node's service. The status is 202, because the control loop stops and starts it later."""
-        wish = await json_body(OperatorRequest, request)
+        body = await json_body(OperatorRequest, request)
         group = self._group(request).name
-        self._groups.restart(group, who_asks(request, wish.who), one_line(wish.why))
-        return answer({"group": group}, 202)
+        self._groups.restart(group, requester_of(request, body.who), one_line(body.why))
+        return json_response({"group": group}, 202)
 
     async def sentinel_event(self, request: web.Request) -> web.Response:
         """Make the groups of this Sentinel master poll again.
@@ -199,10 +199,10 @@ class ApiHandlers:
             event = SentinelEvent.model_validate_json(await request.read())
         except ValidationError:
             raise web.HTTPBadRequest(text="expected master and sentence") from None
-        groups = self._groups.sentinel_event(event.master, one_line(event.sentence))
+        groups = self._groups.forward_sentinel_event(event.master, one_line(event.sentence))
         if not groups:
             raise web.HTTPNotFound(text=f"no group on this node has the Sentinel master {one_line(event.master)}")
-        return answer({"groups": groups})
+        return json_response({"groups": groups})
 
     # -------------------------------------------------------------- events
 
@@ -210,61 +210,61 @@ class ApiHandlers:
         """Stream server-sent events: first the stored ones after Last-Event-ID, then each new one as it occurs."""
         audit = self._source.audit()
         try:
-            listener = audit.listen(after=_last_seen(request, audit))
+            listener = audit.listen(after=_last_event_number(request, audit))
         except TooManyListeners as error:
             raise web.HTTPServiceUnavailable(text=str(error)) from None
         with listener:
-            return await self.streams.answer(request, partial(_send, listener=listener, life=audit.life))
+            return await self.streams.stream(request, partial(_send, listener=listener, run_id=audit.run_id))
 
 
-async def _send(response: web.StreamResponse, listener: Listener, life: str) -> None:
+async def _send(response: web.StreamResponse, listener: Listener, run_id: str) -> None:
     """Write events until the listener disconnects or is too slow."""
-    lost = 0
+    reported_lost = 0
     while True:
         event = await listener.next(HEARTBEAT_S)
-        async with asyncio.timeout(WRITE_S):
-            if listener.lost > lost:
-                await response.write(b"event: events.lost\ndata: %s\n\n" % to_json({"lost": listener.lost - lost}))
-                lost = listener.lost
-            await response.write(b": nothing new\n\n" if event is None else b"".join(_frame(event, life)))
+        async with asyncio.timeout(WRITE_TIMEOUT_S):
+            if listener.dropped > reported_lost:
+                await response.write(b"event: events.lost\ndata: %s\n\n" % to_json({"lost": listener.dropped - reported_lost}))
+                reported_lost = listener.dropped
+            await response.write(b": nothing new\n\n" if event is None else b"".join(_frame(event, run_id)))
 
 
-def _frame(event: Event, life: str) -> Iterator[bytes]:
-    yield f"id: {life}:{event.number}\nevent: {event.kind.value}\ndata: ".encode()
+def _frame(event: Event, run_id: str) -> Iterator[bytes]:
+    yield f"id: {run_id}:{event.number}\nevent: {event.kind.value}\ndata: ".encode()
     yield to_json(event, inf_nan_mode="null")
     yield b"\n\n"
 
 
-def _last_seen(request: web.Request, audit: EventLog) -> int:
-    life, _, number = request.headers.get("Last-Event-ID", "").partition(":")
-    return int(number) if life == audit.life and number.isascii() and number.isdecimal() and len(number) < 18 else 0
+def _last_event_number(request: web.Request, audit: EventLog) -> int:
+    run_id, _, number = request.headers.get("Last-Event-ID", "").partition(":")
+    return int(number) if run_id == audit.run_id and number.isascii() and number.isdecimal() and len(number) < 18 else 0
 
 
-def who_asks(request: web.Request, claimed: str) -> str:
+def requester_of(request: web.Request, claimed: str) -> str:
     """Return the requester's name for the audit log: the name that the client claims, with its authenticated identity."""
-    known = request[WHO]
-    said = one_line(claimed)
-    return f"{said} ({known})" if said else known
+    authenticated = request[WHO]
+    claimed_name = one_line(claimed)
+    return f"{claimed_name} ({authenticated})" if claimed_name else authenticated
 
 
 async def json_body(kind: type[BodyT], request: web.Request) -> BodyT:
     if request.content_type != "application/json":
         raise web.HTTPUnsupportedMediaType(text="expected the content type application/json")
-    return body_as(kind, await request.read())
+    return parse_body(kind, await request.read())
 
 
-def body_as(kind: type[BodyT], body: bytes) -> BodyT:
+def parse_body(kind: type[BodyT], body: bytes) -> BodyT:
     try:
-        given = from_json(body)
+        values = from_json(body)
     except ValueError:
-        given = None
-    if not isinstance(given, dict):
+        values = None
+    if not isinstance(values, dict):
         raise web.HTTPBadRequest(text="the body: expected a JSON object")
-    judged = validate(kind, given, Section({}))
-    if judged.model is None or judged.problems:
-        first = judged.problems[0]
-        raise web.HTTPBadRequest(text=f"{dotted(first.path) or 'the body'}: {first.sentence}")
-    return judged.model
+    validated = validate(kind, values, Section({}))
+    if validated.model is None or validated.problems:
+        first = validated.problems[0]
+        raise web.HTTPBadRequest(text=f"{dotted_path(first.path) or 'the body'}: {first.sentence}")
+    return validated.model
 
 
 def one_line(text: str) -> str:
@@ -272,5 +272,5 @@ def one_line(text: str) -> str:
     return " ".join(without_controls(text).split())
 
 
-def _no_group() -> web.HTTPNotFound:
+def _unknown_group_error() -> web.HTTPNotFound:
     return web.HTTPNotFound(text="unknown group")

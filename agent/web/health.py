@@ -10,12 +10,12 @@ from agent.reporting.status import CheckStatus, GroupStatus, StatusDocument
 from checks.base import Status
 
 ALL = "all"
-LEADS = "leadership"
+LEADERSHIP_PART = "leadership"
 """The two parts that include groups. Any other part is a check type, or the component that a type declares (`Check.part`)."""
 
 _SEVERITY = {Status.HEALTHY: 0, Status.UNKNOWN: 1, Status.DEGRADED: 1, Status.UNHEALTHY: 2}
 
-LEADERSHIP: Mapping[Status, tuple[Situation | SentinelSituation, ...]] = {
+SITUATIONS_BY_STATUS: Mapping[Status, tuple[Situation | SentinelSituation, ...]] = {
     Status.HEALTHY: (Situation.LEADING, Situation.FOLLOWING, Situation.WITNESSING, SentinelSituation.AGREED),
     Status.DEGRADED: (
         Situation.UNFORMED,
@@ -56,7 +56,7 @@ LEADERSHIP: Mapping[Status, tuple[Situation | SentinelSituation, ...]] = {
     ),
 }
 """The health of a group's leadership, by this node's state in the group."""
-_LED = {situation.value: status for status, situations in LEADERSHIP.items() for situation in situations}
+_STATUS_BY_SITUATION = {situation.value: status for status, situations in SITUATIONS_BY_STATUS.items() for situation in situations}
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,19 +91,19 @@ def health_of(document: StatusDocument, part: str) -> Health | None:
 
 
 def _items(document: StatusDocument, part: str) -> tuple[HealthItem, ...]:
-    checks = tuple(_of_check(check) for check in document.checks if part in {ALL, check.part, check.kind})
-    groups = tuple(_of_group(group) for group in document.groups) if part in {ALL, LEADS} else ()
+    checks = tuple(_check_item(check) for check in document.checks if part in {ALL, check.part, check.kind})
+    groups = tuple(_group_item(group) for group in document.groups) if part in {ALL, LEADERSHIP_PART} else ()
     return (*checks, *groups)
 
 
-def _of_check(check: CheckStatus) -> HealthItem:
+def _check_item(check: CheckStatus) -> HealthItem:
     status = Status(check.status) if check.status in set(Status) else Status.UNKNOWN
     return HealthItem(check.name, check.kind, status, check.sentence)
 
 
-def _of_group(group: GroupStatus) -> HealthItem:
+def _group_item(group: GroupStatus) -> HealthItem:
     """Return the health of a group. One that could not fail over now is degraded at best."""
-    status = _LED.get(group.situation, Status.UNKNOWN)
+    status = _STATUS_BY_SITUATION.get(group.situation, Status.UNKNOWN)
     sentence = f"{group.sentence} (state: {group.situation})"
     if status is Status.HEALTHY and not group.failover_possible:
         return HealthItem(group.name, "group", Status.DEGRADED, f"{sentence}. Failover is not possible: {'; '.join(group.blocking)}")

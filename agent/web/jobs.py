@@ -10,10 +10,10 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from agent.configuration.section import Name
 from agent.reporting.job_status import JobRequest, JobStatus
-from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, json_body, one_line, who_asks
+from agent.web.api import COORDINATOR_TIMEOUT_S, MAX_WHO, MAX_WHY, OperatorRequest, json_body, json_response, one_line, requester_of
 from agent.web.source import Sources
 
-START_S = 7.5
+START_TIMEOUT_S = 7.5
 """The time limit for planning or starting a job. It is shorter than the CLI waits for a response."""
 DEFAULT_LIMIT = 20
 MAX_LIMIT = 500
@@ -46,52 +46,52 @@ class AbortBody(OperatorRequest):
     force: bool = False
 
 
-async def listing(sources: Sources, request: web.Request) -> web.Response:
+async def list_jobs(sources: Sources, request: web.Request) -> web.Response:
     limit = request.query.get("limit", str(DEFAULT_LIMIT))
     if not (limit.isascii() and limit.isdecimal() and len(limit) < 5 and int(limit) <= MAX_LIMIT):
         raise web.HTTPBadRequest(text=f"limit: expected a number from 0 to {MAX_LIMIT}")
     subject = request.query.get("subject", "")
     if subject:
         _refuse_unknown(sources, subject)
-    async with asyncio.timeout(ASK_S):
-        return answer(await (await sources.status.jobs()).listing(subject, request.query.get("kind", ""), int(limit)))
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+        return json_response(await (await sources.status.jobs()).list_jobs(subject, request.query.get("kind", ""), int(limit)))
 
 
 async def read(sources: Sources, request: web.Request) -> web.Response:
-    async with asyncio.timeout(ASK_S):
-        return _found(await (await sources.status.jobs()).find(request.match_info["identity"]))
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+        return _job_response(await (await sources.status.jobs()).find(request.match_info["identity"]))
 
 
 async def plan(sources: Sources, request: web.Request) -> web.Response:
     """Plan a job without changing anything. A refusal is part of the plan, so the status is 200."""
     body = await json_body(PlanBody, request)
     _refuse_unknown(sources, body.subject)
-    async with asyncio.timeout(START_S):
-        return answer(await (await sources.status.jobs()).plan(body.subject, body.kind, body.parameters))
+    async with asyncio.timeout(START_TIMEOUT_S):
+        return json_response(await (await sources.status.jobs()).plan(body.subject, body.kind, body.parameters))
 
 
 async def start(sources: Sources, request: web.Request) -> web.Response:
     body = await json_body(StartBody, request)
     _refuse_unknown(sources, body.subject)
-    asked = JobRequest(
-        body.identity, body.subject, body.kind, body.parameters, who_asks(request, body.who), one_line(body.why), body.confirmed
+    job_request = JobRequest(
+        body.identity, body.subject, body.kind, body.parameters, requester_of(request, body.who), one_line(body.why), body.confirmed
     )
-    async with asyncio.timeout(START_S):
-        return answer(await (await sources.status.jobs()).start(asked), 202)
+    async with asyncio.timeout(START_TIMEOUT_S):
+        return json_response(await (await sources.status.jobs()).start(job_request), 202)
 
 
 async def abort(sources: Sources, request: web.Request) -> web.Response:
     body = await json_body(AbortBody, request)
     identity = request.match_info["identity"]
-    who = who_asks(request, body.who)
-    async with asyncio.timeout(ASK_S):
-        return _found(await (await sources.status.jobs()).abort(identity, who, one_line(body.why), is_forced=body.force))
+    who = requester_of(request, body.who)
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+        return _job_response(await (await sources.status.jobs()).abort(identity, who, one_line(body.why), is_forced=body.force))
 
 
 async def confirm(sources: Sources, request: web.Request) -> web.Response:
-    who = who_asks(request, (await json_body(OperatorRequest, request)).who)
-    async with asyncio.timeout(ASK_S):
-        return _found(await (await sources.status.jobs()).confirm(request.match_info["identity"], who))
+    who = requester_of(request, (await json_body(OperatorRequest, request)).who)
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+        return _job_response(await (await sources.status.jobs()).confirm(request.match_info["identity"], who))
 
 
 async def download(sources: Sources, request: web.Request) -> web.Response:
@@ -99,7 +99,7 @@ async def download(sources: Sources, request: web.Request) -> web.Response:
     offset = request.query.get("offset", "0")
     if not (offset.isascii() and offset.isdecimal() and len(offset) < 16):
         raise web.HTTPBadRequest(text="offset: expected a number of bytes")
-    async with asyncio.timeout(ASK_S):
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
         part = await (await sources.status.jobs()).read_file(request.match_info["identity"], int(offset), PART_BYTES)
     if part is None:
         raise web.HTTPNotFound(text="the job offers no file on this node")
@@ -107,11 +107,11 @@ async def download(sources: Sources, request: web.Request) -> web.Response:
 
 
 def _refuse_unknown(sources: Sources, subject: str) -> None:
-    if not sources.groups.has(subject) and sources.status.split(subject) is None:
+    if not sources.groups.has_group(subject) and sources.status.split(subject) is None:
         raise web.HTTPNotFound(text="unknown group")
 
 
-def _found(job: JobStatus | None) -> web.Response:
+def _job_response(job: JobStatus | None) -> web.Response:
     if job is None:
         raise web.HTTPNotFound(text="unknown job, or its report has been deleted")
-    return answer(job)
+    return json_response(job)

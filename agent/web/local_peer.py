@@ -21,27 +21,27 @@ ESTABLISHED = "01"
 Address = tuple[str, int]
 
 
-async def uid_of_peer(peer: Address, own: Address) -> int | None:
+async def uid_of_peer(peer: Address, local: Address) -> int | None:
     """Return the uid that owns the other end of the connection, as this process sees users, or None if it cannot be determined."""
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            return await asyncio.to_thread(find_uid, peer, own)
+            return await asyncio.to_thread(find_uid, peer, local)
     except (OSError, ValueError, TimeoutError):
         return None
 
 
-def find_uid(peer: Address, own: Address) -> int | None:
+def find_uid(peer: Address, local: Address) -> int | None:
     """Return the uid in the row whose local end is `peer` and whose remote end is `local`. May raise OSError or ValueError.
 
     Only an established connection that still has a socket counts, because the kernel shows one that its owner has closed as user 0.
     """
-    ends = (_plain(peer[0]), _plain(own[0]))
-    table = "/proc/net/tcp6" if ends[0].version == IPV6 else "/proc/net/tcp"
-    wanted = (_in_hex(ends[0], peer[1]), _in_hex(ends[1], own[1]))
+    addresses = (_unmapped_address(peer[0]), _unmapped_address(local[0]))
+    table = "/proc/net/tcp6" if addresses[0].version == IPV6 else "/proc/net/tcp"
+    key = (_kernel_hex(addresses[0], peer[1]), _kernel_hex(addresses[1], local[1]))
     with Path(table).open(encoding="ascii") as rows:
         for row in rows:
             columns = row.split()
-            if len(columns) > INODE and (columns[1], columns[2]) == wanted:
+            if len(columns) > INODE and (columns[1], columns[2]) == key:
                 is_owned = columns[STATE] == ESTABLISHED and columns[INODE] != "0"
                 return int(columns[UID]) if is_owned else None
     return None
@@ -50,19 +50,19 @@ def find_uid(peer: Address, own: Address) -> int | None:
 def is_loopback(host: str) -> bool:
     """Return whether the address is a loopback address."""
     try:
-        return _plain(host).is_loopback
+        return _unmapped_address(host).is_loopback
     except ValueError:
         return False
 
 
-def _plain(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+def _unmapped_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
     """Parse an address, converting an IPv4-mapped IPv6 address to IPv4."""
     address = ipaddress.ip_address(host)
     mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
     return mapped or address
 
 
-def _in_hex(address: ipaddress.IPv4Address | ipaddress.IPv6Address, port: int) -> str:
+def _kernel_hex(address: ipaddress.IPv4Address | ipaddress.IPv6Address, port: int) -> str:
     """Format an address and port as the kernel does: in hexadecimal, as 32-bit words in the machine's byte order."""
     words = struct.unpack(f"={len(address.packed) // 4}I", address.packed)
     return "".join(f"{word:08X}" for word in words) + f":{port:04X}"

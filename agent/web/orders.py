@@ -13,7 +13,7 @@ from agent.configuration.section import Name
 from agent.decision.order import Order, OrderKind, OrderRequest
 from agent.reporting.orders import order_status, plan_status
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.web.api import ASK_S, MAX_WHO, MAX_WHY, OperatorRequest, answer, json_body, one_line, who_asks
+from agent.web.api import COORDINATOR_TIMEOUT_S, MAX_WHO, MAX_WHY, OperatorRequest, json_body, json_response, one_line, requester_of
 from agent.web.source import GroupSource
 
 MAX_ASSUMED_DOWN = 64
@@ -54,55 +54,55 @@ async def plan(groups: GroupSource, request: web.Request) -> web.Response:
     if (body.node is None) == (body.site is None) or (body.site is not None and body.kind is OrderKind.REINIT):
         raise web.HTTPBadRequest(text="node: expected a member, or for failover and recover a site in its place")
     group = _group(groups, request)
-    return answer(plan_status(group, groups.plan(group, _arguments(body), body.site or "")))
+    return json_response(plan_status(group, groups.plan(group, _order_request(body), body.site or "")))
 
 
 async def submit(groups: GroupSource, request: web.Request) -> web.Response:
     """Store an order. The status is 202, because the member that it names carries it out later."""
     body = await json_body(OrderBody, request)
     group = _group(groups, request)
-    who = who_asks(request, body.who)
+    who = requester_of(request, body.who)
     why = one_line(body.why)
     try:
-        async with asyncio.timeout(ASK_S):
-            order = await groups.submit_order(group, _arguments(body), body.token, who, why, accepts_loss=body.accept_data_loss)
+        async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+            order = await groups.submit_order(group, _order_request(body), body.token, who, why, accepts_loss=body.accept_data_loss)
     except CoordinationRefused:
         raise
     except (CoordinationError, TimeoutError) as error:
-        doubt = f"The order may still have been recorded; check `quorate status {group}` before you retry"
-        raise web.HTTPServiceUnavailable(text=f"{str(error) or 'the coordinator timed out'}. {doubt}") from None
-    return answer(order_status(group, order), 202)
+        caveat = f"The order may still have been recorded; check `quorate status {group}` before you retry"
+        raise web.HTTPServiceUnavailable(text=f"{str(error) or 'the coordinator timed out'}. {caveat}") from None
+    return json_response(order_status(group, order), 202)
 
 
 async def read(groups: GroupSource, request: web.Request) -> web.Response:
     group = _group(groups, request)
-    async with asyncio.timeout(ASK_S):
-        return _found(group, await groups.order(group, request.match_info["identity"]))
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+        return _order_response(group, await groups.order(group, request.match_info["identity"]))
 
 
 async def withdraw(groups: GroupSource, request: web.Request) -> web.Response:
     """Withdraw an order, and respond with its resulting state. Its outcome is `done` if it had already taken effect."""
-    who = who_asks(request, (await json_body(OperatorRequest, request)).who)
+    who = requester_of(request, (await json_body(OperatorRequest, request)).who)
     group = _group(groups, request)
-    async with asyncio.timeout(ASK_S):
-        return _found(group, await groups.withdraw_order(group, request.match_info["identity"], who))
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+        return _order_response(group, await groups.withdraw_order(group, request.match_info["identity"], who))
 
 
 def _group(groups: GroupSource, request: web.Request) -> str:
     name = request.match_info["group"]
-    if not groups.has(name):
+    if not groups.has_group(name):
         raise web.HTTPNotFound(text="unknown group")
     return name
 
 
-def _arguments(body: PlanBody | OrderBody) -> OrderRequest:
+def _order_request(body: PlanBody | OrderBody) -> OrderRequest:
     for option, kind in (("assume_down", OrderKind.RECOVER), ("restored", OrderKind.RECOVER), ("rewind", OrderKind.REINIT)):
         if getattr(body, option) and body.kind is not kind:
             raise web.HTTPBadRequest(text=f"{option}: allowed only with the kind {kind.value}")
     return OrderRequest(body.kind, body.node or "", body.assume_down, body.restored, body.rewind)
 
 
-def _found(group: str, order: Order | None) -> web.Response:
+def _order_response(group: str, order: Order | None) -> web.Response:
     if order is None:
         raise web.HTTPNotFound(text="unknown order, or a later one has replaced it")
-    return answer(order_status(group, order))
+    return json_response(order_status(group, order))

@@ -18,27 +18,27 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 from pydantic_core import to_json
 
-from agent.configuration.address import is_only_here
+from agent.configuration.address import is_local_only
 from agent.configuration.model import ApiTls
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused, QuorateError, RequestRefused
 from agent.toolkit.tls import TlsError, server_context
 from agent.toolkit.words import size_text
 from agent.web import alerts, api, gates, jobs, orders, page, probes, traffic
-from agent.web.access import Access, Need
+from agent.web.access import Access, AccessLevel
 from agent.web.connections import Connection
-from agent.web.live import Live
-from agent.web.peers import PeerEdge
+from agent.web.live import LiveUpdates
+from agent.web.peers import PeerHandlers
 from agent.web.source import Sources
 
 log = structlog.get_logger()
 
 MAX_BODY_BYTES = 64 << 10
-REQUEST_S = 10.0
+REQUEST_TIMEOUT_S = 10.0
 """The time limit from a request's headers to the last byte of its response. It does not apply to `STREAMS`."""
 STREAMS = frozenset({"/api/v1/events", "/api/v1/live"})
-HANDSHAKE_S = 5.0
-SHUTDOWN_S = 1.0
+HANDSHAKE_TIMEOUT_S = 5.0
+SHUTDOWN_TIMEOUT_S = 1.0
 
 _HEADERS = {
     "Cache-Control": "no-store",
@@ -48,90 +48,95 @@ _HEADERS = {
 }
 
 RouteHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
-Route = tuple[str, str, Need, RouteHandler]
+Route = tuple[str, str, AccessLevel, RouteHandler]
 
 
-def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerEdge | None = None) -> web.Application:
+def make_app(sources: Sources, metrics: Metrics, access: Access, peers: PeerHandlers | None = None) -> web.Application:
     """Return the application with all its routes. Start it with `serve`."""
-    app = web.Application(middlewares=[_in_time, _say_errors], client_max_size=MAX_BODY_BYTES)
+    app = web.Application(middlewares=[_with_deadline, _errors_as_json], client_max_size=MAX_BODY_BYTES)
     source = sources.status
-    edge = api.ApiHandlers(source, sources.groups, metrics)
-    live = Live(source, edge.streams)
-    peers = PeerEdge(None, {}) if peers is None else peers
-    health = partial(probes.health, source, edge.together)
+    handlers = api.ApiHandlers(source, sources.groups, metrics)
+    live = LiveUpdates(source, handlers.streams)
+    peers = PeerHandlers(None, {}) if peers is None else peers
+    health = partial(probes.health, source, handlers.single_flight)
     routes: tuple[Route, ...] = (
-        ("GET", "/livez", Need.PROBE, probes.livez),
-        ("GET", "/readyz", Need.PROBE, partial(probes.readyz, source)),
-        ("GET", "/groups/{group}/{role}", Need.PROBE, partial(probes.group_role, source)),
-        ("OPTIONS", "/groups/{group}/{role}", Need.PROBE, partial(probes.group_role, source)),
-        ("GET", "/metrics", Need.PROBE, edge.metrics),
-        ("GET", "/health", Need.READ, health),
-        ("GET", "/health/{part}", Need.READ, health),
-        ("GET", "/gates/{gate}", Need.READ, partial(gates.gate, source)),
-        ("GET", "/ha-status", Need.READ, partial(gates.ha, source)),
-        ("GET", "/api/v1/status", Need.READ, edge.status),
-        ("GET", "/api/v1/groups", Need.READ, partial(edge.status, name="groups")),
-        ("GET", "/api/v1/groups/{group}", Need.READ, edge.group),
-        ("GET", "/api/v1/checks", Need.READ, partial(edge.status, name="checks")),
-        ("GET", "/api/v1/checks/{check}", Need.READ, edge.check),
-        ("GET", "/api/v1/overview", Need.READ, edge.overview),
-        ("GET", "/api/v1/history/{group}", Need.READ, edge.history),
-        ("GET", "/api/v1/explain/{group}", Need.READ, edge.explain),
-        ("GET", "/api/v1/events", Need.READ, edge.events),
-        ("GET", "/api/v1/live", Need.READ, live.answer),
-        ("GET", "/api/v1/intents/{group}/{identity}", Need.READ, edge.intent),
-        ("POST", "/api/v1/intents", Need.WRITE, edge.submit),
-        ("POST", "/api/v1/groups/{group}/restart", Need.WRITE, edge.restart),
-        ("POST", "/api/v1/groups/{group}/orders/plan", Need.WRITE, partial(orders.plan, sources.groups)),
-        ("POST", "/api/v1/groups/{group}/orders", Need.WRITE, partial(orders.submit, sources.groups)),
-        ("GET", "/api/v1/groups/{group}/orders/{identity}", Need.READ, partial(orders.read, sources.groups)),
-        ("POST", "/api/v1/groups/{group}/orders/{identity}/withdraw", Need.WRITE, partial(orders.withdraw, sources.groups)),
+        ("GET", "/livez", AccessLevel.PROBE, probes.livez),
+        ("GET", "/readyz", AccessLevel.PROBE, partial(probes.readyz, source)),
+        ("GET", "/groups/{group}/{role}", AccessLevel.PROBE, partial(probes.group_role, source)),
+        ("OPTIONS", "/groups/{group}/{role}", AccessLevel.PROBE, partial(probes.group_role, source)),
+        ("GET", "/metrics", AccessLevel.PROBE, handlers.metrics),
+        ("GET", "/health", AccessLevel.READ, health),
+        ("GET", "/health/{part}", AccessLevel.READ, health),
+        ("GET", "/gates/{gate}", AccessLevel.READ, partial(gates.gate, source)),
+        ("GET", "/ha-status", AccessLevel.READ, partial(gates.ha, source)),
+        ("GET", "/api/v1/status", AccessLevel.READ, handlers.status),
+        ("GET", "/api/v1/groups", AccessLevel.READ, partial(handlers.status, name="groups")),
+        ("GET", "/api/v1/groups/{group}", AccessLevel.READ, handlers.group),
+        ("GET", "/api/v1/checks", AccessLevel.READ, partial(handlers.status, name="checks")),
+        ("GET", "/api/v1/checks/{check}", AccessLevel.READ, handlers.check),
+        ("GET", "/api/v1/overview", AccessLevel.READ, handlers.overview),
+        ("GET", "/api/v1/history/{group}", AccessLevel.READ, handlers.history),
+        ("GET", "/api/v1/explain/{group}", AccessLevel.READ, handlers.explain),
+        ("GET", "/api/v1/events", AccessLevel.READ, handlers.events),
+        ("GET", "/api/v1/live", AccessLevel.READ, live.stream),
+        ("GET", "/api/v1/intents/{group}/{identity}", AccessLevel.READ, handlers.intent),
+        ("POST", "/api/v1/intents", AccessLevel.WRITE, handlers.submit),
+        ("POST", "/api/v1/groups/{group}/restart", AccessLevel.WRITE, handlers.restart),
+        ("POST", "/api/v1/groups/{group}/orders/plan", AccessLevel.WRITE, partial(orders.plan, sources.groups)),
+        ("POST", "/api/v1/groups/{group}/orders", AccessLevel.WRITE, partial(orders.submit, sources.groups)),
+        ("GET", "/api/v1/groups/{group}/orders/{identity}", AccessLevel.READ, partial(orders.read, sources.groups)),
+        ("POST", "/api/v1/groups/{group}/orders/{identity}/withdraw", AccessLevel.WRITE, partial(orders.withdraw, sources.groups)),
         *_job_routes(sources),
-        ("GET", "/api/v1/traffic", Need.READ, partial(edge.status, name="traffic")),
-        ("GET", "/api/v1/traffic/{name}", Need.READ, partial(traffic.read, source)),
-        ("POST", "/api/v1/traffic/{name}", Need.WRITE, partial(traffic.set_weights, source)),
-        ("POST", "/api/v1/traffic/{name}/release", Need.WRITE, partial(traffic.release, source)),
-        ("POST", "/api/v1/alerts", Need.ALERT, partial(alerts.alerts, sources.remediations, asyncio.Semaphore(alerts.AT_ONCE))),
-        ("GET", "/api/v1/remediations", Need.READ, partial(alerts.runs, sources.remediations)),
-        ("POST", "/api/v1/remediations/{identity}/approve", Need.WRITE, partial(alerts.approve, sources.remediations)),
-        ("POST", "/api/v1/remediations/pause", Need.WRITE, partial(alerts.pause, sources.remediations, is_on=True)),
-        ("POST", "/api/v1/remediations/resume", Need.WRITE, partial(alerts.pause, sources.remediations, is_on=False)),
-        ("POST", "/api/v1/sentinel-event", Need.READ, edge.sentinel_event),
-        ("POST", "/api/v1/peers/{group}/promise", Need.PEER, peers.promise),
-        ("GET", "/", Need.READ, page.asset),
-        ("GET", "/static/{name}", Need.READ, page.asset),
+        ("GET", "/api/v1/traffic", AccessLevel.READ, partial(handlers.status, name="traffic")),
+        ("GET", "/api/v1/traffic/{name}", AccessLevel.READ, partial(traffic.read, source)),
+        ("POST", "/api/v1/traffic/{name}", AccessLevel.WRITE, partial(traffic.set_weights, source)),
+        ("POST", "/api/v1/traffic/{name}/release", AccessLevel.WRITE, partial(traffic.release, source)),
+        (
+            "POST",
+            "/api/v1/alerts",
+            AccessLevel.ALERT,
+            partial(alerts.alerts, sources.remediations, asyncio.Semaphore(alerts.MAX_CONCURRENT_WEBHOOKS)),
+        ),
+        ("GET", "/api/v1/remediations", AccessLevel.READ, partial(alerts.runs, sources.remediations)),
+        ("POST", "/api/v1/remediations/{identity}/approve", AccessLevel.WRITE, partial(alerts.approve, sources.remediations)),
+        ("POST", "/api/v1/remediations/pause", AccessLevel.WRITE, partial(alerts.pause, sources.remediations, is_on=True)),
+        ("POST", "/api/v1/remediations/resume", AccessLevel.WRITE, partial(alerts.pause, sources.remediations, is_on=False)),
+        ("POST", "/api/v1/sentinel-event", AccessLevel.READ, handlers.sentinel_event),
+        ("POST", "/api/v1/peers/{group}/promise", AccessLevel.PEER, peers.promise),
+        ("GET", "/", AccessLevel.READ, page.asset),
+        ("GET", "/static/{name}", AccessLevel.READ, page.asset),
     )
-    for method, path, need, answer in routes:
-        app.router.add_route(method, path, _guarded(access, need, answer))
+    for method, path, level, handler in routes:
+        app.router.add_route(method, path, _with_authorization(access, level, handler))
         if method == "GET" and path not in STREAMS:
-            app.router.add_route("HEAD", path, _guarded(access, need, answer))
+            app.router.add_route("HEAD", path, _with_authorization(access, level, handler))
     app.on_response_prepare.append(_add_headers)
-    app.on_shutdown.append(edge.streams.end)
+    app.on_shutdown.append(handlers.streams.close_all)
     return app
 
 
 def _job_routes(sources: Sources) -> tuple[Route, ...]:
     return (
-        ("GET", "/api/v1/jobs", Need.READ, partial(jobs.listing, sources)),
-        ("POST", "/api/v1/jobs", Need.WRITE, partial(jobs.start, sources)),
-        ("POST", "/api/v1/jobs/plan", Need.WRITE, partial(jobs.plan, sources)),
-        ("GET", "/api/v1/jobs/{identity}", Need.READ, partial(jobs.read, sources)),
-        ("GET", "/api/v1/jobs/{identity}/file", Need.WRITE, partial(jobs.download, sources)),
-        ("POST", "/api/v1/jobs/{identity}/abort", Need.WRITE, partial(jobs.abort, sources)),
-        ("POST", "/api/v1/jobs/{identity}/confirm", Need.WRITE, partial(jobs.confirm, sources)),
+        ("GET", "/api/v1/jobs", AccessLevel.READ, partial(jobs.list_jobs, sources)),
+        ("POST", "/api/v1/jobs", AccessLevel.WRITE, partial(jobs.start, sources)),
+        ("POST", "/api/v1/jobs/plan", AccessLevel.WRITE, partial(jobs.plan, sources)),
+        ("GET", "/api/v1/jobs/{identity}", AccessLevel.READ, partial(jobs.read, sources)),
+        ("GET", "/api/v1/jobs/{identity}/file", AccessLevel.WRITE, partial(jobs.download, sources)),
+        ("POST", "/api/v1/jobs/{identity}/abort", AccessLevel.WRITE, partial(jobs.abort, sources)),
+        ("POST", "/api/v1/jobs/{identity}/confirm", AccessLevel.WRITE, partial(jobs.confirm, sources)),
     )
 
 
-def _guarded(access: Access, need: Need, answer: RouteHandler) -> Handler:
+def _with_authorization(access: Access, level: AccessLevel, handler: RouteHandler) -> Handler:
     async def handle(request: web.Request) -> web.StreamResponse:
-        request[api.WHO] = await access.admit(request, need)
-        return await answer(request)
+        request[api.WHO] = await access.authorize(request, level)
+        return await handler(request)
 
     return handle
 
 
 @web.middleware
-async def _say_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def _errors_as_json(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Turn every refusal and error into an HTTP status with a JSON message. An internal error is also logged with its traceback."""
     try:
         return await handler(request)
@@ -139,7 +144,7 @@ async def _say_errors(request: web.Request, handler: Handler) -> web.StreamRespo
         if error.status in {401, 403} and request.method == "POST":
             log.warning("write.refused", path=request.path, peer=request.remote, sentence=error.text)
         headers = [(name, value) for name, value in error.headers.items() if name in {"WWW-Authenticate", "Allow"}]
-        return _error(error.status, _sentence(error), headers)
+        return _error(error.status, _error_message(error), headers)
     except (CoordinationRefused, RequestRefused) as error:
         return _error(409, str(error))
     except (CoordinationError, TimeoutError) as error:
@@ -153,10 +158,10 @@ async def _say_errors(request: web.Request, handler: Handler) -> web.StreamRespo
         return _error(500, "internal error; see the agent's log")
 
 
-def _sentence(error: web.HTTPException) -> str:
-    known = {404: "not found", 405: "method not allowed", 413: f"the body exceeds {size_text(MAX_BODY_BYTES)}"}
-    is_own_word = error.text is not None and not error.text.startswith(f"{error.status}:") and error.status not in {405, 413}
-    return (error.text or "") if is_own_word else known.get(error.status, error.reason)
+def _error_message(error: web.HTTPException) -> str:
+    default_messages = {404: "not found", 405: "method not allowed", 413: f"the body exceeds {size_text(MAX_BODY_BYTES)}"}
+    has_custom_text = error.text is not None and not error.text.startswith(f"{error.status}:") and error.status not in {405, 413}
+    return (error.text or "") if has_custom_text else default_messages.get(error.status, error.reason)
 
 
 def _error(status: int, sentence: str, headers: list[tuple[str, str]] | None = None) -> web.Response:
@@ -164,10 +169,10 @@ def _error(status: int, sentence: str, headers: list[tuple[str, str]] | None = N
 
 
 @web.middleware
-async def _in_time(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def _with_deadline(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Limit the duration of the whole request, including the upload of its body and the download of its response."""
     if request.path not in STREAMS:
-        _limit(request)
+        _start_deadline(request)
     return await handler(request)
 
 
@@ -176,19 +181,19 @@ async def _add_headers(_request: web.Request, response: web.StreamResponse) -> N
     response.headers.update(_HEADERS)
 
 
-def _limit(request: web.Request) -> None:
+def _start_deadline(request: web.Request) -> None:
     transport = request.transport
     task = asyncio.current_task()
     if transport is None or task is None:
         return
-    timer = asyncio.get_running_loop().call_later(REQUEST_S, transport.abort)
+    timer = asyncio.get_running_loop().call_later(REQUEST_TIMEOUT_S, transport.abort)
     task.add_done_callback(lambda _: timer.cancel())  # the task ends when the response has been written
 
 
 # ------------------------------------------------------------------ listening
 
 
-ACCEPT_TURNS = 3
+ACCEPT_ITERATIONS = 3
 """The number of event loop iterations between accepting a socket and attaching its protocol.
 
 An asyncio server that is closed in between leaks the open socket.
@@ -196,7 +201,7 @@ An asyncio server that is closed in between leaks the open socket.
 
 
 @dataclass(frozen=True, slots=True)
-class Serving:
+class RunningServer:
     """A listening server. `port` is the actual port, even if 0 was requested."""
 
     port: int
@@ -207,40 +212,40 @@ class Serving:
         """Stop accepting connections, give running requests a moment to finish, and close the remaining connections."""
         for listener in self.server.sockets:
             asyncio.get_running_loop().remove_reader(listener.fileno())
-        for _ in range(ACCEPT_TURNS):
+        for _ in range(ACCEPT_ITERATIONS):
             await asyncio.sleep(0)
         self.server.close()
         await self.runner.cleanup()
 
 
-async def serve(app: web.Application, host: str, port: int, tls: ApiTls | None = None) -> Serving:
+async def serve(app: web.Application, host: str, port: int, tls: ApiTls | None = None) -> RunningServer:
     """Listen on the address. Raise QuorateError if that is not possible, or ConfigurationError for invalid TLS files."""
     context = None if tls is None else tls_context(tls)
-    runner = web.AppRunner(app, shutdown_timeout=SHUTDOWN_S)
+    runner = web.AppRunner(app, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
     loop = asyncio.get_running_loop()
     await runner.setup()
     connections = runner.server
     assert connections is not None
     accept = partial(Connection, connections, loop)
     try:
-        server = await loop.create_server(accept, host, port, ssl=context, ssl_handshake_timeout=HANDSHAKE_S if context else None)
+        server = await loop.create_server(accept, host, port, ssl=context, ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S if context else None)
     except OSError as error:
         await runner.cleanup()
-        raise QuorateError(_cannot_listen(host, port, error)) from None
-    address, bound = server.sockets[0].getsockname()[:2]
-    if is_only_here(address) and not is_only_here(host):
+        raise QuorateError(_listen_error_message(host, port, error)) from None
+    address, bound_port = server.sockets[0].getsockname()[:2]
+    if is_local_only(address) and not is_local_only(host):
         log.warning("api.only_here", sentence=f"{host} resolves to {address}, so other hosts cannot reach this agent. Check /etc/hosts")
-    return Serving(bound, runner, server)
+    return RunningServer(bound_port, runner, server)
 
 
-def _cannot_listen(host: str, port: int, error: OSError) -> str:
+def _listen_error_message(host: str, port: int, error: OSError) -> str:
     reasons = {
         errno.EADDRINUSE: "the port is already in use. Check whether another agent is running",
         errno.EADDRNOTAVAIL: "the address is not assigned to this host",
         errno.EACCES: "ports below 1024 require CAP_NET_BIND_SERVICE",
     }
-    number = error.errno or errno.EADDRNOTAVAIL  # newer versions of asyncio omit the errno in this case
-    return f"cannot listen on {host} port {port}: {reasons.get(number) or error.strerror or error}"
+    error_number = error.errno or errno.EADDRNOTAVAIL  # newer versions of asyncio omit the errno in this case
+    return f"cannot listen on {host} port {port}: {reasons.get(error_number) or error.strerror or error}"
 
 
 def tls_context(tls: ApiTls) -> ssl.SSLContext:

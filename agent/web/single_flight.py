@@ -15,7 +15,7 @@ from aiohttp import web
 
 from agent.toolkit.waiting import shielded
 
-LONG_BYTES = 32 << 10
+CHUNK_BYTES = 32 << 10
 """A longer body is compressed for clients that accept gzip, and is written in chunks of this size, one at a time."""
 
 
@@ -26,7 +26,7 @@ class CachedResponse:
     body: bytes
     content_type: str = "application/json"
     status: int = 200
-    is_packed: bool = False
+    is_gzipped: bool = False
 
     def response(self) -> web.Response:
         """Return the response with its whole body."""
@@ -34,52 +34,52 @@ class CachedResponse:
 
     async def send(self, request: web.Request) -> web.StreamResponse:
         """Send the response, in chunks if it is long, so that there is only one copy of it however many clients read it slowly."""
-        if len(self.body) <= LONG_BYTES:
+        if len(self.body) <= CHUNK_BYTES:
             return self.response()
         response = web.StreamResponse(status=self.status, headers=self._headers())
         response.content_length = len(self.body)
         await response.prepare(request)
-        for begin in range(0, len(self.body) if request.method != "HEAD" else 0, LONG_BYTES):
-            await response.write(self.body[begin : begin + LONG_BYTES])
+        for offset in range(0, len(self.body) if request.method != "HEAD" else 0, CHUNK_BYTES):
+            await response.write(self.body[offset : offset + CHUNK_BYTES])
         return response
 
     def _headers(self) -> dict[str, str]:
-        return {"Content-Type": self.content_type, **({"Content-Encoding": "gzip"} if self.is_packed else {})}
+        return {"Content-Type": self.content_type, **({"Content-Encoding": "gzip"} if self.is_gzipped else {})}
 
 
 class SingleFlight:
     """Builds each response once for all concurrent requests, and caches it for `cache_s`."""
 
-    def __init__(self, kept_s: float = 0.0) -> None:
-        self._kept_s = kept_s
-        self._made: dict[str, asyncio.Task[CachedResponse]] = {}
+    def __init__(self, cache_s: float = 0.0) -> None:
+        self._cache_s = cache_s
+        self._tasks: dict[str, asyncio.Task[CachedResponse]] = {}
 
-    async def answer(self, request: web.Request, question: str, make: Callable[[], Awaitable[CachedResponse]]) -> web.StreamResponse:
+    async def respond(self, request: web.Request, key: str, build: Callable[[], Awaitable[CachedResponse]]) -> web.StreamResponse:
         """Send the response for `key`, calling `build` unless it is cached or already being built. Errors from `build` propagate."""
-        written = await self._once(question, make)
-        if len(written.body) > LONG_BYTES and "gzip" in request.headers.get("Accept-Encoding", ""):
-            written = await self._once(f"{question} packed {id(written)}", partial(_packed, written))
-        return await written.send(request)
+        cached = await self._get_or_build(key, build)
+        if len(cached.body) > CHUNK_BYTES and "gzip" in request.headers.get("Accept-Encoding", ""):
+            cached = await self._get_or_build(f"{key} packed {id(cached)}", partial(_gzipped, cached))
+        return await cached.send(request)
 
-    async def _once(self, question: str, make: Callable[[], Awaitable[CachedResponse]]) -> CachedResponse:
-        making = self._made.get(question)
-        if making is None:
-            making = self._made[question] = asyncio.create_task(_in_a_moment(make), name=f"answer {question}")
-            making.add_done_callback(lambda _: self._forget_later(question))
-        return await shielded(making)
+    async def _get_or_build(self, key: str, build: Callable[[], Awaitable[CachedResponse]]) -> CachedResponse:
+        task = self._tasks.get(key)
+        if task is None:
+            task = self._tasks[key] = asyncio.create_task(_build_after_yield(build), name=f"answer {key}")
+            task.add_done_callback(lambda _: self._expire(key))
+        return await shielded(task)
 
-    def _forget_later(self, question: str) -> None:
-        if self._kept_s:
-            asyncio.get_running_loop().call_later(self._kept_s, self._made.pop, question, None)
+    def _expire(self, key: str) -> None:
+        if self._cache_s:
+            asyncio.get_running_loop().call_later(self._cache_s, self._tasks.pop, key, None)
         else:
-            self._made.pop(question, None)
+            self._tasks.pop(key, None)
 
 
-async def _in_a_moment(make: Callable[[], Awaitable[CachedResponse]]) -> CachedResponse:
+async def _build_after_yield(build: Callable[[], Awaitable[CachedResponse]]) -> CachedResponse:
     """Let the requests that have already arrived join first, so that the response is no older than any of them."""
     await asyncio.sleep(0)
-    return await make()
+    return await build()
 
 
-async def _packed(written: CachedResponse) -> CachedResponse:
-    return replace(written, body=await asyncio.to_thread(gzip.compress, written.body, 1), is_packed=True)
+async def _gzipped(cached: CachedResponse) -> CachedResponse:
+    return replace(cached, body=await asyncio.to_thread(gzip.compress, cached.body, 1), is_gzipped=True)

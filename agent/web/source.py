@@ -18,7 +18,7 @@ from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation
 from agent.reporting.job_status import JobList, JobPlanStatus, JobRequest, JobStatus
-from agent.reporting.serving import ServesAs
+from agent.reporting.serving import UsableRoles
 from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
 from agent.reporting.traffic_status import TrafficStatus
 
@@ -26,7 +26,7 @@ from agent.reporting.traffic_status import TrafficStatus
 class JobSource(Protocol):
     """Requests about jobs. They raise `RequestRefused` or `CoordinationError`, and return None for an unknown ID."""
 
-    async def listing(self, subject: str, kind: str, limit: int) -> JobList: ...
+    async def list_jobs(self, subject: str, kind: str, limit: int) -> JobList: ...
 
     async def find(self, identity: str) -> JobStatus | None: ...
 
@@ -38,7 +38,7 @@ class JobSource(Protocol):
 
     async def confirm(self, identity: str, who: str) -> JobStatus | None: ...
 
-    async def read_file(self, identity: str, offset: int, most_bytes: int) -> bytes | None:
+    async def read_file(self, identity: str, offset: int, max_bytes: int) -> bytes | None:
         """Return a part of the file that the job offers for download on this node."""
 
 
@@ -47,7 +47,7 @@ class SplitSource(Protocol):
 
     def status(self) -> TrafficStatus: ...
 
-    async def set_weights(self, given: Mapping[str, int] | None, who: str, why: str, *, is_forced: bool) -> int:
+    async def set_weights(self, requested: Mapping[str, int] | None, who: str, why: str, *, is_forced: bool) -> int:
         """Store the weights, or end an override if they are None, and return the serial.
 
         May raise `RequestRefused` or `CoordinationError`.
@@ -66,7 +66,7 @@ class StatusSource(Protocol):
     def readiness(self) -> tuple[bool, str]:
         """Return whether the agent is running and can reach the coordinator, with a message that explains the result."""
 
-    def serves(self, group: str) -> ServesAs | None:
+    def usable_roles(self, group: str) -> UsableRoles | None:
         """Return the roles in which this node's service can be used now, or None if the group is unknown."""
 
     def explain(self, group: str) -> Explanation | None:
@@ -97,13 +97,13 @@ class StatusSource(Protocol):
 class GroupSource(Protocol):
     """Operators' requests to groups; see agent/groups.py. The methods raise `CoordinationRefused` or `CoordinationError`."""
 
-    def has(self, group: str) -> bool: ...
+    def has_group(self, group: str) -> bool: ...
 
     async def history(self, group: str) -> tuple[HistoryEntry, ...]: ...
 
     def restart(self, group: str, who: str, why: str) -> None: ...
 
-    def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]: ...
+    def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]: ...
 
     async def submit(self, kind: IntentKind, group: str, node: str | None, who: str, why: str) -> str: ...
 
@@ -125,9 +125,9 @@ class RemediationSource(Protocol):
 
     async def runs(self) -> tuple[RemediationStatus, ...]: ...
 
-    async def pause(self, who: str, why: str, *, is_on: bool) -> None: ...
+    async def pause(self, operator: str, reason: str, *, is_paused: bool) -> None: ...
 
-    async def approve(self, identity: str, who: str) -> None: ...
+    async def approve(self, identity: str, operator: str) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)

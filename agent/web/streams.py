@@ -8,7 +8,7 @@ from typing import Any
 
 from aiohttp import web
 
-WRITE_S = 10.0
+WRITE_TIMEOUT_S = 10.0
 """A client that takes longer than this to receive one line counts as disconnected."""
 HEADERS = {"Content-Type": "text/event-stream", "Cache-Control": "no-store"}
 
@@ -21,28 +21,28 @@ class Streams:
     def __init__(self) -> None:
         self._open: set[asyncio.Task[None]] = set()
 
-    async def answer(self, request: web.Request, send: Send, stays_s: float | None = None) -> web.StreamResponse:
+    async def stream(self, request: web.Request, send: Send, max_duration_s: float | None = None) -> web.StreamResponse:
         """Send server-sent events until `send` returns, for at most `max_duration_s`.
 
         A TimeoutError from it means the client is too slow.
         """
         response = web.StreamResponse(headers=HEADERS)
         await response.prepare(request)
-        stream = asyncio.create_task(send(response), name=f"stream {request.path}")
-        self._open.add(stream)
+        task = asyncio.create_task(send(response), name=f"stream {request.path}")
+        self._open.add(task)
         try:
-            await asyncio.wait({stream}, timeout=stays_s)
+            await asyncio.wait({task}, timeout=max_duration_s)
         finally:
-            self._open.discard(stream)
-            stream.cancel()
-        cause = stream.exception() if stream.done() and not stream.cancelled() else None
-        if isinstance(cause, TimeoutError) and request.transport is not None:
+            self._open.discard(task)
+            task.cancel()
+        error = task.exception() if task.done() and not task.cancelled() else None
+        if isinstance(error, TimeoutError) and request.transport is not None:
             request.transport.abort()
-        elif cause is not None and not isinstance(cause, ConnectionError):
-            raise cause
+        elif error is not None and not isinstance(error, ConnectionError):
+            raise error
         return response
 
-    async def end(self, _app: web.Application) -> None:
+    async def close_all(self, _app: web.Application) -> None:
         """Cancel all streams, when the agent stops."""
         for stream in tuple(self._open):
             stream.cancel()

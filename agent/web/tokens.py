@@ -20,14 +20,14 @@ from pathlib import Path
 
 from pydantic import BaseModel, ConfigDict, Field
 
-from agent.configuration.document import Problem, UnreadableDocument, dotted, read_document
+from agent.configuration.document import Problem, UnreadableDocument, dotted_path, read_document
 from agent.configuration.validation import Section, validate
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.reloading_files import ReloadingFile
 from agent.toolkit.secrets import read_private_file
 
 MAX_FILE_BYTES = 1 << 20
-SHORTEST_TOKEN = 16
+MIN_TOKEN_LENGTH = 16
 _HASH = re.compile(r"[0-9a-f]{64}", re.ASCII)
 
 
@@ -62,7 +62,7 @@ class Bearer:
     name: str
     roles: frozenset[Role]
 
-    def may(self, role: Role) -> bool:
+    def has_role(self, role: Role) -> bool:
         return role in self.roles or Role.OPERATOR in self.roles
 
 
@@ -70,16 +70,16 @@ class Bearer:
 class Tokens:
     """All tokens of the file, as (hash, bearer)."""
 
-    known: tuple[tuple[bytes, Bearer], ...]
+    entries: tuple[tuple[bytes, Bearer], ...]
 
     def bearer_of(self, token: str) -> Bearer | None:
         """Return the token's owner, or None. It takes as long for a wrong token as for a right one."""
-        shown = hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
-        found: Bearer | None = None
-        for digest, bearer in self.known:
-            if hmac.compare_digest(digest, shown):
-                found = bearer
-        return found
+        token_hash = hashlib.sha256(token.encode("utf-8", "surrogatepass")).digest()
+        match: Bearer | None = None
+        for digest, bearer in self.entries:
+            if hmac.compare_digest(digest, token_hash):
+                match = bearer
+        return match
 
 
 class TokenFile:
@@ -101,32 +101,34 @@ def load_tokens(path: Path) -> Tokens:
         document = read_document(text, {})
     except UnreadableDocument as error:
         raise ConfigurationError((f"{path}:{error.line}: {error.sentence}",)) from None
-    valid = validate(_File, document.values, Section(document.spots))
-    problems = (*document.problems, *valid.problems)
-    if valid.model is not None and not problems:
-        problems = tuple(_problems(valid.model.tokens))
-    if problems or valid.model is None:
-        lines = tuple(f"{path}:{p.line or document.line(p.path)}: {dotted(p.path)}: {p.sentence}" for p in problems)
+    validated = validate(_File, document.values, Section(document.locations))
+    problems = (*document.problems, *validated.problems)
+    if validated.model is not None and not problems:
+        problems = tuple(_problems(validated.model.tokens))
+    if problems or validated.model is None:
+        lines = tuple(
+            f"{path}:{problem.line or document.line(problem.path)}: {dotted_path(problem.path)}: {problem.sentence}" for problem in problems
+        )
         raise ConfigurationError(lines or (f"{path} contains no tokens",))
-    return Tokens(tuple((_digest(entry), Bearer(entry.name, frozenset(entry.roles))) for entry in valid.model.tokens))
+    return Tokens(tuple((_digest(entry), Bearer(entry.name, frozenset(entry.roles))) for entry in validated.model.tokens))
 
 
 def _problems(entries: tuple[_Entry, ...]) -> list[Problem]:
     """Return the problems that the schema cannot detect. No message quotes a secret, because a token may have been entered as the hash."""
-    found: list[Problem] = []
+    problems: list[Problem] = []
     names: set[str] = set()
-    for number, entry in enumerate(entries):
-        place = ("tokens", number)
+    for index, entry in enumerate(entries):
+        path = ("tokens", index)
         if (entry.sha256 is None) == (entry.token is None):
-            found.append(Problem(place, "expected exactly one of sha256 and token"))
+            problems.append(Problem(path, "expected exactly one of sha256 and token"))
         if entry.sha256 is not None and _HASH.fullmatch(entry.sha256) is None:
-            found.append(Problem((*place, "sha256"), "expected 64 hexadecimal digits in lower case"))
-        if entry.token is not None and len(entry.token) < SHORTEST_TOKEN:
-            found.append(Problem((*place, "token"), f"expected at least {SHORTEST_TOKEN} characters"))
+            problems.append(Problem((*path, "sha256"), "expected 64 hexadecimal digits in lower case"))
+        if entry.token is not None and len(entry.token) < MIN_TOKEN_LENGTH:
+            problems.append(Problem((*path, "token"), f"expected at least {MIN_TOKEN_LENGTH} characters"))
         if entry.name in names:
-            found.append(Problem((*place, "name"), f"duplicate name {entry.name}"))
+            problems.append(Problem((*path, "name"), f"duplicate name {entry.name}"))
         names.add(entry.name)
-    return found
+    return problems
 
 
 def _digest(entry: _Entry) -> bytes:

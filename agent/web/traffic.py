@@ -9,7 +9,7 @@ from pydantic import Field
 
 from agent.configuration.section import Name
 from agent.reporting.traffic_status import WeightsAccepted
-from agent.web.api import ASK_S, OperatorRequest, answer, json_body, one_line, who_asks
+from agent.web.api import COORDINATOR_TIMEOUT_S, OperatorRequest, json_body, json_response, one_line, requester_of
 from agent.web.source import SplitSource, StatusSource
 
 
@@ -24,23 +24,23 @@ class WeightsBody(OperatorRequest):
 
 
 async def read(source: StatusSource, request: web.Request) -> web.Response:
-    return answer(_split(source, request).status())
+    return json_response(_split(source, request).status())
 
 
 async def set_weights(source: StatusSource, request: web.Request) -> web.Response:
     split = _split(source, request)
     body = await json_body(WeightsBody, request)
-    async with asyncio.timeout(ASK_S):
-        serial = await split.set_weights(body.weights, who_asks(request, body.who), one_line(body.why), is_forced=body.force)
-    return answer(WeightsAccepted(serial), 202)
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+        serial = await split.set_weights(body.weights, requester_of(request, body.who), one_line(body.why), is_forced=body.force)
+    return json_response(WeightsAccepted(serial), 202)
 
 
 async def release(source: StatusSource, request: web.Request) -> web.Response:
     split = _split(source, request)
     body = await json_body(OperatorRequest, request)
-    async with asyncio.timeout(ASK_S):
-        serial = await split.set_weights(None, who_asks(request, body.who), one_line(body.why), is_forced=False)
-    return answer(WeightsAccepted(serial), 202)
+    async with asyncio.timeout(COORDINATOR_TIMEOUT_S):
+        serial = await split.set_weights(None, requester_of(request, body.who), one_line(body.why), is_forced=False)
+    return json_response(WeightsAccepted(serial), 202)
 
 
 def _split(source: StatusSource, request: web.Request) -> SplitSource:

@@ -16,8 +16,8 @@ from urllib.parse import urlencode
 from pydantic import TypeAdapter
 
 from checks.cloudspace.credentials import Credentials
-from checks.cloudspace.listed import Listed
-from checks.http_client import BODY_LIMIT_BYTES, HttpResponse, HttpSession, parse_json, time_of
+from checks.cloudspace.listed import ObjectList
+from checks.http_client import BODY_LIMIT_BYTES, HttpResponse, HttpSession, parse_json, server_time_of
 from checks.network import ProbeFailed, Reason
 
 PAGE_SIZE = 250
@@ -62,7 +62,7 @@ class ApiSession:
         return response
 
     async def items(
-        self, resource: str, adapter: TypeAdapter[Listed[ItemT]], query: Mapping[str, str], *, from_cache: bool = False
+        self, resource: str, adapter: TypeAdapter[ObjectList[ItemT]], query: Mapping[str, str], *, from_cache: bool = False
     ) -> AsyncGenerator[ItemT, None]:
         """Yield the objects of a list, with one page in memory at a time.
 
@@ -91,8 +91,8 @@ class ApiSession:
         if code in {401, 403} and self.credentials.is_anonymous:
             return ProbeFailed(Reason.LOGIN, f"no credentials for cluster {self.cluster}: {source} has no token and no certificate")
         if code == 401:
-            expiry_wall_s = self.credentials.ends_wall_s
-            if expiry_wall_s is not None and expiry_wall_s <= time_of(response, target):
+            expiry_wall_s = self.credentials.expires_wall_s
+            if expiry_wall_s is not None and expiry_wall_s <= server_time_of(response, target):
                 problem = f"the credentials for cluster {self.cluster} have expired"
             else:
                 problem = f"cluster {self.cluster} rejected the credentials as invalid or revoked"

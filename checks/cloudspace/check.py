@@ -23,17 +23,17 @@ from checks.cloudspace.access import Access, in_cluster
 from checks.cloudspace.cluster import ClusterClient, PollSettings, Snapshot
 from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.facts import CloudspaceFacts, pools_of
-from checks.cloudspace.judging import Reading, judge
+from checks.cloudspace.judging import Reading, evaluate
 from checks.cloudspace.kubeconfig import read_kubeconfig
-from checks.cloudspace.provider import Known, LastKnown
+from checks.cloudspace.provider import CachedProvider, ProviderState
 from checks.cloudspace.provider_kubernetes import KubernetesOptions
 from checks.cloudspace.providers import AnyProvider
 from checks.http_client import BaseUrl, HttpClient, HttpUrl, StatusCodes
-from checks.network import Failure, ProbeFailed, Progress, Reason, attempt, within
+from checks.network import Failure, ProbeFailed, Progress, Reason, attempt, run_probe
 from checks.secret_file import at_most_one
 from checks.tls_trust import TlsCheckOptions
 
-_SPARE_S = 0.5
+_GRACE_S = 0.5
 """Each request enforces the deadline itself. This is extra time for evaluating the results."""
 
 
@@ -70,7 +70,7 @@ class CloudspaceOptions(TlsCheckOptions):
     """deep: report degraded this long before credentials expire, unless they are renewed automatically."""
 
     @model_validator(mode="after")
-    def _fits_together(self) -> Self:
+    def _validate_combination(self) -> Self:
         at_most_one("token", self.token, self.token_file)
         if self.url is not None and self.kubeconfig is not None:
             raise ValueError("expected kubeconfig or url, not both")
@@ -159,30 +159,30 @@ runners:
         self._target = f"{name}'s cluster API"
         provider = options.provider or KubernetesOptions()
         settings = PollSettings(provider.labels, options.pods_wait, options.building_takes, liveness_only=level is Level.LIVENESS)
-        self._cluster = ClusterClient(name, ClusterAuth(self._target, _finder(options)), settings)
-        self._provider = LastKnown(provider.connect(name), provider.ask_every)
+        self._cluster = ClusterClient(name, ClusterAuth(self._target, _access_loader(options)), settings)
+        self._provider = CachedProvider(provider.connect(name), provider.ask_every)
         self._service = HttpClient(options.service_url or "", options.service_url or "", Tls())
         self._was_complete = False
 
     async def probe(self, timeout_s: float, log: RunLog) -> Result:
         progress = Progress(log)
-        return await within(self._target, timeout_s + _SPARE_S, progress, self._ask(timeout_s, log))
+        return await run_probe(self._target, timeout_s + _GRACE_S, progress, self._probe(timeout_s, log))
 
-    async def _ask(self, timeout_s: float, log: RunLog) -> Result:
-        seen, service_failure, known = await asyncio.gather(
+    async def _probe(self, timeout_s: float, log: RunLog) -> Result:
+        polled, service_failure, provider_state = await asyncio.gather(
             self._cluster.poll(Progress(log, timeout_s=timeout_s)),
-            self._ask_service(timeout_s, Progress(log)),
-            self._ask_provider(timeout_s, Progress(log)),
+            self._probe_service(timeout_s, Progress(log)),
+            self._query_provider(timeout_s, Progress(log)),
         )
-        reading = self._reading(seen, service_failure, known)
+        reading = self._build_reading(polled, service_failure, provider_state)
         facts = reading.facts
         if facts.cluster is not None and facts.pools:
             self._was_complete = facts.ready >= facts.wanted or (self._was_complete and facts.ready > 0)
-        return judge(reading)
+        return evaluate(reading)
 
     # ------------------------------------------------------------ requests
 
-    async def _ask_service(self, timeout_s: float, progress: Progress) -> Failure | None:
+    async def _probe_service(self, timeout_s: float, progress: Progress) -> Failure | None:
         """Return why `service_url` is unhealthy, or None if it is healthy or not configured."""
         if self.options.service_url is None:
             return None
@@ -190,51 +190,51 @@ runners:
 
     async def _get_service(self, url: str, progress: Progress) -> None:
         async with self._service.open(progress) as session:
-            answer = await session.ask("GET", url, limit_bytes=0)
-        if not answer.is_one_of(self.options.service_status):
-            raise ProbeFailed(Reason.FAILED, f"{url} returned HTTP {answer.code}, expected {' or '.join(self.options.service_status)}")
+            response = await session.request("GET", url, limit_bytes=0)
+        if not response.is_one_of(self.options.service_status):
+            raise ProbeFailed(Reason.FAILED, f"{url} returned HTTP {response.code}, expected {' or '.join(self.options.service_status)}")
 
-    async def _ask_provider(self, timeout_s: float, progress: Progress) -> Known:
-        return Known() if self.level is Level.LIVENESS else await self._provider.look(timeout_s, progress)
+    async def _query_provider(self, timeout_s: float, progress: Progress) -> ProviderState:
+        return ProviderState() if self.level is Level.LIVENESS else await self._provider.poll(timeout_s, progress)
 
     # ------------------------------------------------------------ combining the results
 
-    def _service_answers(self, failure: Failure | None) -> bool | None:
+    def _is_service_up(self, failure: Failure | None) -> bool | None:
         if self.options.service_url is None or (failure is not None and not failure.is_conclusive):
             return None
         return failure is None
 
-    def _reading(self, seen: Snapshot | Failure, service_failure: Failure | None, known: Known) -> Reading:
+    def _build_reading(self, polled: Snapshot | Failure, service_failure: Failure | None, provider_state: ProviderState) -> Reading:
         options = self.options
-        found = None if isinstance(seen, Failure) else seen
-        cluster = None if found is None else found.cluster
-        provider_region = known.facts.region if known.facts is not None else ""
+        snapshot = None if isinstance(polled, Failure) else polled
+        cluster = None if snapshot is None else snapshot.cluster
+        provider_region = provider_state.facts.region if provider_state.facts is not None else ""
         cluster_region = cluster.region if cluster is not None else ""
         facts = CloudspaceFacts(
             name=options.cloudspace,
             region=options.region or provider_region or cluster_region,
-            api_answers=self._cluster.has_responded or (isinstance(seen, Failure) and seen.reason is Reason.LOGIN),
-            api_latency_s=None if found is None else found.latency_s,
-            service_answers=self._service_answers(service_failure),
-            pools=() if self.level is Level.LIVENESS else pools_of(known.facts, cluster),
+            api_answers=self._cluster.has_responded or (isinstance(polled, Failure) and polled.reason is Reason.LOGIN),
+            api_latency_s=None if snapshot is None else snapshot.latency_s,
+            service_answers=self._is_service_up(service_failure),
+            pools=() if self.level is Level.LIVENESS else pools_of(provider_state.facts, cluster),
             cluster=cluster,
-            provider=known.facts,
-            access_ends_wall_s=None if found is None else found.access_ends_wall_s,
-            access="the kubeconfig" if found is None else found.access,
+            provider=provider_state.facts,
+            access_ends_wall_s=None if snapshot is None else snapshot.access_ends_wall_s,
+            access="the kubeconfig" if snapshot is None else snapshot.access,
         )
         return Reading(
             facts,
             self.level,
-            api_failure=seen if isinstance(seen, Failure) else None,
+            api_failure=polled if isinstance(polled, Failure) else None,
             service_failure=service_failure,
-            known=known,
+            provider_state=provider_state,
             was_complete=self._was_complete,
             build_s=options.building_takes,
             warn_before_expiry_s=options.warn_before_expiry,
         )
 
 
-def _finder(options: CloudspaceOptions) -> Callable[[], Access]:
+def _access_loader(options: CloudspaceOptions) -> Callable[[], Access]:
     """Return a function that loads the cluster's address and credentials. A kubeconfig is read again when it has changed."""
     if options.kubeconfig is not None:
         return ReloadingFile((options.kubeconfig,), partial(read_kubeconfig, options.kubeconfig, options.context)).get
@@ -244,6 +244,6 @@ def _finder(options: CloudspaceOptions) -> Callable[[], Access]:
             source = f"the token in {options.token_file}"
         elif options.token is None and options.cert is not None:
             source = f"the certificate in {options.cert}"
-        given = Access(options.url, options.client_tls, token=options.token, token_file=options.token_file, source=source)
-        return lambda: given
+        access = Access(options.url, options.client_tls, token=options.token, token_file=options.token_file, source=source)
+        return lambda: access
     return ReloadingFile((), in_cluster).get

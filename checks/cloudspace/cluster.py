@@ -14,8 +14,8 @@ from agent.toolkit.words import clean
 from checks.cloudspace.api import ApiSession, RejectedError
 from checks.cloudspace.credentials import ClusterAuth
 from checks.cloudspace.facts import Cluster, Node, Waiting
-from checks.cloudspace.listed import Listed, Metadata
-from checks.http_client import time_of
+from checks.cloudspace.listed import Metadata, ObjectList
+from checks.http_client import server_time_of
 from checks.network import Failure, ProbeFailed, Progress, Reason, attempt
 
 MAX_NODES = 10_000
@@ -24,7 +24,7 @@ MAX_PODS = 2000
 """Further unscheduled pods are not examined."""
 DEFAULT_SCHEDULER = "default-scheduler"
 REGION_LABEL = "topology.kubernetes.io/region"
-LEAVING_TAINTS = frozenset(
+RECLAIM_TAINTS = frozenset(
     {
         "aws-node-termination-handler/spot-itn",
         "cloud.google.com/impending-node-termination",
@@ -81,8 +81,8 @@ class _Pod:
     status: _Status = field(default_factory=_Status)
 
 
-_NODES = TypeAdapter(Listed[_Node])
-_PODS = TypeAdapter(Listed[_Pod])
+_NODES = TypeAdapter(ObjectList[_Node])
+_PODS = TypeAdapter(ObjectList[_Pod])
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +138,7 @@ class ClusterClient:
         try:
             return await self._poll(progress)
         except RejectedError:
-            if not self._auth.forget():
+            if not self._auth.discard_rejected():
                 raise
         return await self._poll(progress)
 
@@ -146,12 +146,12 @@ class ClusterClient:
         async with self._auth.open(progress, self._now_wall_s) as (http, credentials):
             api = self._api = ApiSession(self._name, http, credentials)
             if self._settings.liveness_only:
-                cluster = Cluster(time_of(await api.get("/livez", "read /livez"), http.name))
+                cluster = Cluster(server_time_of(await api.get("/livez", "read /livez"), http.name))
             else:
                 cluster = await self._add_pods(api, await self._read_nodes(api))
         assert api.first_response is not None
         self._now_wall_s = cluster.now_wall_s
-        return Snapshot(cluster, api.first_response.took_s, credentials.ends(cluster.now_wall_s), credentials.source)
+        return Snapshot(cluster, api.first_response.took_s, credentials.expiry_to_report(cluster.now_wall_s), credentials.source)
 
     async def _read_nodes(self, api: ApiSession) -> Cluster:
         """List the nodes. They are not read from the server's cache, which would hide a failure of etcd."""
@@ -162,7 +162,7 @@ class ClusterClient:
                     raise ProbeFailed(Reason.LOCAL, f"cluster {self._name} has more than {MAX_NODES} nodes, which is the check's limit")
                 nodes.append(_node(item, self._settings.pool_labels))
         assert api.first_response is not None
-        now_wall_s = time_of(api.first_response, api.http.name)
+        now_wall_s = server_time_of(api.first_response, api.http.name)
         workers = [node for node in nodes if (_CONTROL_PLANE_TAINTS | _SCALE_DOWN_TAINTS).isdisjoint(node.taints)]
         counted = tuple(node for node in workers if not _is_joining(node, now_wall_s, self._settings.nodes_join_s))
         regions = {node.region for node in workers}
@@ -186,25 +186,27 @@ class ClusterClient:
             cluster,
             unseen=_waiting([pod for pod in ignored if pod.spec.scheduler == DEFAULT_SCHEDULER], now_wall_s),
             other_schedulers=_waiting([pod for pod in ignored if pod.spec.scheduler != DEFAULT_SCHEDULER], now_wall_s),
-            unplaced=_waiting([pod for pod in overdue if (found := _scheduling(pod)) and found.reason == "Unschedulable"], now_wall_s),
+            unplaced=_waiting(
+                [pod for pod in overdue if (condition := _scheduling(pod)) and condition.reason == "Unschedulable"], now_wall_s
+            ),
         )
 
 
-def _node(found: _Node, pool_labels: Sequence[str]) -> Node:
-    conditions = {each.type: each for each in found.status.conditions}
+def _node(item: _Node, pool_labels: Sequence[str]) -> Node:
+    conditions = {condition.type: condition for condition in item.status.conditions}
     ready = conditions.get("Ready")
-    taints = tuple(taint.key for taint in found.spec.taints)
+    taints = tuple(taint.key for taint in item.spec.taints)
     return Node(
-        name=found.metadata.name,
-        pool=next((found.metadata.labels[label] for label in pool_labels if label in found.metadata.labels), ""),
-        region=found.metadata.labels.get(REGION_LABEL, ""),
-        is_ready=ready is not None and ready.status == "True" and found.metadata.deleted is None,
+        name=item.metadata.name,
+        pool=next((item.metadata.labels[label] for label in pool_labels if label in item.metadata.labels), ""),
+        region=item.metadata.labels.get(REGION_LABEL, ""),
+        is_ready=ready is not None and ready.status == "True" and item.metadata.deleted is None,
         reports=ready is None or ready.status != "Unknown",
         since_wall_s=ready.since.timestamp() if ready is not None and ready.since is not None else None,
-        created_wall_s=found.metadata.created.timestamp() if found.metadata.created is not None else None,
-        is_cordoned=found.spec.unschedulable,
-        leaves=not LEAVING_TAINTS.isdisjoint(taints),
-        pressure=tuple(sorted(name for name, each in conditions.items() if name.endswith("Pressure") and each.status == "True")),
+        created_wall_s=item.metadata.created.timestamp() if item.metadata.created is not None else None,
+        is_cordoned=item.spec.unschedulable,
+        leaves=not RECLAIM_TAINTS.isdisjoint(taints),
+        pressure=tuple(sorted(name for name, condition in conditions.items() if name.endswith("Pressure") and condition.status == "True")),
         taints=taints,
     )
 
@@ -219,7 +221,7 @@ def _age_s(pod: _Pod, now_wall_s: float) -> float:
 
 def _scheduling(pod: _Pod) -> _Condition | None:
     """Return the pod's PodScheduled condition, or None if the scheduler has not examined it."""
-    return next((each for each in pod.status.conditions if each.type == "PodScheduled"), None)
+    return next((condition for condition in pod.status.conditions if condition.type == "PodScheduled"), None)
 
 
 def _waiting(pods: Sequence[_Pod], now_wall_s: float) -> Waiting:
@@ -227,5 +229,5 @@ def _waiting(pods: Sequence[_Pod], now_wall_s: float) -> Waiting:
         return Waiting()
     oldest = max(pods, key=lambda pod: _age_s(pod, now_wall_s))
     verdict = _scheduling(oldest)
-    why = f"schedulerName: {oldest.spec.scheduler}" if verdict is None else verdict.message
-    return Waiting(len(pods), _age_s(oldest, now_wall_s), clean(why, 160), clean(f"{oldest.metadata.namespace}/{oldest.metadata.name}"))
+    reason = f"schedulerName: {oldest.spec.scheduler}" if verdict is None else verdict.message
+    return Waiting(len(pods), _age_s(oldest, now_wall_s), clean(reason, 160), clean(f"{oldest.metadata.namespace}/{oldest.metadata.name}"))

@@ -30,7 +30,7 @@ from checks.http_client import HttpClient, HttpSession
 from checks.network import ProbeFailed, Progress, Reason
 from checks.secret_file import secret_of
 
-RENEWED_BEFORE_S = 60.0
+RENEW_BEFORE_EXPIRY_S = 60.0
 """A plugin is run again this long before its credentials expire."""
 _CERTIFICATE_LIMIT_BYTES = 1 << 20
 
@@ -57,31 +57,31 @@ class Credentials:
 
     client: HttpClient
     token: SecretStr | None
-    ends_wall_s: float | None
+    expires_wall_s: float | None
     is_renewed: bool
     source: str = "the kubeconfig"
     is_anonymous: bool = False
 
-    def ends(self, now_wall_s: float) -> float | None:
+    def expiry_to_report(self, now_wall_s: float) -> float | None:
         """Return the expiry, or None if the credentials appear to be renewed automatically."""
-        is_overdue = self.token is not None and is_forgotten(self.token.get_secret_value(), now_wall_s)
-        return self.ends_wall_s if not self.is_renewed or is_overdue else None
+        is_overdue = self.token is not None and is_near_expiry(self.token.get_secret_value(), now_wall_s)
+        return self.expires_wall_s if not self.is_renewed or is_overdue else None
 
 
 class ClusterAuth:
     """Authenticates to one cluster. `find` returns its address and credentials; a different result discards the cached ones."""
 
-    def __init__(self, target: str, find: Callable[[], Access]) -> None:
+    def __init__(self, target: str, load_access: Callable[[], Access]) -> None:
         self.target = target
         """The name of the API server in messages."""
-        self._find = find
+        self._load_access = load_access
         self._cached: tuple[Access, Credentials] | None = None
 
     @asynccontextmanager
     async def open(self, progress: Progress, now_wall_s: float | None) -> AsyncIterator[tuple[HttpSession, Credentials]]:
         """Open the session of one run. `now_wall_s` is the last known time by the cluster's clock."""
-        progress.enter("reading the credentials", ours=Reason.LOCAL)
-        access = await asyncio.to_thread(self._find)  # parsing the largest permitted kubeconfig takes seconds
+        progress.enter("reading the credentials", local_reason=Reason.LOCAL)
+        access = await asyncio.to_thread(self._load_access)  # parsing the largest permitted kubeconfig takes seconds
         credentials = await self._credentials(access, progress, now_wall_s)
         token = "" if credentials.token is None else credentials.token.get_secret_value().strip()
         if not token.isprintable():
@@ -90,7 +90,7 @@ class ClusterAuth:
             http.session.headers.extend(access.impersonation)
             yield http, credentials
 
-    def forget(self) -> bool:
+    def discard_rejected(self) -> bool:
         """Discard rejected credentials if a plugin can provide new ones, and return whether it can."""
         cached = self._cached
         self._cached = None
@@ -106,20 +106,20 @@ class ClusterAuth:
 
 
 def _needs_renewal(credentials: Credentials, now_wall_s: float | None) -> bool:
-    return now_wall_s is not None and now_wall_s > (credentials.ends_wall_s or math.inf) - RENEWED_BEFORE_S
+    return now_wall_s is not None and now_wall_s > (credentials.expires_wall_s or math.inf) - RENEW_BEFORE_EXPIRY_S
 
 
 def _static_credentials(target: str, access: Access) -> Credentials:
     """Build credentials that need no plugin. This is done on each run, because the token and certificate files may have been renewed."""
     token = secret_of("token file", access.token, access.token_file)
     is_renewed = access.token_file is not None
-    of_token = end_of_token(token.get_secret_value()) if token else None
-    of_certificate = None if is_renewed else end_of_certificate(_content(access.tls.cert))
-    ends_wall_s = min((end for end in (of_token, of_certificate) if end is not None), default=None)
-    return Credentials(HttpClient(target, access.url, access.tls), token, ends_wall_s, is_renewed, access.source, access.is_anonymous)
+    token_expiry = expiry_of_token(token.get_secret_value()) if token else None
+    certificate_expiry = None if is_renewed else expiry_of_certificate(_read_pem(access.tls.cert))
+    expires_wall_s = min((expiry for expiry in (token_expiry, certificate_expiry) if expiry is not None), default=None)
+    return Credentials(HttpClient(target, access.url, access.tls), token, expires_wall_s, is_renewed, access.source, access.is_anonymous)
 
 
-def _content(pem: Pem | None) -> bytes:
+def _read_pem(pem: Pem | None) -> bytes:
     if not isinstance(pem, Path):
         return pem or b""
     try:
@@ -134,18 +134,20 @@ async def _run_plugin(target: str, access: Access, command: CredentialCommand, p
     spec: dict[str, object] = {"interactive": False} | ({} if command.cluster is None else {"cluster": command.cluster})
     request = {"apiVersion": command.api_version, "kind": "ExecCredential", "spec": spec}
     environment = {**command.environment, "KUBERNETES_EXEC_INFO": json.dumps(request)}
-    known_as = f"the kubeconfig's command {Path(command.command[0]).name}"
+    description = f"the kubeconfig's command {Path(command.command[0]).name}"
     try:
-        status = _EXEC_CREDENTIAL.validate_json(await output_of(known_as, command.command, environment, progress)).status
+        status = _EXEC_CREDENTIAL.validate_json(await output_of(description, command.command, environment, progress)).status
     except ValidationError:
-        raise ProbeFailed(Reason.LOCAL, f"{known_as} did not print an ExecCredential") from None
+        raise ProbeFailed(Reason.LOCAL, f"{description} did not print an ExecCredential") from None
     tls = access.tls
     if status.certificate:
         tls = replace(tls, cert=status.certificate.encode(), key=status.key.encode() if status.key else None)
     elif not status.token:
-        raise ProbeFailed(Reason.LOCAL, f"{known_as} printed neither a token nor a certificate")
-    ends_wall_s = None if status.ends is None else status.ends.timestamp()
-    return Credentials(HttpClient(target, access.url, tls), SecretStr(status.token) if status.token else None, ends_wall_s, is_renewed=True)
+        raise ProbeFailed(Reason.LOCAL, f"{description} printed neither a token nor a certificate")
+    expires_wall_s = None if status.ends is None else status.ends.timestamp()
+    return Credentials(
+        HttpClient(target, access.url, tls), SecretStr(status.token) if status.token else None, expires_wall_s, is_renewed=True
+    )
 
 
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")
@@ -153,26 +155,26 @@ _SEQUENCE = 0x30
 _VERSION = 0xA0
 _UTC_TIME = 0x17
 _GENERAL_TIME = 0x18
-_NAMES_BEFORE_VALIDITY = 3
+_FIELDS_BEFORE_VALIDITY = 3
 """The serial number, the signature algorithm and the issuer."""
 
 
-LAST_TENTH = 0.1
+NEAR_EXPIRY_SHARE = 0.1
 
 
-def end_of_token(token: str) -> float | None:
+def expiry_of_token(token: str) -> float | None:
     """Return the `exp` claim of a JSON Web Token as a Unix time, or None if it has none."""
-    return _time_in(token, "exp")
+    return _time_claim(token, "exp")
 
 
-def is_forgotten(token: str, now_wall_s: float) -> bool:
+def is_near_expiry(token: str, now_wall_s: float) -> bool:
     """Return whether the token is in the last 10% of its lifetime. An automatic rotation would have replaced it by then."""
-    began = _time_in(token, "iat")
-    end = _time_in(token, "exp")
-    return began is not None and end is not None and end - now_wall_s < LAST_TENTH * (end - began)
+    issued = _time_claim(token, "iat")
+    expiry = _time_claim(token, "exp")
+    return issued is not None and expiry is not None and expiry - now_wall_s < NEAR_EXPIRY_SHARE * (expiry - issued)
 
 
-def _time_in(token: str, claim: str) -> float | None:
+def _time_claim(token: str, claim: str) -> float | None:
     parts = token.split(".")
     if len(parts) != 3:
         return None
@@ -180,21 +182,21 @@ def _time_in(token: str, claim: str) -> float | None:
         claims = json.loads(base64.urlsafe_b64decode(parts[1] + "=" * (-len(parts[1]) % 4)))
     except (ValueError, RecursionError):
         return None
-    found = claims.get(claim) if isinstance(claims, dict) else None
-    return float(found) if isinstance(found, int | float) and not isinstance(found, bool) and _is_a_time(found) else None
+    value = claims.get(claim) if isinstance(claims, dict) else None
+    return float(value) if isinstance(value, int | float) and not isinstance(value, bool) and _is_timestamp(value) else None
 
 
-def _is_a_time(value: float) -> bool:
+def _is_timestamp(value: float) -> bool:
     return math.isfinite(value) and 0 < value < 1e12
 
 
-def end_of_certificate(pem: bytes) -> float | None:
+def expiry_of_certificate(pem: bytes) -> float | None:
     """Return when the first certificate in a PEM text expires, as a Unix time, or None if it cannot be parsed."""
-    found = _PEM.search(pem)
-    if found is None:
+    match = _PEM.search(pem)
+    if match is None:
         return None
     try:
-        return _not_after(base64.b64decode(found[1]))
+        return _not_after(base64.b64decode(match[1]))
     except (ValueError, IndexError, binascii.Error):
         return None
 
@@ -208,15 +210,15 @@ def _not_after(der: bytes) -> float:
     _, signed, _ = _element(certificate)
     tag, _, rest = _element(signed)
     signed = rest if tag == _VERSION else signed
-    for _ in range(_NAMES_BEFORE_VALIDITY):
+    for _ in range(_FIELDS_BEFORE_VALIDITY):
         _, _, signed = _element(signed)
     tag, validity, _ = _element(signed)
     if tag != _SEQUENCE:
         raise ValueError("the certificate has no validity field")
     _, _, rest = _element(validity)
-    tag, written, _ = _element(rest)
+    tag, encoded, _ = _element(rest)
     pattern = {_UTC_TIME: "%y%m%d%H%M%SZ", _GENERAL_TIME: "%Y%m%d%H%M%SZ"}.get(tag, "no time")
-    return datetime.strptime(written.decode("ascii"), pattern).replace(tzinfo=UTC).timestamp()
+    return datetime.strptime(encoded.decode("ascii"), pattern).replace(tzinfo=UTC).timestamp()
 
 
 def _element(der: bytes) -> tuple[int, bytes, bytes]:

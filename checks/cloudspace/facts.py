@@ -44,14 +44,14 @@ _PHASES = {
     "deleting": Phase.DELETING,
 }
 _SUSPENDED = "subscriptionsuspended"
-_REGISTERS_S = 60.0
+_FIRST_REPORT_S = 60.0
 """How long a new node may take to report its status for the first time."""
-_LOST = frozenset({"lost", "nowinningbid", "nowinningbids"})
+_LOST_BID_STATES = frozenset({"lost", "nowinningbid", "nowinningbids"})
 
 
-def plain(word: str) -> str:
+def normalise_state(state: str) -> str:
     """Return a provider's state name in lower case and without separators."""
-    return re.sub(r"[\s_-]", "", word).casefold()
+    return re.sub(r"[\s_-]", "", state).casefold()
 
 
 @parsed(frozen=True)
@@ -77,7 +77,7 @@ class ProviderPool:
     @property
     def is_lost(self) -> bool:
         """Whether its bid was too low for any server."""
-        return plain(self.bid_status or "") in _LOST and not self.won
+        return normalise_state(self.bid_status or "") in _LOST_BID_STATES and not self.won
 
     @property
     def is_undecided(self) -> bool:
@@ -112,9 +112,9 @@ class ProviderFacts:
     @property
     def state(self) -> Phase:
         """The normalised phase. The reason or a bid's status may show that the subscription is suspended."""
-        if _SUSPENDED in {plain(self.reason), *(plain(pool.bid_status or "") for pool in self.pools)}:
+        if _SUSPENDED in {normalise_state(self.reason), *(normalise_state(pool.bid_status or "") for pool in self.pools)}:
             return Phase.SUSPENDED
-        return _PHASES.get(plain(self.phase), Phase.UNFAMILIAR)
+        return _PHASES.get(normalise_state(self.phase), Phase.UNFAMILIAR)
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +145,7 @@ class Node:
         """Whether the node has ever been ready. If it has not, its condition has not changed since it registered."""
         if self.is_ready or self.since_wall_s is None or self.created_wall_s is None:
             return self.is_ready
-        return abs(self.since_wall_s - self.created_wall_s) > _REGISTERS_S
+        return abs(self.since_wall_s - self.created_wall_s) > _FIRST_REPORT_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,30 +244,30 @@ class CloudspaceFacts(Facts):
         return sum(pool.wanted for pool in self.pools)
 
 
-REST = "nodes"
+DEFAULT_POOL = "nodes"
 """The name of the pool for nodes that have no pool label."""
 
 
 def pools_of(provider: ProviderFacts | None, cluster: Cluster | None) -> tuple[Pool, ...]:
     """Return every pool that the provider, the configuration or a node label names, with its expected and ready node counts."""
     nodes = cluster.nodes if cluster is not None else ()
-    known = provider.pools if provider is not None else ()
-    alone = len(known) == 1 and not any(node.pool for node in nodes)  # all nodes then belong to that pool
+    provider_pools = provider.pools if provider is not None else ()
+    is_only_pool = len(provider_pools) == 1 and not any(node.pool for node in nodes)  # all nodes then belong to that pool
     pools = []
-    for each in known:
-        own = [node for node in nodes if alone or (each.label or each.name) == node.pool]
-        wanted = max(len(own), each.min or 0) if each.wanted is None else each.wanted
-        ready = None if cluster is None else _ready(own)
-        pools.append(Pool(each.name, wanted, ready, each.min, each.max, each.server_class, each.bid_usd_per_hour))
-    if alone:
+    for pool in provider_pools:
+        pool_nodes = [node for node in nodes if is_only_pool or (pool.label or pool.name) == node.pool]
+        wanted = max(len(pool_nodes), pool.min or 0) if pool.wanted is None else pool.wanted
+        ready = None if cluster is None else _count_ready(pool_nodes)
+        pools.append(Pool(pool.name, wanted, ready, pool.min, pool.max, pool.server_class, pool.bid_usd_per_hour))
+    if is_only_pool:
         return tuple(pools)
-    named = {each.label or each.name for each in known}
-    others = dict.fromkeys(node.pool for node in nodes if node.pool not in named)
-    for label in others:
-        own = [node for node in nodes if node.pool == label]
-        pools.append(Pool(label or REST, len(own), _ready(own)))
+    known_labels = {pool.label or pool.name for pool in provider_pools}
+    other_labels = dict.fromkeys(node.pool for node in nodes if node.pool not in known_labels)
+    for label in other_labels:
+        pool_nodes = [node for node in nodes if node.pool == label]
+        pools.append(Pool(label or DEFAULT_POOL, len(pool_nodes), _count_ready(pool_nodes)))
     return tuple(pools)
 
 
-def _ready(nodes: Iterable[Node]) -> int:
+def _count_ready(nodes: Iterable[Node]) -> int:
     return sum(node.is_ready for node in nodes)

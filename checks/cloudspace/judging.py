@@ -12,17 +12,17 @@ from datetime import UTC, datetime
 
 from checks.base import Level, Result, Status
 from checks.cloudspace.facts import CloudspaceFacts, Cluster, Leaving, Phase, ProviderFacts, ProviderPool, Waiting
-from checks.cloudspace.provider import Known
+from checks.cloudspace.provider import ProviderState
 from checks.findings import Cause, Finding, alert_only, conclude, degraded, healthy, joined, unhealthy, unknown, worst_first
 from checks.network import Failure
 
-PATIENCE_S = 120.0
+PROVIDER_GRACE_S = 120.0
 """How long a provider may be unreachable, or report an error after a cloudspace's creation, before that counts."""
-LEFT_S = 600.0
+NOTICE_VALID_S = 600.0
 """How long after its announced time a reclaim notice still counts."""
-ERRORS = 3
+ERRORS_UNTIL_UNHEALTHY = 3
 """How many consecutive responses must report an error before the cloudspace counts as unhealthy."""
-SAID_AT_MOST = 3
+MAX_LISTED = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Reading:
     level: Level = Level.READINESS
     api_failure: Failure | None = None
     service_failure: Failure | None = None
-    known: Known = field(default_factory=Known)
+    provider_state: ProviderState = field(default_factory=ProviderState)
     was_complete: bool = False
     """Whether an earlier run saw all nodes ready."""
     build_s: float = 1800.0
@@ -44,7 +44,7 @@ class Reading:
     def phase(self) -> Phase:
         """The phase that the provider reports, or SILENT if it has been unreachable for too long."""
         provider = self.facts.provider
-        return Phase.SILENT if provider is None or self.known.silent_s > PATIENCE_S else provider.state
+        return Phase.SILENT if provider is None or self.provider_state.unreachable_s > PROVIDER_GRACE_S else provider.state
 
     def age_s(self, created_wall_s: float | None) -> float | None:
         """Return the age of an object by the provider's clock, or else by the cluster's."""
@@ -55,25 +55,25 @@ class Reading:
         return None if now_wall_s is None or created_wall_s is None else max(0.0, now_wall_s - created_wall_s)
 
 
-def judge(reading: Reading) -> Result:
+def evaluate(reading: Reading) -> Result:
     """Return the result of a run: one decisive finding, or else all problems with the worst first."""
     name = reading.facts.name
-    if (decided := _by_provider(reading) or _by_failure(reading)) is not None:
-        return decided.result(reading.facts)
+    if (decisive := _decisive_provider_finding(reading) or _api_failure_finding(reading)) is not None:
+        return decisive.result(reading.facts)
     if reading.level is Level.LIVENESS:
         return healthy(f"{name}'s cluster API is responding").result(reading.facts)
-    if found := worst_first(_findings(reading)):
-        return conclude(found, joined(found[:SAID_AT_MOST]), reading.facts)
+    if findings := worst_first(_findings(reading)):
+        return conclude(findings, joined(findings[:MAX_LISTED]), reading.facts)
     provider = reading.facts.provider
     kind = "on-demand " if provider is not None and provider.pools and all(pool.is_on_demand for pool in provider.pools) else ""
-    enough = ", which meets the minimum" if reading.facts.ready < reading.facts.wanted else ""
-    return healthy(f"{name} is ready: {reading.facts.ready} of {reading.facts.wanted} {kind}nodes{enough}").result(reading.facts)
+    minimum_note = ", which meets the minimum" if reading.facts.ready < reading.facts.wanted else ""
+    return healthy(f"{name} is ready: {reading.facts.ready} of {reading.facts.wanted} {kind}nodes{minimum_note}").result(reading.facts)
 
 
 # ------------------------------------------------------------ decisive findings
 
 
-def _by_provider(reading: Reading) -> Finding | None:
+def _decisive_provider_finding(reading: Reading) -> Finding | None:
     """Return the provider's explanation of why there is no cluster, or soon will be none, if it has one."""
     facts = reading.facts
     provider = reading.facts.provider
@@ -85,51 +85,53 @@ def _by_provider(reading: Reading) -> Finding | None:
     if phase is Phase.DELETING:
         return unhealthy(Cause.PROVIDER_PROBLEM, f"{facts.name} is being deleted")
     if phase is Phase.BUILDING and not provider.was_ready:
-        return _built(reading, provider)
+        return _provisioning_finding(reading, provider)
     if facts.ready:
         return None
     if phase is Phase.WITHOUT_SERVERS:
-        return _lost(facts.name, provider)
-    return _failed(reading, provider) if phase is Phase.FAILED else None
+        return _lost_auction_finding(facts.name, provider)
+    return _provider_error_finding(reading, provider) if phase is Phase.FAILED else None
 
 
-def _built(reading: Reading, provider: ProviderFacts) -> Finding:
+def _provisioning_finding(reading: Reading, provider: ProviderFacts) -> Finding:
     name = reading.facts.name
     age_s = reading.age_s(provider.created_wall_s) or 0.0
     if age_s <= reading.build_s:
-        usual = lasting(reading.build_s)
-        return unhealthy(Cause.STARTING_UP, f"{name} is still being provisioned after {lasting(age_s)} (building_takes: {usual})")
+        limit = format_duration(reading.build_s)
+        return unhealthy(Cause.STARTING_UP, f"{name} is still being provisioned after {format_duration(age_s)} (building_takes: {limit})")
     won = " although its bid was won" if any(pool.won for pool in provider.pools) else ""
     return unhealthy(
         Cause.PROVIDER_PROBLEM,
-        f"{name} is probably stuck: it has been provisioning for {lasting(age_s)}{won} (building_takes: {lasting(reading.build_s)})",
+        f"{name} is probably stuck: it has been provisioning for {format_duration(age_s)}{won} (building_takes: {format_duration(reading.build_s)})",
     )
 
 
-def _lost(name: str, provider: ProviderFacts) -> Finding:
+def _lost_auction_finding(name: str, provider: ProviderFacts) -> Finding:
     bid = next((pool.bid_usd_per_hour for pool in provider.pools if pool.bid_usd_per_hour), "")
     return unhealthy(Cause.NO_READY_NODES, f"{name} has no servers: it lost the auction{f' with a bid of ${bid} an hour' if bid else ''}")
 
 
-def _failed(reading: Reading, provider: ProviderFacts) -> Finding:
+def _provider_error_finding(reading: Reading, provider: ProviderFacts) -> Finding:
     name = reading.facts.name
-    known = reading.known
+    provider_state = reading.provider_state
     age_s = reading.age_s(provider.created_wall_s)
-    if age_s is not None and age_s < PATIENCE_S:
+    if age_s is not None and age_s < PROVIDER_GRACE_S:
         return unknown(Cause.PROVIDER_PROBLEM, f"{name} reports an error right after creation; this often clears by itself")
-    if known.errors < ERRORS:
+    if provider_state.errors < ERRORS_UNTIL_UNHEALTHY:
         return unknown(
-            Cause.PROVIDER_PROBLEM, f"{name} reports an error{_reason(provider)}; it will count as unhealthy if the error persists"
+            Cause.PROVIDER_PROBLEM, f"{name} reports an error{_reason_suffix(provider)}; it will count as unhealthy if the error persists"
         )
-    lasts_s = known.failing_s if provider.was_ready or age_s is None else age_s
-    return unhealthy(Cause.PROVIDER_PROBLEM, f"{name} has had no working cluster for {lasting(lasts_s)}{_reason(provider)}")
+    failing_s = provider_state.failing_s if provider.was_ready or age_s is None else age_s
+    return unhealthy(
+        Cause.PROVIDER_PROBLEM, f"{name} has had no working cluster for {format_duration(failing_s)}{_reason_suffix(provider)}"
+    )
 
 
-def _reason(provider: ProviderFacts) -> str:
+def _reason_suffix(provider: ProviderFacts) -> str:
     return f" (the provider reports {provider.reason})" if provider.reason else ""
 
 
-def _by_failure(reading: Reading) -> Finding | None:
+def _api_failure_finding(reading: Reading) -> Finding | None:
     """Return the finding for a cluster API that could not be queried, or None if it could."""
     failure = reading.api_failure
     facts = reading.facts
@@ -137,20 +139,20 @@ def _by_failure(reading: Reading) -> Finding | None:
         return None
     if failure.status is Status.UNKNOWN:
         return failure.finding
-    asked = reading.service_failure
+    service_failure = reading.service_failure
     if not failure.is_conclusive and not facts.service_answers:
         return failure.finding
-    if asked is not None and not asked.is_conclusive:
-        return alert_only(Cause.CLUSTER_API_DOWN, f"{failure.sentence}; the service could not be probed either: {asked.sentence}")
+    if service_failure is not None and not service_failure.is_conclusive:
+        return alert_only(Cause.CLUSTER_API_DOWN, f"{failure.sentence}; the service could not be probed either: {service_failure.sentence}")
     if facts.service_answers:
         problem = f"{facts.name}'s cluster API is not responding" if failure.is_conclusive else failure.sentence
         return degraded(Cause.CLUSTER_API_DOWN, f"{problem}, but the service is still available")
     if facts.service_answers is None:
         return failure.finding
-    silent = reading.known.failure
-    if silent is not None and silent.is_conclusive:
-        words = f"the provider itself may be down: {facts.name}, its service and the provider's API are unreachable"
-        return unhealthy(Cause.PROVIDER_PROBLEM, f"{words}, so moving to another region of this provider may not help")
+    provider_failure = reading.provider_state.failure
+    if provider_failure is not None and provider_failure.is_conclusive:
+        message = f"the provider itself may be down: {facts.name}, its service and the provider's API are unreachable"
+        return unhealthy(Cause.PROVIDER_PROBLEM, f"{message}, so moving to another region of this provider may not help")
     return unhealthy(Cause.CLUSTER_API_DOWN, f"{facts.name} is down: neither its cluster API nor the service responds")
 
 
@@ -160,15 +162,15 @@ def _by_failure(reading: Reading) -> Finding | None:
 def _findings(reading: Reading) -> Iterator[Finding]:
     cluster = reading.facts.cluster
     assert cluster is not None, "it was asked, and did not fail"
-    yield from _of_nodes(reading, cluster)
-    yield from _of_pods(reading.facts, cluster)
-    yield from _of_service(reading)
-    yield from _of_provider(reading)
+    yield from _node_findings(reading, cluster)
+    yield from _pod_findings(reading.facts, cluster)
+    yield from _service_findings(reading)
+    yield from _provider_findings(reading)
     if reading.level is Level.DEEP:
-        yield from _deep(reading, cluster)
+        yield from _deep_findings(reading, cluster)
 
 
-def _of_nodes(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
+def _node_findings(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     facts = reading.facts
     if not facts.pools:
         yield unhealthy(
@@ -177,122 +179,131 @@ def _of_nodes(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     elif all(pool.status is Status.HEALTHY for pool in facts.pools):
         return
     elif facts.ready:
-        yield degraded(Cause.TOO_FEW_NODES, _too_few(reading, cluster))
+        yield degraded(Cause.TOO_FEW_NODES, _describe_too_few_nodes(reading, cluster))
     else:
-        yield _none_ready(reading, cluster)
+        yield _no_ready_nodes_finding(reading, cluster)
 
 
-def _too_few(reading: Reading, cluster: Cluster) -> str:
+def _describe_too_few_nodes(reading: Reading, cluster: Cluster) -> str:
     facts = reading.facts
-    if astray := _astray(reading, cluster):
-        return astray
-    short = [pool for pool in facts.pools if pool.status is not Status.HEALTHY]
-    where = (
-        f" ({', '.join(f'{pool.name}: {pool.ready} of {pool.wanted}' for pool in short[:SAID_AT_MOST])})" if len(facts.pools) > 1 else ""
+    if mismatch := _describe_pool_mismatch(reading, cluster):
+        return mismatch
+    short_pools = [pool for pool in facts.pools if pool.status is not Status.HEALTHY]
+    pool_counts = (
+        f" ({', '.join(f'{pool.name}: {pool.ready} of {pool.wanted}' for pool in short_pools[:MAX_LISTED])})"
+        if len(facts.pools) > 1
+        else ""
     )
-    runs = f"{facts.name} has {facts.ready} of {facts.wanted} nodes ready{where}"
-    if gone := _stopped(cluster):
-        return f"{runs}; {gone}"
+    summary = f"{facts.name} has {facts.ready} of {facts.wanted} nodes ready{pool_counts}"
+    if not_ready := _describe_not_ready(cluster):
+        return f"{summary}; {not_ready}"
     bids = [pool for pool in _pools(reading) if pool.bid_status is not None and pool.won is not None]
     if reading.was_complete:
-        return f"{runs}; a replacement usually takes 10 to {lasting(reading.build_s)}" if bids else runs
+        return f"{summary}; a replacement usually takes 10 to {format_duration(reading.build_s)}" if bids else summary
     won = sum(pool.won or 0 for pool in bids)
     wanted = sum(pool.wanted or 0 for pool in bids)
-    return f"{facts.name} won {won} of the {wanted} servers it bids for" if won < wanted else runs
+    return f"{facts.name} won {won} of the {wanted} servers it bids for" if won < wanted else summary
 
 
-def _astray(reading: Reading, cluster: Cluster) -> str:
+def _describe_pool_mismatch(reading: Reading, cluster: Cluster) -> str:
     """Describe a pool that has no nodes while nodes belong to unknown pools. A name is then misspelt, or it is the wrong cluster."""
-    known = {pool.label or pool.name: pool.name for pool in _pools(reading)}
-    there = {node.pool for node in cluster.nodes if node.pool}
-    missing = [name for label, name in known.items() if label not in there]
-    others = sorted(there - known.keys())
+    pool_names = {pool.label or pool.name: pool.name for pool in _pools(reading)}
+    present = {node.pool for node in cluster.nodes if node.pool}
+    missing = [name for label, name in pool_names.items() if label not in present]
+    others = sorted(present - pool_names.keys())
     if not missing or not others:
         return ""
-    words = f"no node of {reading.facts.name} belongs to the pool {missing[0]}; its nodes belong to {', '.join(others[:SAID_AT_MOST])}"
-    return f"{words}. Check the pool name and that this is the right cluster"
+    message = f"no node of {reading.facts.name} belongs to the pool {missing[0]}; its nodes belong to {', '.join(others[:MAX_LISTED])}"
+    return f"{message}. Check the pool name and that this is the right cluster"
 
 
-def _none_ready(reading: Reading, cluster: Cluster) -> Finding:
+def _no_ready_nodes_finding(reading: Reading, cluster: Cluster) -> Finding:
     facts = reading.facts
     pools = _pools(reading)
     if pools and facts.provider is not None and all(pool.is_lost for pool in pools):
-        return _lost(facts.name, facts.provider)
-    if gone := _stopped(cluster):
-        return unhealthy(Cause.NO_READY_NODES, f"{facts.name} has no ready node; {gone}")
-    young_s = [age_s for pool in pools if (age_s := reading.age_s(pool.created_wall_s)) is not None and age_s <= reading.build_s]
-    if young_s and any(pool.is_undecided for pool in pools):
-        return unknown(Cause.STARTING_UP, f"{facts.name}'s new node pool has no auction result yet ({lasting(max(young_s))})")
-    none = f"none of the {facts.wanted} nodes has joined the cluster"
-    if young_s:
-        usual = lasting(reading.build_s)
-        return unhealthy(Cause.STARTING_UP, f"{facts.name} has no nodes yet after {lasting(max(young_s))} (building_takes: {usual})")
+        return _lost_auction_finding(facts.name, facts.provider)
+    if not_ready := _describe_not_ready(cluster):
+        return unhealthy(Cause.NO_READY_NODES, f"{facts.name} has no ready node; {not_ready}")
+    new_pool_ages_s = [age_s for pool in pools if (age_s := reading.age_s(pool.created_wall_s)) is not None and age_s <= reading.build_s]
+    if new_pool_ages_s and any(pool.is_undecided for pool in pools):
+        return unknown(
+            Cause.STARTING_UP, f"{facts.name}'s new node pool has no auction result yet ({format_duration(max(new_pool_ages_s))})"
+        )
+    none_joined = f"none of the {facts.wanted} nodes has joined the cluster"
+    if new_pool_ages_s:
+        limit = format_duration(reading.build_s)
+        return unhealthy(
+            Cause.STARTING_UP, f"{facts.name} has no nodes yet after {format_duration(max(new_pool_ages_s))} (building_takes: {limit})"
+        )
     if any(pool.won for pool in pools) and not reading.was_complete:
         is_bid = any(pool.bid_status is not None for pool in pools)
         return unhealthy(
             Cause.NO_READY_NODES,
-            f"the provider reports {facts.name} as Ready and its {'bid is won' if is_bid else 'servers are allocated'}, but {none}",
+            f"the provider reports {facts.name} as Ready and its {'bid is won' if is_bid else 'servers are allocated'}, but {none_joined}",
         )
-    return unhealthy(Cause.NO_READY_NODES, f"{facts.name} has no nodes: {none}")
+    return unhealthy(Cause.NO_READY_NODES, f"{facts.name} has no nodes: {none_joined}")
 
 
 def _pools(reading: Reading) -> tuple[ProviderPool, ...]:
     return () if reading.facts.provider is None else reading.facts.provider.pools
 
 
-def _stopped(cluster: Cluster) -> str:
+def _describe_not_ready(cluster: Cluster) -> str:
     """Describe the node that most recently stopped being ready, or return "" if all are ready."""
-    gone = sorted((node for node in cluster.nodes if not node.is_ready), key=lambda node: node.since_wall_s or 0.0)
-    if not gone:
+    not_ready = sorted((node for node in cluster.nodes if not node.is_ready), key=lambda node: node.since_wall_s or 0.0)
+    if not not_ready:
         return ""
-    since_wall_s = gone[-1].since_wall_s
-    since = "" if since_wall_s is None else lasting(max(0.0, cluster.now_wall_s - since_wall_s))
-    if not gone[-1].reports:
-        how = f"stopped reporting {since} ago" if since else "stopped reporting"
-    elif gone[-1].was_ready:
-        how = f"has not been ready for {since}"
+    since_wall_s = not_ready[-1].since_wall_s
+    since = "" if since_wall_s is None else format_duration(max(0.0, cluster.now_wall_s - since_wall_s))
+    if not not_ready[-1].reports:
+        state_text = f"stopped reporting {since} ago" if since else "stopped reporting"
+    elif not_ready[-1].was_ready:
+        state_text = f"has not been ready for {since}"
     else:
-        how = "has not become ready"
-    return f"{gone[-1].name} {how}{f', and {len(gone) - 1} more are not ready' if len(gone) > 1 else ''}"
+        state_text = "has not become ready"
+    return f"{not_ready[-1].name} {state_text}{f', and {len(not_ready) - 1} more are not ready' if len(not_ready) > 1 else ''}"
 
 
-def _of_pods(facts: CloudspaceFacts, cluster: Cluster) -> Iterator[Finding]:
+def _pod_findings(facts: CloudspaceFacts, cluster: Cluster) -> Iterator[Finding]:
     """Yield findings for a cluster that looks ready but starts no pods, which is easy to overlook."""
     ready = [node for node in cluster.nodes if node.is_ready]
-    looks = f"{facts.name} has ready nodes but cannot start new pods"
+    problem = f"{facts.name} has ready nodes but cannot start new pods"
     if cluster.unseen.count:
-        yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{looks}: {_waited(cluster.unseen)} without being scheduled")
+        yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{problem}: {_describe_wait(cluster.unseen)} without being scheduled")
     if ready and all(node.is_cordoned for node in ready):
-        yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{looks}: all its ready nodes are cordoned")
+        yield unhealthy(Cause.PODS_NOT_SCHEDULED, f"{problem}: all its ready nodes are cordoned")
 
 
-def _waited(pods: Waiting) -> str:
+def _describe_wait(pods: Waiting) -> str:
     subject = f"pod {pods.oldest} has waited" if pods.count == 1 else f"pod {pods.oldest} and {pods.count - 1} more have waited up to"
-    return f"{subject} {lasting(pods.longest_s)}"
+    return f"{subject} {format_duration(pods.longest_s)}"
 
 
-def _of_service(reading: Reading) -> Iterator[Finding]:
+def _service_findings(reading: Reading) -> Iterator[Finding]:
     failure = reading.service_failure
     if failure is not None:
-        words = f"{reading.facts.name}'s cluster API responds, but its service check failed: {failure.sentence}"
-        yield failure.finding._replace(cause=Cause.BACKEND_DOWN, sentence=words)
+        message = f"{reading.facts.name}'s cluster API responds, but its service check failed: {failure.sentence}"
+        yield failure.finding._replace(cause=Cause.BACKEND_DOWN, sentence=message)
 
 
-def _of_provider(reading: Reading) -> Iterator[Finding]:
+def _provider_findings(reading: Reading) -> Iterator[Finding]:
     facts = reading.facts
-    known = reading.known
+    provider_state = reading.provider_state
     provider = reading.facts.provider
-    if known.failure is not None and not known.failure.is_conclusive:
-        yield known.failure.finding._replace(status=Status.UNKNOWN)  # the cluster does not depend on the provider's API
-    elif known.failure is not None and (known.facts is None or known.silent_s > PATIENCE_S):
-        if known.facts is None:
-            yield unknown(Cause.PROVIDER_PROBLEM, f"cannot query the provider: {known.failure.sentence}")
+    if provider_state.failure is not None and not provider_state.failure.is_conclusive:
+        yield provider_state.failure.finding._replace(status=Status.UNKNOWN)  # the cluster does not depend on the provider's API
+    elif provider_state.failure is not None and (provider_state.facts is None or provider_state.unreachable_s > PROVIDER_GRACE_S):
+        if provider_state.facts is None:
+            yield unknown(Cause.PROVIDER_PROBLEM, f"cannot query the provider: {provider_state.failure.sentence}")
         else:
-            last = f"last known state: {known.facts.state}"
-            yield unknown(Cause.PROVIDER_PROBLEM, f"the provider's API has been failing for {lasting(known.silent_s)}; {last}")
+            last_state = f"last known state: {provider_state.facts.state}"
+            yield unknown(
+                Cause.PROVIDER_PROBLEM,
+                f"the provider's API has been failing for {format_duration(provider_state.unreachable_s)}; {last_state}",
+            )
     elif provider is not None:
-        yield from _said(reading, provider)
-    for leaving in _still_leaving(reading):
+        yield from _provider_state_findings(reading, provider)
+    for leaving in _current_reclaim_notices(reading):
         when = "soon" if leaving.at_wall_s is None else f"at about {datetime.fromtimestamp(leaving.at_wall_s, UTC):%H:%M} UTC"
         yield degraded(Cause.NODE_PREEMPTED, f"{facts.name} will lose node {leaving.node} {when} (the provider is reclaiming the server)")
     for node in facts.cluster.nodes if facts.cluster is not None else ():
@@ -300,16 +311,16 @@ def _of_provider(reading: Reading) -> Iterator[Finding]:
             yield degraded(Cause.NODE_PREEMPTED, f"{facts.name} will lose node {node.name} soon (the provider is reclaiming the server)")
 
 
-def _still_leaving(reading: Reading) -> Iterator[Leaving]:
+def _current_reclaim_notices(reading: Reading) -> Iterator[Leaving]:
     """Yield the reclaim notices that are not outdated. For older ones, the list of nodes shows whether the server is gone."""
     provider = reading.facts.provider
     for leaving in provider.leaving if provider is not None else ():
         late_s = reading.age_s(leaving.at_wall_s)
-        if late_s is None or late_s <= LEFT_S:
+        if late_s is None or late_s <= NOTICE_VALID_S:
             yield leaving
 
 
-def _said(reading: Reading, provider: ProviderFacts) -> Iterator[Finding]:
+def _provider_state_findings(reading: Reading, provider: ProviderFacts) -> Iterator[Finding]:
     facts = reading.facts
     if reading.phase is Phase.UNFAMILIAR:
         yield unknown(Cause.PROVIDER_PROBLEM, f'{facts.name} reports the unrecognised state "{provider.phase}"')
@@ -325,31 +336,31 @@ def _said(reading: Reading, provider: ProviderFacts) -> Iterator[Finding]:
         )
 
 
-def _deep(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
+def _deep_findings(reading: Reading, cluster: Cluster) -> Iterator[Finding]:
     facts = reading.facts
     if cluster.unplaced.count:
-        why = f" ({cluster.unplaced.why})" if cluster.unplaced.why else ""
-        yield degraded(Cause.PODS_NOT_SCHEDULED, f"{facts.name} has unschedulable pods: {_waited(cluster.unplaced)}{why}")
+        reason = f" ({cluster.unplaced.why})" if cluster.unplaced.why else ""
+        yield degraded(Cause.PODS_NOT_SCHEDULED, f"{facts.name} has unschedulable pods: {_describe_wait(cluster.unplaced)}{reason}")
     if (pods := cluster.other_schedulers).count:
         yield degraded(
-            Cause.PODS_NOT_SCHEDULED, f"{facts.name} has pods that another scheduler has not placed: {_waited(pods)} ({pods.why})"
+            Cause.PODS_NOT_SCHEDULED, f"{facts.name} has pods that another scheduler has not placed: {_describe_wait(pods)} ({pods.why})"
         )
     for node in cluster.nodes:
         if node.is_ready and node.pressure:
             yield degraded(Cause.NODE_UNDER_PRESSURE, f"{node.name} reports {' and '.join(node.pressure)}")
-    ends_wall_s = facts.access_ends_wall_s
-    if ends_wall_s is not None and ends_wall_s - cluster.now_wall_s < reading.warn_before_expiry_s:
-        left_s = max(0.0, ends_wall_s - cluster.now_wall_s)
+    expires_wall_s = facts.access_ends_wall_s
+    if expires_wall_s is not None and expires_wall_s - cluster.now_wall_s < reading.warn_before_expiry_s:
+        remaining_s = max(0.0, expires_wall_s - cluster.now_wall_s)
         yield degraded(
             Cause.CREDENTIALS_EXPIRE_SOON,
             (
-                f"the credentials for cluster {facts.name} expire in {lasting(left_s)} (warn_before_expiry: "
-                f"{lasting(reading.warn_before_expiry_s)}); renew {facts.access}"
+                f"the credentials for cluster {facts.name} expire in {format_duration(remaining_s)} (warn_before_expiry: "
+                f"{format_duration(reading.warn_before_expiry_s)}); renew {facts.access}"
             ),
         )
 
 
-def lasting(duration_s: float) -> str:
+def format_duration(duration_s: float) -> str:
     """Format a duration for a message: in seconds below 2 minutes, minutes below 2.5 hours, hours below 2 days, and otherwise days."""
     for unit_s, unit, below_s in ((1, "s", 120), (60, "min", 9000), (3600, "h", 172800)):
         if duration_s < below_s:

@@ -23,7 +23,7 @@ from agent.toolkit.tls import Pem, Tls
 from agent.toolkit.words import clean
 from checks.cloudspace.access import Access, CredentialCommand
 from checks.cloudspace.kubeconfig_yaml import InvalidKubeconfigError, load_document
-from checks.network import ProbeFailed, Reason, some
+from checks.network import ProbeFailed, Reason, join_some
 
 SIZE_LIMIT_BYTES = 1 << 20
 _EXEC_EXTENSION = "client.authentication.k8s.io/exec"
@@ -144,28 +144,28 @@ def _select(text: bytes, context_name: str | None) -> tuple[_Cluster, _User]:
     name = context_name or config.current_context
     if not name:
         raise InvalidKubeconfigError("has no current-context; select one with `context`")
-    context = _named(_Context, config.contexts, "context", name)
-    cluster = _named(_Cluster, config.clusters, "cluster", context.cluster)
-    return cluster, _named(_User, config.users, "user", context.user) if context.user else _User()
+    context = _find_entry(_Context, config.contexts, "context", name)
+    cluster = _find_entry(_Cluster, config.clusters, "cluster", context.cluster)
+    return cluster, _find_entry(_User, config.users, "user", context.user) if context.user else _User()
 
 
-def _named(model: type[SectionT], entries: tuple[_Entry | None, ...], kind: str, name: str) -> SectionT:
-    found = [(index, entry) for index, entry in enumerate(entries) if entry is not None and entry.name == name]
-    if not found:
-        names = some(entry.name for entry in entries if entry is not None and entry.name)
+def _find_entry(model: type[SectionT], entries: tuple[_Entry | None, ...], kind: str, name: str) -> SectionT:
+    matches = [(index, entry) for index, entry in enumerate(entries) if entry is not None and entry.name == name]
+    if not matches:
+        names = join_some(entry.name for entry in entries if entry is not None and entry.name)
         raise InvalidKubeconfigError(f"has no {kind} {clean(repr(name))}; it has {names or 'none'}")
-    index, entry = found[0]
-    if any(other != entry for _, other in found):
+    index, entry = matches[0]
+    if any(other != entry for _, other in matches):
         raise InvalidKubeconfigError(f"has several {kind}s named {clean(repr(name))}; remove all but one")
     return _validated(model, getattr(entry, kind), f"{kind}s", index, kind)
 
 
-def _validated(model: type[SectionT], value: object, *place: str | int) -> SectionT:
+def _validated(model: type[SectionT], value: object, *location: str | int) -> SectionT:
     try:
         return model.model_validate(value)
     except ValidationError as error:
         first = error.errors(include_input=False)[0]
-        where = clean(".".join(str(step) for step in (*place, *first["loc"])))
+        where = clean(".".join(str(step) for step in (*location, *first["loc"])))
         expected = {
             "missing": "the key is missing",
             "string_type": "expected text",
@@ -262,11 +262,11 @@ def _command(directory: Path, cluster: _Cluster, plugin: _Exec) -> CredentialCom
         "insecure-skip-tls-verify": cluster.insecure_skip_tls_verify,
         "tls-server-name": cluster.tls_server_name,
         "certificate-authority-data": "".join(cluster.certificate_authority_data.split()),
-        "config": next((each.extension for each in cluster.extensions if each.name == _EXEC_EXTENSION), None),
+        "config": next((item.extension for item in cluster.extensions if item.name == _EXEC_EXTENSION), None),
     }
     return CredentialCommand(
         command=(program, *plugin.args),
         api_version=plugin.api_version,
-        environment={each.name: each.value for each in plugin.env},
+        environment={item.name: item.value for item in plugin.env},
         cluster={key: value for key, value in description.items() if value} if plugin.provide_cluster_info else None,
     )

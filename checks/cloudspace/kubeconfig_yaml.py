@@ -48,7 +48,7 @@ def load_document(text: bytes) -> object:
         _refuse_oversized(text)
         return next(iter(yaml.load_all(text, _Loader)), None)
     except yaml.MarkedYAMLError as error:
-        raise InvalidKubeconfigError(f"is not valid YAML{_place_and_cause(text, error)}") from None
+        raise InvalidKubeconfigError(f"is not valid YAML{_describe_location(text, error)}") from None
     except yaml.reader.ReaderError as error:
         line = text.count(b"\n", 0, error.position) + 1
         raise InvalidKubeconfigError(f"has a control character or invalid UTF-8 at line {line}; save it as UTF-8") from None
@@ -56,24 +56,24 @@ def load_document(text: bytes) -> object:
         raise InvalidKubeconfigError("is not valid YAML") from None
 
 
-def _place_and_cause(text: bytes, error: yaml.MarkedYAMLError) -> str:
+def _describe_location(text: bytes, error: yaml.MarkedYAMLError) -> str:
     """Return the line and the likely cause of an error. PyYAML's own description is not used, because it may quote a secret."""
     mark = error.problem_mark
     if mark is None:
         return ""
     line = b"".join(text.splitlines()[mark.line : mark.line + 1])
-    place = f" at line {mark.line + 1}"
+    location = f" at line {mark.line + 1}"
     if line.startswith(b"```"):
-        return f"{place}; remove the Markdown code fence"
+        return f"{location}; remove the Markdown code fence"
     if b"\t" in line and isinstance(error, yaml.scanner.ScannerError):
-        return f"{place}; replace the tab with spaces"
-    return f"{place}; replace its non-breaking spaces" if "\xa0".encode() in text else place
+        return f"{location}; replace the tab with spaces"
+    return f"{location}; replace its non-breaking spaces" if "\xa0".encode() in text else location
 
 
 def _refuse_oversized(text: bytes) -> None:
     """Measure the document before it is built, because nested aliases expand exponentially."""
     sizes: dict[str | None, int] = {}
-    opened: list[tuple[str | None, int]] = []
+    open_collections: list[tuple[str | None, int]] = []
     total = aliased = 0
     for event in yaml.parse(text, _Loader):
         if isinstance(event, yaml.DocumentEndEvent):
@@ -86,13 +86,13 @@ def _refuse_oversized(text: bytes) -> None:
             sizes[event.anchor] = 1 + len(event.value) // 200
             total += sizes[event.anchor]
         elif isinstance(event, yaml.CollectionStartEvent):
-            opened.append((event.anchor, total))
+            open_collections.append((event.anchor, total))
             sizes[event.anchor] = MAX_ALIASED_VALUES + 1  # an alias inside its own anchor never ends
             total += 1
         elif isinstance(event, yaml.CollectionEndEvent):
-            anchor, before = opened.pop()
-            sizes[anchor] = total - before
-        if len(opened) > MAX_DEPTH:
+            anchor, total_before = open_collections.pop()
+            sizes[anchor] = total - total_before
+        if len(open_collections) > MAX_DEPTH:
             raise InvalidKubeconfigError(f"is nested deeper than {MAX_DEPTH} levels")
         if aliased > MAX_ALIASED_VALUES:
             raise InvalidKubeconfigError(f"has YAML aliases that expand to more than {MAX_ALIASED_VALUES} values; remove them")

@@ -24,15 +24,15 @@ class Metadata:
 
 
 @parsed(frozen=True)
-class Page:
+class ListMetadata:
     """The metadata of a list. `continue_token` requests the next page, and is empty on the last one."""
 
     following: str = Field(default="", alias="continue")
 
 
 @parsed(frozen=True)
-class Listed(Generic[ItemT]):
+class ObjectList(Generic[ItemT]):
     """One page of a list."""
 
     items: tuple[ItemT, ...]
-    metadata: Page = field(default_factory=Page)
+    metadata: ListMetadata = field(default_factory=ListMetadata)

@@ -23,7 +23,7 @@ class Provider(abc.ABC):
     """The name of the provider's API in messages."""
 
     @abc.abstractmethod
-    async def ask(self, progress: Progress) -> ProviderFacts:
+    async def query(self, progress: Progress) -> ProviderFacts:
         """Return the current state. Raises ProbeFailed; the caller enforces the deadline and may cancel at any time."""
 
 
@@ -49,14 +49,14 @@ class ProviderOptions(CheckOptions):
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class ProviderState:
     """The last known provider state after a run."""
 
     facts: ProviderFacts | None = None
     """The last response, or None if there has been none."""
     failure: Failure | None = None
     """Why the last query failed."""
-    silent_s: float = 0.0
+    unreachable_s: float = 0.0
     """How long the provider has been unreachable."""
     errors: int = 0
     """How many consecutive responses reported that the cloudspace has failed."""
@@ -64,7 +64,7 @@ class Known:
     """The time since the first of those responses."""
 
 
-class LastKnown:
+class CachedProvider:
     """Queries one provider at most every `every_s` and keeps the last response while the provider is unreachable.
 
     Only one response is kept, in this object. The only clock is that of the run's Progress.
@@ -73,31 +73,33 @@ class LastKnown:
     def __init__(self, provider: Provider, every_s: float) -> None:
         self._provider = provider
         self._every_s = every_s
-        self._asked_s: float | None = None
+        self._queried_at_s: float | None = None
         self._facts: ProviderFacts | None = None
         self._failure: Failure | None = None
-        self._silent_since_s: float | None = None
+        self._unreachable_since_s: float | None = None
         self._failing_since_s: float | None = None
         self._errors = 0
 
-    async def look(self, timeout_s: float, progress: Progress) -> Known:
+    async def poll(self, timeout_s: float, progress: Progress) -> ProviderState:
         """Query the provider if that is due, and return its last known state. Raises nothing except on cancellation."""
         now_s = progress.started
-        if self._asked_s is None or now_s - self._asked_s >= self._every_s:
-            answer = await attempt(self._provider.target, timeout_s, progress, self._provider.ask(progress))
-            self._asked_s = now_s
-            self._take(answer, now_s)
-        return Known(self._facts, self._failure, _since(self._silent_since_s, now_s), self._errors, _since(self._failing_since_s, now_s))
+        if self._queried_at_s is None or now_s - self._queried_at_s >= self._every_s:
+            response = await attempt(self._provider.target, timeout_s, progress, self._provider.query(progress))
+            self._queried_at_s = now_s
+            self._record(response, now_s)
+        return ProviderState(
+            self._facts, self._failure, _elapsed_s(self._unreachable_since_s, now_s), self._errors, _elapsed_s(self._failing_since_s, now_s)
+        )
 
-    def _take(self, answer: ProviderFacts | Failure, now_s: float) -> None:
-        if isinstance(answer, Failure):
-            self._failure = answer
-            self._silent_since_s = now_s if self._silent_since_s is None else self._silent_since_s
+    def _record(self, response: ProviderFacts | Failure, now_s: float) -> None:
+        if isinstance(response, Failure):
+            self._failure = response
+            self._unreachable_since_s = now_s if self._unreachable_since_s is None else self._unreachable_since_s
             return
-        self._facts = answer
+        self._facts = response
         self._failure = None
-        self._silent_since_s = None
-        if answer.state is Phase.FAILED:
+        self._unreachable_since_s = None
+        if response.state is Phase.FAILED:
             self._errors += 1
             self._failing_since_s = now_s if self._failing_since_s is None else self._failing_since_s
         else:
@@ -105,5 +107,5 @@ class LastKnown:
             self._failing_since_s = None
 
 
-def _since(then_s: float | None, now_s: float) -> float:
+def _elapsed_s(then_s: float | None, now_s: float) -> float:
     return 0.0 if then_s is None else now_s - then_s

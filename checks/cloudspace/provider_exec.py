@@ -36,10 +36,10 @@ class ExecOptions(ProviderOptions):
         return (self.pool_label,) if self.pool_label else ()
 
     def connect(self, cloudspace: str) -> Provider:
-        return _Command(cloudspace, self)
+        return _CommandProvider(cloudspace, self)
 
 
-class _Command(Provider):
+class _CommandProvider(Provider):
     """Runs the command for one cloudspace, whose name is passed in QUORATE_CLOUDSPACE."""
 
     def __init__(self, cloudspace: str, options: ExecOptions) -> None:
@@ -47,14 +47,14 @@ class _Command(Provider):
         self._environment = {**options.env, "QUORATE_CLOUDSPACE": cloudspace}
         self.target = f"the provider's command {Path(options.command[0]).name}"
 
-    async def ask(self, progress: Progress) -> ProviderFacts:
-        said = await output_of(self.target, self._options.command, self._environment, progress, fault=Reason.FAILED)
-        if not said.strip():
+    async def query(self, progress: Progress) -> ProviderFacts:
+        output = await output_of(self.target, self._options.command, self._environment, progress, failure_reason=Reason.FAILED)
+        if not output.strip():
             raise ProbeFailed(Reason.LOCAL, f"{self.target} printed nothing")
         try:
-            return _FACTS.validate_json(said, extra="forbid")
+            return _FACTS.validate_json(output, extra="forbid")
         except ValidationError as error:
             first = error.errors(include_input=False, include_url=False)[0]
-            place = ".".join(str(step) for step in first["loc"])
-            why = f"{place}: {first['msg']}" if place else first["msg"]
-            raise ProbeFailed(Reason.LOCAL, f"{self.target} printed invalid output ({clean(why, 120)})") from None
+            location = ".".join(str(step) for step in first["loc"])
+            reason = f"{location}: {first['msg']}" if location else first["msg"]
+            raise ProbeFailed(Reason.LOCAL, f"{self.target} printed invalid output ({clean(reason, 120)})") from None

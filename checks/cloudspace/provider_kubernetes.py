@@ -24,7 +24,7 @@ class PoolOptions(CheckOptions):
     """The maximum number of nodes in an autoscaled pool."""
 
     @model_validator(mode="after")
-    def _fits_together(self) -> Self:
+    def _validate_combination(self) -> Self:
         if self.nodes is not None and (self.min is not None or self.max is not None):
             raise ValueError("expected nodes, or min and max, not both")
         if self.min is not None and self.max is not None and self.min > self.max:
@@ -55,15 +55,15 @@ class KubernetesOptions(ProviderOptions):
         return self.pool_labels if self.pool_label is None else (self.pool_label,)
 
     def connect(self, cloudspace: str) -> Provider:
-        return _Configured(cloudspace, self.pools)
+        return _StaticProvider(cloudspace, self.pools)
 
 
-class _Configured(Provider):
+class _StaticProvider(Provider):
     """Reports the pools from the configuration."""
 
     def __init__(self, cloudspace: str, pools: Mapping[str, PoolOptions]) -> None:
         self.target = cloudspace
-        self._facts = ProviderFacts(pools=tuple(ProviderPool(name, each.nodes, each.min, each.max) for name, each in pools.items()))
+        self._facts = ProviderFacts(pools=tuple(ProviderPool(name, pool.nodes, pool.min, pool.max) for name, pool in pools.items()))
 
-    async def ask(self, progress: Progress) -> ProviderFacts:  # noqa: ARG002 (there is nothing to wait for)
+    async def query(self, progress: Progress) -> ProviderFacts:  # noqa: ARG002 (there is nothing to wait for)
         return self._facts

@@ -17,19 +17,19 @@ from pydantic.dataclasses import dataclass as parsed
 from agent.toolkit.files import open_regular
 from agent.toolkit.words import clean
 from checks.cloudspace.facts import Leaving, ProviderFacts, ProviderPool
-from checks.cloudspace.listed import Listed, Metadata
+from checks.cloudspace.listed import Metadata, ObjectList
 from checks.cloudspace.provider import Provider, ProviderOptions
-from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json, time_of
+from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, parse_json, server_time_of
 from checks.network import ProbeFailed, Progress, Reason
 from checks.secret_file import at_most_one, secret_of
 from checks.tls_trust import TlsCheckOptions
 
-PAGES = 20
-NOTICE_S = 360.0
+MAX_PAGES = 20
+NOTICE_PERIOD_S = 360.0
 """How long before it reclaims a server the provider sends a notice."""
-FORGOTTEN_S = 1800.0
+MAX_NOTICE_AGE_S = 1800.0
 """An older notice is about a server that is gone by now, or that was not reclaimed after all."""
-NOTICES_BYTES = 64 << 10
+NOTICES_TAIL_BYTES = 64 << 10
 """How much of the end of the notices file is read."""
 _NAMESPACED = "/apis/ngpc.rxt.io/v1/namespaces"
 
@@ -58,7 +58,7 @@ class SpotOptions(TlsCheckOptions, ProviderOptions):
     """The public OAuth client ID for that exchange."""
 
     @model_validator(mode="after")
-    def _fits_together(self) -> Self:
+    def _validate_combination(self) -> Self:
         at_most_one("token", self.token, self.token_file)
         if self.token is None and self.token_file is None:
             raise ValueError("expected token_file, with the refresh token from the Spot console")
@@ -170,7 +170,7 @@ _TOKEN = TypeAdapter(_Token)
 _ORGANISATIONS = TypeAdapter(_Organisations)
 _NOTICE = TypeAdapter(_Notice)
 _CLOUDSPACE = TypeAdapter(_Cloudspace)
-_POOLS = TypeAdapter(Listed[_Pool])
+_POOLS = TypeAdapter(ObjectList[_Pool])
 
 
 # ------------------------------------------------------------ queries
@@ -186,102 +186,102 @@ class Spot(Provider):
         self._options = options
         self._api = HttpClient(self.target, options.api_url, options.client_tls)
         self._login = HttpClient("the provider's login service", options.login_url, options.client_tls)
-        self._exchanged: tuple[str, str] | None = None
+        self._cached_token: tuple[str, str] | None = None
         """The refresh token, and the ID token that it was exchanged for."""
         self._namespace = ""
 
-    async def ask(self, progress: Progress) -> ProviderFacts:
-        had_one = self._exchanged is not None
+    async def query(self, progress: Progress) -> ProviderFacts:
+        had_token = self._cached_token is not None
         try:
-            return await self._ask(progress)
-        except _EndedError:
-            if not had_one:
+            return await self._query(progress)
+        except _TokenExpiredError:
+            if not had_token:
                 raise
-        return await self._ask(progress)  # the cached ID token has expired
+        return await self._query(progress)  # the cached ID token has expired
 
-    async def _ask(self, progress: Progress) -> ProviderFacts:
+    async def _query(self, progress: Progress) -> ProviderFacts:
         token = await self._id_token(progress)
         async with self._api.open(progress, {"Authorization": f"Bearer {token}"}) as session:
             if not self._namespace:
                 self._namespace = await self._find_namespace(session)
-            answer = await session.get(f"{_NAMESPACED}/{self._namespace}/cloudspaces/{self._cloudspace}")
-            if answer.code == 404:
+            response = await session.get(f"{_NAMESPACED}/{self._namespace}/cloudspaces/{self._cloudspace}")
+            if response.code == 404:
                 self._namespace = ""
                 where = f"{self._cloudspace} in {self._options.organisation}"
                 raise ProbeFailed(Reason.LOCAL, f"cloudspace {where} does not exist; check the name and the organisation")
-            cloudspace = parse_json(_CLOUDSPACE, self._well(answer), self.target)
+            cloudspace = parse_json(_CLOUDSPACE, self._require_ok(response), self.target)
             pools = [self._spot_pool(pool, cloudspace) for pool in await self._pools(session, "spotnodepools")]
             pools += [
                 self._pool(pool, pool.status.reserved, bid_status=None, price="")
                 for pool in await self._pools(session, "ondemandnodepools")
             ]
-        return self._facts(cloudspace, tuple(pools), time_of(answer, self.target))
+        return self._facts(cloudspace, tuple(pools), server_time_of(response, self.target))
 
     async def _id_token(self, progress: Progress) -> str:
-        given = secret_of("token_file", self._options.token, self._options.token_file)
-        refresh_token = given.get_secret_value() if given is not None else ""
-        if self._exchanged is None or self._exchanged[0] != refresh_token:
+        secret = secret_of("token_file", self._options.token, self._options.token_file)
+        refresh_token = secret.get_secret_value() if secret is not None else ""
+        if self._cached_token is None or self._cached_token[0] != refresh_token:
             form = {"grant_type": "refresh_token", "client_id": self._options.client_id, "refresh_token": refresh_token}
             async with self._login.open(progress) as session:
-                answer = await session.ask("POST", f"{self._options.login_url}/oauth/token", form=form)
-            if answer.code in {400, 401, 403}:
+                response = await session.request("POST", f"{self._options.login_url}/oauth/token", form=form)
+            if response.code in {400, 401, 403}:
                 raise ProbeFailed(Reason.LOGIN, "the provider rejects the Spot token; create a new one in its console")
-            if answer.code != 200:
-                raise ProbeFailed(Reason.FAILED, f"the provider's login service returned HTTP {answer.code}")
-            self._exchanged = refresh_token, parse_json(_TOKEN, answer, "the provider's login service").id_token
-        return self._exchanged[1]
+            if response.code != 200:
+                raise ProbeFailed(Reason.FAILED, f"the provider's login service returned HTTP {response.code}")
+            self._cached_token = refresh_token, parse_json(_TOKEN, response, "the provider's login service").id_token
+        return self._cached_token[1]
 
     async def _find_namespace(self, session: HttpSession) -> str:
         wanted = self._options.organisation
-        answer = self._well(await session.get("/apis/auth.ngpc.rxt.io/v1/organizations"))
-        known = parse_json(_ORGANISATIONS, answer, self.target).organizations
-        for each in known:
-            if wanted in {each.id, each.name, each.display_name, each.metadata.namespace}:
-                return each.metadata.namespace or each.id.lower().replace("_", "-")
-        names = clean(", ".join(each.name or each.id for each in known[:5]), 100) or "none"
+        response = self._require_ok(await session.get("/apis/auth.ngpc.rxt.io/v1/organizations"))
+        organisations = parse_json(_ORGANISATIONS, response, self.target).organizations
+        for organisation in organisations:
+            if wanted in {organisation.id, organisation.name, organisation.display_name, organisation.metadata.namespace}:
+                return organisation.metadata.namespace or organisation.id.lower().replace("_", "-")
+        names = clean(", ".join(organisation.name or organisation.id for organisation in organisations[:5]), 100) or "none"
         raise ProbeFailed(Reason.LOCAL, f"the Spot token does not belong to an organisation {wanted}; it belongs to {names}")
 
     async def _pools(self, session: HttpSession, kind: str) -> list[_Pool]:
         """Return this cloudspace's pools of one kind. The API's own filter needs a label that not every pool has."""
-        kept: list[_Pool] = []
-        following = ""
-        for _ in range(PAGES):
-            path = f"{_NAMESPACED}/{self._namespace}/{kind}{f'?continue={following}' if following else ''}"
-            page = parse_json(_POOLS, self._well(await session.get(path)), self.target)
-            kept += (pool for pool in page.items if pool.spec.cloudspace == self._cloudspace)
-            following = page.metadata.following
-            if not following:
+        pools: list[_Pool] = []
+        continue_token = ""
+        for _ in range(MAX_PAGES):
+            path = f"{_NAMESPACED}/{self._namespace}/{kind}{f'?continue={continue_token}' if continue_token else ''}"
+            page = parse_json(_POOLS, self._require_ok(await session.get(path)), self.target)
+            pools += (pool for pool in page.items if pool.spec.cloudspace == self._cloudspace)
+            continue_token = page.metadata.following
+            if not continue_token:
                 break
-        return kept
+        return pools
 
-    def _well(self, answer: HttpResponse) -> HttpResponse:
-        if answer.code == 200:
-            return answer
-        if answer.code == 401:
-            self._exchanged = None
-            raise _EndedError(Reason.LOGIN, "the provider rejects the Spot token; create a new one in its console")
-        if answer.code == 403:
+    def _require_ok(self, response: HttpResponse) -> HttpResponse:
+        if response.code == 200:
+            return response
+        if response.code == 401:
+            self._cached_token = None
+            raise _TokenExpiredError(Reason.LOGIN, "the provider rejects the Spot token; create a new one in its console")
+        if response.code == 403:
             raise ProbeFailed(Reason.LOGIN, f"the Spot token has no access to organisation {self._options.organisation}")
-        raise ProbeFailed(Reason.FAILED, f"{self.target} returned HTTP {answer.code}")
+        raise ProbeFailed(Reason.FAILED, f"{self.target} returned HTTP {response.code}")
 
     # ------------------------------------------------------------ building the facts
 
-    def _facts(self, found: _Cloudspace, pools: tuple[ProviderPool, ...], now_wall_s: float) -> ProviderFacts:
-        status = found.status
+    def _facts(self, cloudspace: _Cloudspace, pools: tuple[ProviderPool, ...], now_wall_s: float) -> ProviderFacts:
+        status = cloudspace.status
         return ProviderFacts(
             now_wall_s=now_wall_s,
-            phase="Deleting" if found.metadata.deleted is not None else status.phase or "none",
+            phase="Deleting" if cloudspace.metadata.deleted is not None else status.phase or "none",
             reason=status.reason,
-            region=found.spec.region,
-            created_wall_s=_wall_s(found.metadata.created),
+            region=cloudspace.spec.region,
+            created_wall_s=_wall_s(cloudspace.metadata.created),
             was_ready=status.first_ready is not None or status.phase == "Ready",
             pools=pools,
-            leaving=tuple(self._leaving(status.servers or {}, now_wall_s)),
+            leaving=tuple(self._reclaimed_nodes(status.servers or {}, now_wall_s)),
         )
 
     def _name_of(self, pool: _Pool) -> str:
-        identity = pool.metadata.name
-        return next((name for name, own in self._options.pools.items() if own == identity), identity)
+        name_in_api = pool.metadata.name
+        return next((name for name, pool_id in self._options.pools.items() if pool_id == name_in_api), name_in_api)
 
     def _spot_pool(self, pool: _Pool, cloudspace: _Cloudspace) -> ProviderPool:
         bid = (cloudspace.status.bids or {}).get(pool.metadata.name, _Bid())
@@ -289,12 +289,12 @@ class Spot(Provider):
         return self._pool(pool, won, bid_status=pool.status.bid_status, price=pool.spec.bid_price)
 
     def _pool(self, pool: _Pool, won: int | None, *, bid_status: str | None, price: str) -> ProviderPool:
-        scaled = pool.spec.autoscaling if pool.spec.autoscaling is not None and pool.spec.autoscaling.enabled else None
+        autoscaling = pool.spec.autoscaling if pool.spec.autoscaling is not None and pool.spec.autoscaling.enabled else None
         return ProviderPool(
             name=self._name_of(pool),
-            wanted=pool.spec.desired if scaled is None else None,
-            min=scaled.min if scaled else None,
-            max=scaled.max if scaled else None,
+            wanted=pool.spec.desired if autoscaling is None else None,
+            min=autoscaling.min if autoscaling else None,
+            max=autoscaling.max if autoscaling else None,
             label=pool.metadata.name,
             won=won,
             bid_status=bid_status,
@@ -304,18 +304,18 @@ class Spot(Provider):
             is_on_demand=bid_status is None,
         )
 
-    def _leaving(self, servers: Mapping[str, _Server], now_wall_s: float) -> Iterator[Leaving]:
+    def _reclaimed_nodes(self, servers: Mapping[str, _Server], now_wall_s: float) -> Iterator[Leaving]:
         """Yield the nodes that the cloudspace still has, and for which the provider has sent a preemption notice."""
         for notice in read_notices(self._options.notices_file):
             sent_wall_s = notice.time.timestamp()
-            if notice.cloudspace != self._cloudspace or abs(now_wall_s - sent_wall_s) > FORGOTTEN_S:
+            if notice.cloudspace != self._cloudspace or abs(now_wall_s - sent_wall_s) > MAX_NOTICE_AGE_S:
                 continue
-            server = servers.get(notice.server) or next((each for each in servers.values() if each.address == notice.address), None)
+            server = servers.get(notice.server) or next((other for other in servers.values() if other.address == notice.address), None)
             if server is not None:
-                yield Leaving(server.name or notice.server, sent_wall_s + NOTICE_S)
+                yield Leaving(server.name or notice.server, sent_wall_s + NOTICE_PERIOD_S)
 
 
-class _EndedError(ProbeFailed):
+class _TokenExpiredError(ProbeFailed):
     """The ID token is no longer accepted."""
 
 
@@ -325,20 +325,20 @@ def read_notices(path: Path | None) -> tuple[_Notice, ...]:
         return ()
     try:
         with open_regular(path) as file:
-            file.seek(max(0, path.stat().st_size - NOTICES_BYTES))
-            lines = file.read(NOTICES_BYTES).splitlines()
+            file.seek(max(0, path.stat().st_size - NOTICES_TAIL_BYTES))
+            lines = file.read(NOTICES_TAIL_BYTES).splitlines()
     except FileNotFoundError:  # nothing was ever sent
         return ()
     except OSError as error:
         raise ProbeFailed(Reason.LOCAL, f"cannot read notices_file {path}: {error.strerror}") from None
-    found: dict[str, _Notice] = {}
+    notices: dict[str, _Notice] = {}
     for line in lines:
         try:
             notice = _NOTICE.validate_json(line)
         except ValidationError:
             continue
-        found[notice.server] = notice
-    return tuple(found.values())
+        notices[notice.server] = notice
+    return tuple(notices.values())
 
 
 def _wall_s(moment: datetime | None) -> float | None:

@@ -15,8 +15,8 @@ from checks.cloudspace.provider import ProviderOptions
 
 def provider_options() -> tuple[type[ProviderOptions], ...]:
     """Return the options class of every provider, sorted by file name."""
-    folder = Path(__file__).parent
-    modules = [importlib.import_module(f"checks.cloudspace.{path.stem}") for path in sorted(folder.glob("provider_*.py"))]
+    directory = Path(__file__).parent
+    modules = [importlib.import_module(f"checks.cloudspace.{path.stem}") for path in sorted(directory.glob("provider_*.py"))]
     return tuple(value for module in modules for value in vars(module).values() if _is_defined_in(module.__name__, value))
 
 

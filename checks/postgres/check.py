@@ -18,23 +18,23 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field, SecretStr, model_validator
 
 from agent.toolkit.option_types import Duration, Size
-from agent.toolkit.words import counted, size_text
+from agent.toolkit.words import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
 from checks.network import ProbeFailed, Progress, Reason, TargetCheck
-from checks.postgres.client import Connection, Target, ask, bounded_sql, parse_target
-from checks.postgres.facts import PLACES, PostgresFacts, ReceiverFacts, read_facts
+from checks.postgres.client import Connection, Target, bounded_sql, parse_target, query_value
+from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, ReceiverFacts, read_facts
 from checks.postgres.maintenance import maintenance_findings, read_maintenance_facts
 from checks.postgres.pool import PooledConnection
 from checks.postgres.statistics import MEASUREMENTS, DeepFacts, read_activity, read_database_sizes, read_statistics
 from checks.secret_file import at_most_one, secret_of
 
-_READY = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transaction_read_only') = 'on',
-    (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= {PLACES}]"""  # noqa: S608 (made of constants)
+_READINESS_SQL = f"""SELECT ARRAY[pg_is_in_recovery(), current_setting('default_transaction_read_only') = 'on',
+    (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend') >= {USABLE_CONNECTIONS_SQL}]"""  # noqa: S608 (made of constants)
 """Whether the server is in recovery, is read-only, and has no non-reserved connection left (as far as this role can see)."""
-LINK_SILENT_AT = 0.75
+LINK_SILENCE_SHARE = 0.75
 """The share of wal_receiver_timeout without a message that counts as silence. A working link has a message by half of it."""
-SIZES_EVERY_S = 60.0
+SIZES_INTERVAL_S = 60.0
 
 
 class Role(StrEnum):
@@ -45,7 +45,7 @@ class Role(StrEnum):
     STANDBY = "standby"
 
 
-def _dsn(value: str) -> str:
+def _validate_dsn(value: str) -> str:
     if parse_target(value).password is not None:
         raise ValueError("expected a dsn without a password; use password or password_file")
     return value
@@ -54,7 +54,7 @@ def _dsn(value: str) -> str:
 class PostgresOptions(CheckOptions):
     """Options of `type: postgres`."""
 
-    dsn: Annotated[str, AfterValidator(_dsn)]
+    dsn: Annotated[str, AfterValidator(_validate_dsn)]
     """A libpq connection string for one host or socket directory, without a password."""
     password: SecretStr | None = None
     """The password of the role. Prefer password_file."""
@@ -70,7 +70,7 @@ class PostgresOptions(CheckOptions):
     """deep: report degraded if a query has been running for longer than this."""
 
     @model_validator(mode="after")
-    def _one_password(self) -> PostgresOptions:
+    def _validate_password(self) -> PostgresOptions:
         at_most_one("password", self.password, self.password_file)
         return self
 
@@ -102,55 +102,55 @@ pg-lag:
     def __init__(self, level: Level, options: PostgresOptions) -> None:
         self._target = parse_target(options.dsn)
         super().__init__(level, options, self._target.name)
-        self._kept = PooledConnection(knocks=level is Level.LIVENESS)
+        self._pooled = PooledConnection(tests_new_connections=level is Level.LIVENESS)
         self._sizes: Mapping[str, int | None] | None = None
         self._sizes_due_s = 0.0
 
     async def close(self) -> None:
-        await self._kept.close()
+        await self._pooled.close()
 
-    async def _ask(self, progress: Progress) -> Result:
-        question = {Level.LIVENESS: _alive, Level.READINESS: self._ready, Level.DEEP: self._deep}[self.level]
+    async def _probe_target(self, progress: Progress) -> Result:
+        probe = {Level.LIVENESS: _probe_liveness, Level.READINESS: self._probe_readiness, Level.DEEP: self._probe_deep}[self.level]
         target = replace(self._target, password=secret_of("password_file", self.options.password, self.options.password_file))
-        return await self._kept.ask(target, progress, lambda connection: question(connection, target, progress.timeout_s, progress))
+        return await self._pooled.run(target, progress, lambda connection: probe(connection, target, progress.timeout_s, progress))
 
-    async def _ready(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
+    async def _probe_readiness(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
         progress.enter("querying the role")
-        in_recovery, read_only, is_full = await ask(connection, bounded_sql(_READY, timeout_s), target.name)
-        role = self._judge_role(target.name, in_recovery=in_recovery, read_only=read_only)
+        in_recovery, read_only, is_full = await query_value(connection, bounded_sql(_READINESS_SQL, timeout_s), target.name)
+        role = self._role_finding(target.name, in_recovery=in_recovery, read_only=read_only)
         if not is_full or role.status is Status.UNHEALTHY:
             return role.result()
         return degraded(Cause.CONNECTIONS_EXHAUSTED, f"{role.sentence}; only reserved connections are left").result()
 
-    def _judge_role(self, name: str, *, in_recovery: bool, read_only: bool) -> Finding:
+    def _role_finding(self, name: str, *, in_recovery: bool, read_only: bool) -> Finding:
         role = self.options.role
         primary = "a read-only primary" if read_only else "a primary"
-        found = "a standby" if in_recovery else primary
+        actual = "a standby" if in_recovery else primary
         is_writable_primary = not in_recovery and not read_only
-        fits = role is Role.ANY or (role is Role.STANDBY and in_recovery) or (role is Role.PRIMARY and is_writable_primary)
-        return healthy(f"{name} is {found}") if fits else unhealthy(Cause.WRONG_ROLE, f"{name} is {found} (expected role: {role})")
+        is_expected = role is Role.ANY or (role is Role.STANDBY and in_recovery) or (role is Role.PRIMARY and is_writable_primary)
+        return healthy(f"{name} is {actual}") if is_expected else unhealthy(Cause.WRONG_ROLE, f"{name} is {actual} (expected role: {role})")
 
-    async def _deep(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
-        facts = await self._read(connection, target.name, timeout_s, progress)
-        role = self._judge_role(target.name, in_recovery=facts.in_recovery, read_only=facts.default_read_only)
+    async def _probe_deep(self, connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
+        facts = await self._read_deep_facts(connection, target.name, timeout_s, progress)
+        role = self._role_finding(target.name, in_recovery=facts.in_recovery, read_only=facts.default_read_only)
         findings = tuple(self._findings(facts))
         if findings and role.status is Status.HEALTHY:
             return conclude(findings, f"{target.name} ({'standby' if facts.in_recovery else 'primary'}): {joined(findings)}", facts)
         return conclude((role, *findings), f"{role.sentence}; {joined(findings) or _summary(facts)}", facts)
 
-    async def _read(self, connection: Connection, name: str, timeout_s: float, progress: Progress) -> DeepFacts:
+    async def _read_deep_facts(self, connection: Connection, name: str, timeout_s: float, progress: Progress) -> DeepFacts:
         progress.enter("reading the replication status")
         status = await read_facts(connection, timeout_s, name, bounded=True)
         if not status.sees_all:
-            words = f"{name} hides replication and activity statistics from this role; grant pg_monitor to the role"
-            raise ProbeFailed(Reason.LOGIN, words, Cause.PERMISSION_DENIED)
+            message = f"{name} hides replication and activity statistics from this role; grant pg_monitor to the role"
+            raise ProbeFailed(Reason.LOGIN, message, Cause.PERMISSION_DENIED)
         activity = await read_activity(connection, name, progress)
         progress.enter("reading the status of archiving, slots and transaction IDs")
         maintenance = await read_maintenance_facts(connection, timeout_s, name)
         statistics = await read_statistics(connection, name, progress)
         if time.monotonic() >= self._sizes_due_s:
             self._sizes = None
-            self._sizes_due_s = time.monotonic() + SIZES_EVERY_S
+            self._sizes_due_s = time.monotonic() + SIZES_INTERVAL_S
             self._sizes = await read_database_sizes(connection, name, progress)
         values = {field.name: getattr(status, field.name) for field in fields(status)}
         return DeepFacts(**values, activity=activity, maintenance=maintenance, statistics=statistics, database_bytes=self._sizes)
@@ -162,7 +162,7 @@ pg-lag:
             yield degraded(Cause.REPLAY_PAUSED, "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
         if not facts.in_recovery and activity.standbys < options.min_standbys:
             yield degraded(
-                Cause.TOO_FEW_STANDBYS, f"{counted(activity.standbys, 'standby')} streaming (min_standbys: {options.min_standbys})"
+                Cause.TOO_FEW_STANDBYS, f"{pluralise(activity.standbys, 'standby')} streaming (min_standbys: {options.min_standbys})"
             )
         if facts.in_recovery and facts.primary_conninfo:
             yield from self._link_findings(facts)
@@ -174,40 +174,42 @@ pg-lag:
                 lag = "unknown" if replica.lag_bytes is None else size_text(replica.lag_bytes)
                 yield degraded(Cause.REPLICATION_LAG, f"replication lag of {standby} is {lag} (max_lag: {size_text(options.max_lag)})")
         if activity.longest_query_s > options.slow_after:
-            words = f"a query has been running for {activity.longest_query_s:.1f} s (slow_after: {options.slow_after:g} s)"
-            yield degraded(Cause.SLOW_QUERY, words)
+            message = f"a query has been running for {activity.longest_query_s:.1f} s (slow_after: {options.slow_after:g} s)"
+            yield degraded(Cause.SLOW_QUERY, message)
         yield from maintenance_findings(facts.maintenance)
 
     def _link_findings(self, facts: DeepFacts) -> Iterator[Finding]:
         receiver = facts.receiver
         max_lag = self.options.max_lag
         if receiver is None or not receiver.is_streaming:
-            yield degraded(Cause.REPLICATION_BROKEN, f"not streaming from its upstream{_age(facts)}")
+            yield degraded(Cause.REPLICATION_BROKEN, f"not streaming from its upstream{_replay_age_suffix(facts)}")
             return
         if _is_silent(receiver, facts.activity.receiver_timeout_s):
-            yield degraded(Cause.REPLICATION_BROKEN, f"no message from the upstream for {receiver.last_message_age_s:.1f} s{_age(facts)}")
+            yield degraded(
+                Cause.REPLICATION_BROKEN, f"no message from the upstream for {receiver.last_message_age_s:.1f} s{_replay_age_suffix(facts)}"
+            )
         if facts.behind_bytes is not None and facts.behind_bytes > max_lag:
-            words = f"replication lag is {size_text(facts.behind_bytes)} (max_lag: {size_text(max_lag)}){_age(facts)}"
-            yield degraded(Cause.REPLICATION_LAG, words)
+            message = f"replication lag is {size_text(facts.behind_bytes)} (max_lag: {size_text(max_lag)}){_replay_age_suffix(facts)}"
+            yield degraded(Cause.REPLICATION_LAG, message)
 
 
-async def _alive(connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
+async def _probe_liveness(connection: Connection, target: Target, timeout_s: float, progress: Progress) -> Result:
     progress.enter("running SELECT 1")
-    if await ask(connection, bounded_sql("SELECT 1", timeout_s), target.name) != 1:
+    if await query_value(connection, bounded_sql("SELECT 1", timeout_s), target.name) != 1:
         raise ProbeFailed(Reason.GARBAGE, f"{target.name} returned an unexpected result for SELECT 1")
     return Result(Status.HEALTHY, f"{target.name} is responding")
 
 
 def _is_silent(receiver: ReceiverFacts, timeout_s: float) -> bool:
-    limit_s = LINK_SILENT_AT * (timeout_s or 60.0)
+    limit_s = LINK_SILENCE_SHARE * (timeout_s or 60.0)
     return receiver.last_message_age_s is not None and receiver.last_message_age_s > limit_s
 
 
-def _age(facts: PostgresFacts) -> str:
+def _replay_age_suffix(facts: PostgresFacts) -> str:
     return "" if facts.replay_age_s is None else f", and the last replayed commit is {facts.replay_age_s:.1f} s old"
 
 
 def _summary(facts: DeepFacts) -> str:
     if facts.in_recovery:
         return "no upstream is configured" if not facts.primary_conninfo else f"replication lag is {size_text(facts.behind_bytes or 0)}"
-    return f"{counted(facts.activity.standbys, 'standby')} streaming"
+    return f"{pluralise(facts.activity.standbys, 'standby')} streaming"

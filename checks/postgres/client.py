@@ -28,7 +28,7 @@ from agent.toolkit.words import clean
 from checks.base import RunLog
 from checks.findings import Cause
 from checks.network import (
-    MAY_SERVE,
+    MAY_STILL_SERVE,
     RESOLVER,
     Failure,
     LastKnownResolver,
@@ -37,20 +37,20 @@ from checks.network import (
     Reason,
     Resolver,
     explain_os_error,
-    late,
+    timeout_failure,
 )
 
 Connection = psycopg.AsyncConnection[tuple[Any, ...]]
 
 T = TypeVar("T")
 
-_CUT_GRACE_S = 1.0
-_PLAIN_QUESTION_S = 1.0
+_SHUTDOWN_GRACE_S = 1.0
+_RAW_STARTUP_TIMEOUT_S = 1.0
 _PROTOCOL_3 = (196608).to_bytes(4, "big")
 _GSS_REQUEST = (8).to_bytes(4, "big") + (80877104).to_bytes(4, "big")
-_KNOWS_GSS = 120000
+_MIN_GSS_VERSION = 120000
 """The first server version that understands GSSENCRequest."""
-_LET_IN = (0).to_bytes(4, "big")
+_AUTHENTICATION_OK = (0).to_bytes(4, "big")
 """AuthenticationOk: a login without a password."""
 
 
@@ -77,9 +77,9 @@ def parse_target(dsn: str, password: SecretStr | None = None) -> Target:
     try:
         parameters = {key: str(value) for key, value in conninfo_to_dict(dsn).items() if value is not None}
     except psycopg.Error as error:
-        strange = re.fullmatch(r'invalid connection option "(\w+)"\s*', str(error), re.ASCII)
-        if strange is not None:
-            raise ValueError(f"unknown libpq option {strange[1]}") from None
+        unknown_option = re.fullmatch(r'invalid connection option "(\w+)"\s*', str(error), re.ASCII)
+        if unknown_option is not None:
+            raise ValueError(f"unknown libpq option {unknown_option[1]}") from None
         raise ValueError("expected a libpq connection string, such as host=… user=…, or a URL") from None
     if "service" in parameters and not parameters.keys() & {"host", "hostaddr"}:
         raise ValueError("expected a host: service= depends on a file of one user on one host. Copy the settings of the service here")
@@ -100,8 +100,8 @@ def parse_target(dsn: str, password: SecretStr | None = None) -> Target:
 
 def _startup_packet(parameters: Mapping[str, str]) -> bytes:
     user = parameters.get("user") or "quorate"
-    said = {"user": user, "database": parameters.get("dbname") or user}
-    packet = _PROTOCOL_3 + b"".join(f"{key}\0{value}\0".encode() for key, value in said.items()) + b"\0"
+    fields = {"user": user, "database": parameters.get("dbname") or user}
+    packet = _PROTOCOL_3 + b"".join(f"{key}\0{value}\0".encode() for key, value in fields.items()) + b"\0"
     return (len(packet) + 4).to_bytes(4, "big") + packet
 
 
@@ -111,14 +111,14 @@ async def connect(target: Target, progress: Progress, resolver: Resolver = RESOL
         return await _connect_once(target, None, progress)
     addresses = [target.host]
     if not is_address(target.host):
-        progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
+        progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
         addresses = await resolver.resolve(target.host)
     for address in addresses[:-1]:
         # A name may have several addresses, as localhost does. Try the next one only if no server was reached at this one.
         try:
             return await _connect_once(target, address, progress)
-        except ProbeFailed as failed:
-            if failed.failure.reason not in {Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.LOCAL}:
+        except ProbeFailed as error:
+            if error.failure.reason not in {Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.LOCAL}:
                 raise
     return await _connect_once(target, addresses[-1], progress)
 
@@ -136,24 +136,24 @@ async def _connect_once(target: Target, address: str | None, progress: Progress)
         raise (await _explain_connect(error, target, address)).error from None
 
 
-async def run_bounded(connection: Connection, question: Coroutine[Any, Any, T]) -> T:
+async def run_bounded(connection: Connection, operation: Coroutine[Any, Any, T]) -> T:
     """Await `operation` on `connection`. On cancellation the socket is shut down, so nothing waits and the connection is unusable."""
-    task = asyncio.ensure_future(question)
+    task = asyncio.ensure_future(operation)
     try:
         return await shielded(task)
     except asyncio.CancelledError:
-        cut(connection)
-        await asyncio.wait({task}, timeout=_CUT_GRACE_S)
+        shut_down_socket(connection)
+        await asyncio.wait({task}, timeout=_SHUTDOWN_GRACE_S)
         raise
 
 
-def cut(connection: Connection) -> None:
+def shut_down_socket(connection: Connection) -> None:
     """Abort whatever is in progress on `connection` at once, without notifying the server."""
-    with contextlib.suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(connection.pgconn.socket)) as handle:
-        handle.shutdown(socket.SHUT_RDWR)
+    with contextlib.suppress(OSError, psycopg.Error), socket.socket(fileno=os.dup(connection.pgconn.socket)) as sock:
+        sock.shutdown(socket.SHUT_RDWR)
 
 
-async def ask(connection: Connection, sql: str, target_name: str) -> Any:
+async def query_value(connection: Connection, sql: str, target_name: str) -> Any:
     """Run `sql` in one round trip, and return the first column of its only row. Raises ProbeFailed, and is safe to cancel."""
     try:
         row = await run_bounded(connection, _fetch(connection, sql))
@@ -178,7 +178,7 @@ _GARBAGE = "did not send a valid Postgres response"
 _CLOSED = "closed the connection unexpectedly"
 _STARTING = "is starting up and does not accept connections yet"
 _TLS_FAILED = "failed the TLS handshake or certificate verification: {detail}"
-_TEXTS: tuple[tuple[str, Reason, str], ...] = (
+_FAILURE_PATTERNS: tuple[tuple[str, Reason, str], ...] = (
     (r"database system is (starting up|in recovery mode|not yet accepting)", Reason.STARTING, _STARTING),
     (r"database system is not accepting", Reason.STARTING, "is in recovery and does not accept connections"),
     (r"database system is shutting down|terminating connection due to", Reason.STOPPING, "is shutting down"),
@@ -205,7 +205,7 @@ _TEXTS: tuple[tuple[str, Reason, str], ...] = (
 )
 """Patterns for libpq's messages and the server's English ones. The first match wins, and `{detail}` is the original message."""
 
-_CODES: dict[str, tuple[Reason, str]] = {
+_FAILURES_BY_SQLSTATE: dict[str, tuple[Reason, str]] = {
     "57P03": (Reason.STARTING, "is not accepting connections at present"),
     "57P01": (Reason.STOPPING, "is shutting down"),
     "57P05": (Reason.CLOSED, "closed the connection after an idle timeout"),
@@ -221,28 +221,30 @@ _CODES: dict[str, tuple[Reason, str]] = {
 
 def explain_text(text: str, name: str) -> Failure | None:
     """Classify a libpq error message. Return None if it is not recognised; the server may use another language."""
-    said = _said(text)
-    for pattern, reason, sentence in _TEXTS:
-        if re.search(pattern, said, re.IGNORECASE):
-            return Failure(reason, f"{name} {sentence.format(detail=said)}")
+    message = _error_message(text)
+    for pattern, reason, sentence in _FAILURE_PATTERNS:
+        if re.search(pattern, message, re.IGNORECASE):
+            return Failure(reason, f"{name} {sentence.format(detail=message)}")
     return None
 
 
-def _said(text: str) -> str:
+def _error_message(text: str) -> str:
     """Return the error message without its severity and its host and port prefix, which could match any pattern."""
-    first = re.sub(r'connection to server (at|on socket) ".*?".*? failed: ', "", text.removeprefix("connection failed: "))
-    return clean(re.sub(r"^(connection is bad: )?\s*((FATAL|ERROR):\s+)?", "", first))
+    stripped = re.sub(r'connection to server (at|on socket) ".*?".*? failed: ', "", text.removeprefix("connection failed: "))
+    return clean(re.sub(r"^(connection is bad: )?\s*((FATAL|ERROR):\s+)?", "", stripped))
 
 
 def explain_query(error: psycopg.Error, name: str) -> Failure:
     """Classify the error of a running query."""
-    known = _CODES.get(error.sqlstate or "")
-    words = _said(str(error))
+    known = _FAILURES_BY_SQLSTATE.get(error.sqlstate or "")
+    message = _error_message(str(error))
     if known is not None:
-        return Failure(known[0], f"{name} {known[1].format(detail=words)}", Cause.PERMISSION_DENIED if error.sqlstate == "42501" else None)
+        return Failure(
+            known[0], f"{name} {known[1].format(detail=message)}", Cause.PERMISSION_DENIED if error.sqlstate == "42501" else None
+        )
     if error.sqlstate is None:
-        return explain_text(str(error), name) or Failure(Reason.CLOSED, f"{name} closed the connection: {words}")
-    return Failure(Reason.FAILED, f"{name} returned an error: {words}")
+        return explain_text(str(error), name) or Failure(Reason.CLOSED, f"{name} closed the connection: {message}")
+    return Failure(Reason.FAILED, f"{name} returned an error: {message}")
 
 
 async def _explain_connect(error: psycopg.Error, target: Target, address: str | None) -> Failure:
@@ -251,21 +253,21 @@ async def _explain_connect(error: psycopg.Error, target: Target, address: str | 
     known = explain_text(text, target.name)
     if known is not None:
         return known
-    state = await _plain_sqlstate(target, address)
+    state = await _raw_sqlstate(target, address)
     if isinstance(state, Failure):
         return state
-    if state in _CODES and _CODES[state][0] is not Reason.LOGIN:
-        reason, sentence = _CODES[state]
+    if state in _FAILURES_BY_SQLSTATE and _FAILURES_BY_SQLSTATE[state][0] is not Reason.LOGIN:
+        reason, sentence = _FAILURES_BY_SQLSTATE[state]
         return Failure(reason, f"{target.name} {sentence}")
-    return Failure(Reason.LOGIN, f"{target.name} rejected the login: {_said(text)}")
+    return Failure(Reason.LOGIN, f"{target.name} rejected the login: {_error_message(text)}")
 
 
-async def _plain_sqlstate(target: Target, address: str | None) -> str | Failure:
+async def _raw_sqlstate(target: Target, address: str | None) -> str | Failure:
     """Return the SQLSTATE with which the server rejects a raw start-up, "" if it does not, or the failure of that attempt."""
     garbage = Failure(Reason.GARBAGE, f"{target.name} {_GARBAGE}")
     try:
-        async with asyncio.timeout(_PLAIN_QUESTION_S):
-            kind, body = await _plain_startup(target, address)
+        async with asyncio.timeout(_RAW_STARTUP_TIMEOUT_S):
+            kind, body = await _raw_startup(target, address)
     except OSError as error:
         return explain_os_error(error, target.name)
     except (EOFError, ValueError):
@@ -276,23 +278,23 @@ async def _plain_sqlstate(target: Target, address: str | None) -> str | Failure:
     return codes[0].decode("ascii", "replace") if kind == b"E" and codes else garbage
 
 
-async def _plain_startup(target: Target, address: str | None) -> tuple[bytes, bytes]:
+async def _raw_startup(target: Target, address: str | None) -> tuple[bytes, bytes]:
     """Send a raw start-up packet, and return the type and body of the server's first message."""
-    said = await _exchange(target, address, target.startup_packet, _first_message_bytes)
-    return said[:1], said[5:]
+    received = await _exchange(target, address, target.startup_packet, _first_message_bytes)
+    return received[:1], received[5:]
 
 
-def _first_message_bytes(said: bytes) -> int:
+def _first_message_bytes(received: bytes) -> int:
     """Return the length of the first message, as far as it is known yet. Raises ValueError if it is not a start-up response."""
-    if len(said) < 5:
+    if len(received) < 5:
         return 5
-    size = int.from_bytes(said[1:5], "big") - 4
-    if said[:1] not in {b"R", b"E"} or not 0 <= size <= 8192:
+    size = int.from_bytes(received[1:5], "big") - 4
+    if received[:1] not in {b"R", b"E"} or not 0 <= size <= 8192:
         raise ValueError("not a start-up answer")
     return 5 + size
 
 
-async def _exchange(target: Target, address: str | None, packet: bytes, wanted_bytes: Callable[[bytes], int]) -> bytes:
+async def _exchange(target: Target, address: str | None, packet: bytes, expected_bytes: Callable[[bytes], int]) -> bytes:
     """Send `packet` on a new connection, and return the server's first response.
 
     This uses a plain socket, which is cheap, because it runs each time that a pooled connection is reused.
@@ -301,20 +303,20 @@ async def _exchange(target: Target, address: str | None, packet: bytes, wanted_b
     family = socket.AF_UNIX
     if address is not None:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_STREAM) as handle:
-        handle.settimeout(0)
-        await loop.sock_connect(handle, f"{target.host}/.s.PGSQL.{target.port}" if address is None else (address, target.port))
-        await loop.sock_sendall(handle, packet)
-        said = b""
-        while (missing := wanted_bytes(said) - len(said)) > 0:
-            part = await loop.sock_recv(handle, missing)
+    with socket.socket(family, socket.SOCK_STREAM) as sock:
+        sock.settimeout(0)
+        await loop.sock_connect(sock, f"{target.host}/.s.PGSQL.{target.port}" if address is None else (address, target.port))
+        await loop.sock_sendall(sock, packet)
+        received = b""
+        while (missing := expected_bytes(received) - len(received)) > 0:
+            part = await loop.sock_recv(sock, missing)
             if not part:
                 raise EOFError("hung up")
-            said += part
-        return said
+            received += part
+        return received
 
 
-async def takes_newcomers(connection: Connection, target: Target) -> bool:
+async def accepts_new_connections(connection: Connection, target: Target) -> bool:
     """Return whether the server of `connection` accepts a new connection up to the login. The caller enforces the deadline.
 
     If this returns False, the caller should connect normally to find out why.
@@ -329,11 +331,11 @@ async def takes_newcomers(connection: Connection, target: Target) -> bool:
     address = None if target.is_socket else connection.info.hostaddr
     try:
         if pgconn.ssl_in_use:
-            return pgconn.server_version >= _KNOWS_GSS and await _exchange(target, address, _GSS_REQUEST, lambda _: 1) in {b"G", b"N"}
-        kind, body = await _plain_startup(target, address)
+            return pgconn.server_version >= _MIN_GSS_VERSION and await _exchange(target, address, _GSS_REQUEST, lambda _: 1) in {b"G", b"N"}
+        kind, body = await _raw_startup(target, address)
     except (OSError, EOFError, ValueError):
         return False
-    return kind == b"R" and body[:4] != _LET_IN
+    return kind == b"R" and body[:4] != _AUTHENTICATION_OK
 
 
 # ------------------------------------------------------------------ probing another member
@@ -361,25 +363,25 @@ async def is_writable(target: Target, timeout_s: float) -> Writable:
     longer resolves, the last known address is probed. A writable server there may be a different one, so that gives None too.
     """
     progress = Progress(RunLog())
-    look = LastKnownResolver()
+    resolver = LastKnownResolver()
     try:
         async with asyncio.timeout(timeout_s):
-            in_recovery = await _ask_recovery(target, timeout_s, progress, look)
-    except ProbeFailed as failed:
-        return _not_seen(failed.failure, progress)
+            in_recovery = await _is_in_recovery(target, timeout_s, progress, resolver)
+    except ProbeFailed as error:
+        return _failed_probe(error.failure, progress)
     except TimeoutError:
-        return _not_seen(late(target.name, timeout_s, progress), progress)
+        return _failed_probe(timeout_failure(target.name, timeout_s, progress), progress)
     if in_recovery:
-        return _not_seen(Failure(Reason.READ_ONLY, f"{target.name} is in recovery and does not accept writes"), progress)
-    writable, sentence = look.qualify(f"{target.name} accepts writes")
+        return _failed_probe(Failure(Reason.READ_ONLY, f"{target.name} is in recovery and does not accept writes"), progress)
+    writable, sentence = resolver.qualify(f"{target.name} accepts writes")
     return Writable(writable, None if writable else Reason.UNRESOLVED, sentence, progress.elapsed_s)
 
 
-async def _ask_recovery(target: Target, timeout_s: float, progress: Progress, look: LastKnownResolver) -> bool:
-    connection = await connect(target, progress, look)
+async def _is_in_recovery(target: Target, timeout_s: float, progress: Progress, resolver: LastKnownResolver) -> bool:
+    connection = await connect(target, progress, resolver)
     try:
         progress.enter("querying the recovery status")
-        return bool(await ask(connection, bounded_sql(_IN_RECOVERY, timeout_s), target.name))
+        return bool(await query_value(connection, bounded_sql(_IN_RECOVERY, timeout_s), target.name))
     finally:
         await connection.close()
 
@@ -392,9 +394,9 @@ def bounded_sql(sql: str, timeout_s: float) -> str:
     return f"SET LOCAL statement_timeout = {max(1, round(timeout_s * 1000))}; {sql}"
 
 
-def _not_seen(failure: Failure, progress: Progress) -> Writable:
-    answer = None if failure.reason in MAY_SERVE else False
-    return Writable(answer, failure.reason, failure.sentence, progress.elapsed_s)
+def _failed_probe(failure: Failure, progress: Progress) -> Writable:
+    writable = None if failure.reason in MAY_STILL_SERVE else False
+    return Writable(writable, failure.reason, failure.sentence, progress.elapsed_s)
 
 
 async def log_in(conninfo: str, progress: Progress) -> psycopg.AsyncConnection[tuple[Any, ...]]:
@@ -417,24 +419,24 @@ async def _finish_login(server: PGconn, progress: Progress) -> None:
 
     libpq waits to write until the connection is established, so a wait to read means that it is.
     """
-    has_spoken = False
+    has_responded = False
     while (status := server.connect_poll()) != pq.PollingStatus.OK:
         if status == pq.PollingStatus.FAILED:
             raise psycopg.OperationalError(f"connection failed: {server.get_error_message()}")
         is_reading = status == pq.PollingStatus.READING
-        progress.awaits = "Postgres" if is_reading and not has_spoken else ""
-        await _ready(server.socket, is_reading=is_reading)
-        has_spoken = has_spoken or is_reading
-    progress.awaits = ""
+        progress.awaited_protocol = "Postgres" if is_reading and not has_responded else ""
+        await _wait_for_socket(server.socket, is_reading=is_reading)
+        has_responded = has_responded or is_reading
+    progress.awaited_protocol = ""
 
 
-async def _ready(handle: int, *, is_reading: bool) -> None:
+async def _wait_for_socket(fd: int, *, is_reading: bool) -> None:
     """Wait until the socket is readable, or writable."""
     loop = asyncio.get_running_loop()
-    woken = asyncio.Event()
+    ready = asyncio.Event()
     add, remove = (loop.add_reader, loop.remove_reader) if is_reading else (loop.add_writer, loop.remove_writer)
-    add(handle, woken.set)
+    add(fd, ready.set)
     try:
-        await woken.wait()
+        await ready.wait()
     finally:
-        remove(handle)
+        remove(fd)

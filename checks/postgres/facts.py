@@ -19,7 +19,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from checks.base import Facts
 from checks.network import ProbeFailed, Reason
-from checks.postgres.client import Connection, ask, bounded_sql
+from checks.postgres.client import Connection, bounded_sql, query_value
 
 STREAMING = "streaming"
 F = TypeVar("F")
@@ -110,7 +110,7 @@ class PostgresFacts(Facts):
         """The host and port in primary_conninfo, or None if it is not set or not visible."""
         if not self.primary_conninfo:
             return None
-        return _place_in(self.primary_conninfo)
+        return _host_and_port_of(self.primary_conninfo)
 
     @property
     def behind_bytes(self) -> int | None:
@@ -127,7 +127,7 @@ _LSN = """CASE WHEN server.in_recovery
 
 # in_recovery is read once and every branch depends on it. A promotion during the statement cannot mix two roles, because a server never
 # goes back into recovery, and a standby's functions also work on a primary.
-_FACTS = f"""
+_FACTS_SQL = f"""
 SELECT json_build_object(
   'server_version', current_setting('server_version_num')::int,
   'system_identifier', system.system_identifier::text,
@@ -185,7 +185,7 @@ CROSS JOIN LATERAL (
 LEFT JOIN pg_stat_wal_receiver AS receiver ON true
 """  # noqa: S608 (made of this file's constants only)
 
-PLACES = """current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+USABLE_CONNECTIONS_SQL = """current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
     - coalesce(current_setting('reserved_connections', true)::int, 0)"""
 """The number of connections that are available to ordinary roles."""
 
@@ -199,12 +199,12 @@ async def read_facts(connection: Connection, timeout_s: float, name: str = "Post
     With `bounded`, the server also cancels the query after `timeout_s`. Raises ProbeFailed, also on a timeout. After a timeout or a
     cancellation the connection is unusable and must be closed.
     """
-    answer = await _ask_in_time(connection, bounded_sql(_FACTS, timeout_s) if bounded else _FACTS, timeout_s, name)
-    facts = _parse(_FACTS_TYPE, answer, name)
+    text = await _query_with_timeout(connection, bounded_sql(_FACTS_SQL, timeout_s) if bounded else _FACTS_SQL, timeout_s, name)
+    facts = _parse(_FACTS_TYPE, text, name)
     return replace(facts, primary_conninfo=None if facts.primary_conninfo is None else without_password(facts.primary_conninfo))
 
 
-async def read_numbers(connection: Connection, settings: tuple[str, ...], timeout_s: float) -> Mapping[str, int]:
+async def read_integer_settings(connection: Connection, settings: tuple[str, ...], timeout_s: float) -> Mapping[str, int]:
     """Return the current values of these integer settings. Raises as `read_facts` does."""
     return {name: int(value) for name, value in (await read_settings(connection, settings, timeout_s)).items()}
 
@@ -213,31 +213,31 @@ async def read_settings(connection: Connection, settings: tuple[str, ...], timeo
     """Return the current values of these settings, leaving out those that the server does not know. Raises as `read_facts` does."""
     names = ", ".join(f"'{name}'" for name in settings) or "''"
     sql = f"SELECT coalesce(json_object_agg(name, setting), '{{}}')::text FROM pg_settings WHERE name IN ({names})"  # noqa: S608 (our names)
-    return await read_answer(connection, sql, timeout_s, "Postgres", _SETTINGS_TYPE)
+    return await query_json(connection, sql, timeout_s, "Postgres", _SETTINGS_TYPE)
 
 
-async def read_answer(connection: Connection, sql: str, timeout_s: float, name: str, kind: TypeAdapter[F]) -> F:
+async def query_json(connection: Connection, sql: str, timeout_s: float, name: str, adapter: TypeAdapter[F]) -> F:
     """Run `sql`, which returns one JSON value, and parse the result. Raises as `read_facts` does."""
-    return _parse(kind, await _ask_in_time(connection, sql, timeout_s, name), name)
+    return _parse(adapter, await _query_with_timeout(connection, sql, timeout_s, name), name)
 
 
-async def _ask_in_time(connection: Connection, sql: str, timeout_s: float, name: str) -> str:
+async def _query_with_timeout(connection: Connection, sql: str, timeout_s: float, name: str) -> str:
     try:
         async with asyncio.timeout(timeout_s):
-            return str(await ask(connection, sql, name))
+            return str(await query_value(connection, sql, name))
     except TimeoutError:
         raise ProbeFailed(Reason.TIMEOUT, f"{name} did not respond within {timeout_s:g} s") from None
 
 
-def _parse(adapter: TypeAdapter[F], answer: str, name: str) -> F:
+def _parse(adapter: TypeAdapter[F], text: str, name: str) -> F:
     try:
-        return adapter.validate_json(answer)
+        return adapter.validate_json(text)
     except ValidationError:
         raise ProbeFailed(Reason.GARBAGE, f"{name} returned invalid status data") from None
 
 
 @lru_cache(16)
-def _place_in(conninfo: str) -> tuple[str, int]:
+def _host_and_port_of(conninfo: str) -> tuple[str, int]:
     """Return the host and port in a connection string. This is cached, because it is needed several times a second."""
     parameters = conninfo_to_dict(conninfo)
     return str(parameters.get("host") or ""), int(parameters.get("port") or 5432)

@@ -13,16 +13,16 @@ from pydantic import TypeAdapter
 from agent.toolkit.words import size_text
 from checks.findings import Cause, Finding, degraded
 from checks.postgres.client import Connection, bounded_sql
-from checks.postgres.facts import PLACES, read_answer
+from checks.postgres.facts import USABLE_CONNECTIONS_SQL, query_json
 
 ARCHIVE_LATE_S = 30.0
 """A WAL file that has waited longer than this to be archived is late."""
-HELD_BYTES = 128 << 20
+MAX_RETAINED_BYTES = 128 << 20
 """How much WAL an inactive slot may retain without a warning. Its consumer may only be restarting."""
-TRANSACTIONS = 2_146_483_647
+MAX_TRANSACTION_AGE = 2_146_483_647
 """The transaction ID age at which Postgres stops accepting writes to prevent wraparound."""
-FEW_TRANSACTIONS = 500_000_000
-FULL_AT = 0.9
+MIN_TRANSACTIONS_LEFT = 500_000_000
+ALMOST_FULL_SHARE = 0.9
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class MaintenanceFacts:
     """The number of connections that are available to ordinary roles. `connections` is the number in use."""
 
 
-_STANDING = f"""
+_MAINTENANCE_SQL = f"""
 SELECT json_build_object(
   'archive_fails', current_setting('archive_mode') <> 'off' AND EXISTS (
     SELECT FROM pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')),
@@ -64,7 +64,7 @@ SELECT json_build_object(
     FROM pg_replication_slots WHERE NOT active),
   'oldest_transaction', (SELECT max(age(datfrozenxid)) FROM pg_database),
   'connections', (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'),
-  'places', {PLACES}
+  'places', {USABLE_CONNECTIONS_SQL}
 )::text
 """  # noqa: S608 (made of constants)
 _TYPE = TypeAdapter(MaintenanceFacts)
@@ -72,10 +72,10 @@ _TYPE = TypeAdapter(MaintenanceFacts)
 
 async def read_maintenance_facts(connection: Connection, timeout_s: float, name: str = "Postgres") -> MaintenanceFacts:
     """Read the facts that change slowly, in one round trip. Raises ProbeFailed; after a timeout the connection must be closed."""
-    return await read_answer(connection, bounded_sql(_STANDING, timeout_s), timeout_s, name, _TYPE)
+    return await query_json(connection, bounded_sql(_MAINTENANCE_SQL, timeout_s), timeout_s, name, _TYPE)
 
 
-def complaints(facts: MaintenanceFacts) -> Iterator[str]:
+def maintenance_warnings(facts: MaintenanceFacts) -> Iterator[str]:
     """Yield the messages of `maintenance_findings`."""
     return (finding.sentence for finding in maintenance_findings(facts))
 
@@ -83,21 +83,23 @@ def complaints(facts: MaintenanceFacts) -> Iterator[str]:
 def maintenance_findings(facts: MaintenanceFacts) -> Iterator[Finding]:
     """Yield the problems in these facts, each with its remedy."""
     if facts.archive_fails:
-        words = "archive_command is failing, so WAL accumulates on this server. See the server log for the cause"
-        yield degraded(Cause.ARCHIVING_FAILED, words)
+        message = "archive_command is failing, so WAL accumulates on this server. See the server log for the cause"
+        yield degraded(Cause.ARCHIVING_FAILED, message)
     elif facts.archive_waits_s > ARCHIVE_LATE_S:
-        words = f"a WAL file has been waiting to be archived for {facts.archive_waits_s:.0f} s. Check archive_command"
-        yield degraded(Cause.ARCHIVING_LATE, words)
+        message = f"a WAL file has been waiting to be archived for {facts.archive_waits_s:.0f} s. Check archive_command"
+        yield degraded(Cause.ARCHIVING_LATE, message)
     for slot in facts.idle_slots:
         if slot.wal_status == "lost":
-            words = f"replication slot {slot.name} has lost WAL that its consumer needs. Drop the slot and reinitialise the consumer"
-            yield degraded(Cause.SLOT_LOST_WAL, words)
-        elif slot.held_bytes >= HELD_BYTES:
-            words = f"inactive replication slot {slot.name} retains {size_text(slot.held_bytes)} of WAL. Drop it if it is no longer needed"
-            yield degraded(Cause.SLOT_RETAINS_WAL, words)
-    if facts.connections >= facts.places * FULL_AT:
-        words = f"{facts.connections} of {facts.places} non-reserved connections are in use. Raise max_connections or use a pooler"
-        yield degraded(Cause.CONNECTIONS_EXHAUSTED if facts.connections >= facts.places else Cause.CONNECTIONS_ALMOST_EXHAUSTED, words)
-    if (left := TRANSACTIONS - facts.oldest_transaction) < FEW_TRANSACTIONS:
-        words = f"{max(0, left) // 1_000_000} million transaction IDs are left before wraparound protection blocks writes"
-        yield degraded(Cause.TRANSACTION_IDS_ALMOST_EXHAUSTED, f"{words}. VACUUM the oldest tables")
+            message = f"replication slot {slot.name} has lost WAL that its consumer needs. Drop the slot and reinitialise the consumer"
+            yield degraded(Cause.SLOT_LOST_WAL, message)
+        elif slot.held_bytes >= MAX_RETAINED_BYTES:
+            message = (
+                f"inactive replication slot {slot.name} retains {size_text(slot.held_bytes)} of WAL. Drop it if it is no longer needed"
+            )
+            yield degraded(Cause.SLOT_RETAINS_WAL, message)
+    if facts.connections >= facts.places * ALMOST_FULL_SHARE:
+        message = f"{facts.connections} of {facts.places} non-reserved connections are in use. Raise max_connections or use a pooler"
+        yield degraded(Cause.CONNECTIONS_EXHAUSTED if facts.connections >= facts.places else Cause.CONNECTIONS_ALMOST_EXHAUSTED, message)
+    if (remaining := MAX_TRANSACTION_AGE - facts.oldest_transaction) < MIN_TRANSACTIONS_LEFT:
+        message = f"{max(0, remaining) // 1_000_000} million transaction IDs are left before wraparound protection blocks writes"
+        yield degraded(Cause.TRANSACTION_IDS_ALMOST_EXHAUSTED, f"{message}. VACUUM the oldest tables")

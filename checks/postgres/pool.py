@@ -15,14 +15,14 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 from checks.network import ProbeFailed, Progress, Reason
-from checks.postgres.client import Connection, Target, connect, takes_newcomers
+from checks.postgres.client import Connection, Target, accepts_new_connections, connect
 
 RENEW_AFTER_RUNS = 24
 """Two minutes of runs at the usual interval, which makes the cost of logins negligible."""
 IDLE_LIMIT = 2
 """The number of idle connections kept for one server and user. It is two because two checks may run at the same time."""
 T = TypeVar("T")
-Question = Callable[[Connection], Awaitable[T]]
+Query = Callable[[Connection], Awaitable[T]]
 _BROKEN = frozenset({Reason.CLOSED, Reason.STOPPING})
 _Key = tuple[int, Target]
 
@@ -42,27 +42,27 @@ class _ConnectionPool:
         self._by_target: dict[_Key, _IdleConnections] = {}
 
     def take(self, target: Target) -> Connection | None:
-        shelf = self._by_target.get(_key(target))
-        return shelf.idle.pop() if shelf is not None and shelf.idle else None
+        entry = self._by_target.get(_key(target))
+        return entry.idle.pop() if entry is not None and entry.idle else None
 
     async def put(self, user: PooledConnection, target: Target, connection: Connection) -> None:
         """Keep the connection for the next run of any check of this target. The oldest one is closed if there are too many."""
-        shelf = self._by_target.setdefault(_key(target), _IdleConnections())
-        shelf.users.add(user)
-        shelf.idle.append(connection)
-        while len(shelf.idle) > IDLE_LIMIT:
-            await shelf.idle.pop(0).close()
+        entry = self._by_target.setdefault(_key(target), _IdleConnections())
+        entry.users.add(user)
+        entry.idle.append(connection)
+        while len(entry.idle) > IDLE_LIMIT:
+            await entry.idle.pop(0).close()
 
-    async def leave(self, user: PooledConnection, but: Target | None = None) -> None:
+    async def release(self, user: PooledConnection, keep: Target | None = None) -> None:
         """Unregister `user` from every target except `keep`. A target's idle connections are closed when its last user leaves."""
-        spared = None if but is None else _key(but)
-        for key, shelf in tuple(self._by_target.items()):
-            if key == spared or user not in shelf.users:
+        kept_key = None if keep is None else _key(keep)
+        for key, entry in tuple(self._by_target.items()):
+            if key == kept_key or user not in entry.users:
                 continue
-            shelf.users.discard(user)
-            if not shelf.users:
+            entry.users.discard(user)
+            if not entry.users:
                 del self._by_target[key]
-                for connection in shelf.idle:
+                for connection in entry.idle:
                     await connection.close()
 
 
@@ -77,62 +77,62 @@ _POOL = _ConnectionPool()
 class PooledConnection:
     """One check's handle on the connection pool. Only one run may use it at a time."""
 
-    def __init__(self, *, knocks: bool) -> None:
-        self._knocks = knocks
+    def __init__(self, *, tests_new_connections: bool) -> None:
+        self._tests_new_connections = tests_new_connections
         """Whether a run that reuses a connection first tests that the server accepts new ones."""
-        self._runs = RENEW_AFTER_RUNS
+        self._runs_since_login = RENEW_AFTER_RUNS
         """The number of runs since this check last logged in. A failure makes the next login due."""
         self._target: Target | None = None
         self._closed = False
 
-    async def ask(self, target: Target, progress: Progress, question: Question[T]) -> T:
+    async def run(self, target: Target, progress: Progress, query: Query[T]) -> T:
         """Run `query` on a pooled or a new connection, and return its result. Raises ProbeFailed; the caller enforces the deadline."""
-        runs = self._runs
-        self._runs = RENEW_AFTER_RUNS
+        runs = self._runs_since_login
+        self._runs_since_login = RENEW_AFTER_RUNS
         if target != self._target:
-            await _POOL.leave(self, but=target)
+            await _POOL.release(self, keep=target)
             runs = RENEW_AFTER_RUNS
             self._target = target
-        kept = None if runs >= RENEW_AFTER_RUNS else await self._take(target, progress)
-        if kept is not None:
+        pooled = None if runs >= RENEW_AFTER_RUNS else await self._take_reusable(target, progress)
+        if pooled is not None:
             try:
-                answer = await self._ask_over(kept, target, question)
-            except ProbeFailed as failed:
-                if failed.failure.reason not in _BROKEN:
+                result = await self._run_on(pooled, target, query)
+            except ProbeFailed as error:
+                if error.failure.reason not in _BROKEN:
                     raise
                 progress.log.add("the pooled connection is broken; reconnecting")
             else:
-                self._runs = runs + 1
-                return answer
-        answer = await self._ask_over(await connect(target, progress), target, question)
-        self._runs = 0
-        return answer
+                self._runs_since_login = runs + 1
+                return result
+        result = await self._run_on(await connect(target, progress), target, query)
+        self._runs_since_login = 0
+        return result
 
     async def close(self) -> None:
         """Close the idle connections, unless another check still uses them. Later runs still work, but keep no connection."""
         self._closed = True
-        await _POOL.leave(self)
+        await _POOL.release(self)
 
-    async def _take(self, target: Target, progress: Progress) -> Connection | None:
+    async def _take_reusable(self, target: Target, progress: Progress) -> Connection | None:
         """Return a pooled connection, or None if there is none or the test of a new connection fails."""
-        kept = _POOL.take(target)
-        if kept is None or not self._knocks:
-            return kept
+        pooled = _POOL.take(target)
+        if pooled is None or not self._tests_new_connections:
+            return pooled
         progress.enter("testing a new connection")
         try:
-            is_fit = await takes_newcomers(kept, target)
+            is_accepting = await accepts_new_connections(pooled, target)
         except BaseException:
-            await kept.close()
+            await pooled.close()
             raise
-        if is_fit:
-            return kept
+        if is_accepting:
+            return pooled
         # Do not close it. On a full server that would free a slot just for this run, which would then report it as healthy.
-        await _POOL.put(self, target, kept)
+        await _POOL.put(self, target, pooled)
         return None
 
-    async def _ask_over(self, connection: Connection, target: Target, question: Question[T]) -> T:
+    async def _run_on(self, connection: Connection, target: Target, query: Query[T]) -> T:
         try:
-            answer = await question(connection)
+            result = await query(connection)
         except BaseException:
             await connection.close()
             raise
@@ -140,4 +140,4 @@ class PooledConnection:
             await connection.close()
         else:
             await _POOL.put(self, target, connection)
-        return answer
+        return result

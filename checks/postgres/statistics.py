@@ -15,8 +15,8 @@ from pydantic import TypeAdapter
 from checks.base import Measurement, Unit
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, bounded_sql
-from checks.postgres.facts import PLACES, PostgresFacts, read_answer
-from checks.postgres.maintenance import TRANSACTIONS, MaintenanceFacts
+from checks.postgres.facts import USABLE_CONNECTIONS_SQL, PostgresFacts, query_json
+from checks.postgres.maintenance import MAX_TRANSACTION_AGE, MaintenanceFacts
 
 T = TypeVar("T")
 OPTIONAL_SHARE = 0.25
@@ -91,7 +91,7 @@ class DeepFacts(PostgresFacts):
         slots = () if self.statistics is None else self.statistics.slots
         return {
             "connections": 1 - self.activity.connections / max(1, self.activity.max_connections),
-            "transaction_ids": 1 - self.maintenance.oldest_transaction / TRANSACTIONS,
+            "transaction_ids": 1 - self.maintenance.oldest_transaction / MAX_TRANSACTION_AGE,
             "slot_wal": min((slot.allowance for slot in slots if slot.allowance is not None), default=None),
         }
 
@@ -108,7 +108,7 @@ SELECT json_build_object(
   'idle', count(*) FILTER (WHERE state = 'idle'),
   'idle_in_transaction', count(*) FILTER (WHERE {_IDLE_IN_TRANSACTION}),
   'blocked', count(*) FILTER (WHERE wait_event_type = 'Lock'),
-  'max_connections', {PLACES},
+  'max_connections', {USABLE_CONNECTIONS_SQL},
   'standbys', (SELECT count(*) FROM pg_stat_replication AS sender JOIN pg_stat_activity AS process USING (pid)
     WHERE sender.state = 'streaming' AND sender.replay_lsn IS NOT NULL AND process.datid IS NULL),
   'receiver_timeout_s', extract(epoch FROM current_setting('wal_receiver_timeout')::interval)::float8
@@ -156,7 +156,7 @@ def _adapter(kind: type[T]) -> TypeAdapter[T]:
 async def read_activity(connection: Connection, name: str, progress: Progress) -> ActivityFacts:
     """Read the sessions from pg_stat_activity. Raises ProbeFailed."""
     progress.enter("reading pg_stat_activity")
-    return await read_answer(connection, bounded_sql(_ACTIVITY, progress.timeout_s), progress.timeout_s, name, _adapter(ActivityFacts))
+    return await query_json(connection, bounded_sql(_ACTIVITY, progress.timeout_s), progress.timeout_s, name, _adapter(ActivityFacts))
 
 
 async def read_statistics(connection: Connection, name: str, progress: Progress) -> Statistics | None:
@@ -174,14 +174,14 @@ async def read_database_sizes(connection: Connection, name: str, progress: Progr
     return await _read_optional(connection, _SIZES, name, progress, _adapter(dict[str, int | None]))
 
 
-async def _read_optional(connection: Connection, sql: str, name: str, progress: Progress, kind: TypeAdapter[T]) -> T | None:
+async def _read_optional(connection: Connection, sql: str, name: str, progress: Progress, adapter: TypeAdapter[T]) -> T | None:
     limit_s = (progress.timeout_s - progress.elapsed_s) * OPTIONAL_SHARE
     try:
-        return await read_answer(connection, bounded_sql(sql, limit_s), progress.timeout_s, name, kind)
-    except ProbeFailed as failed:
-        if failed.failure.reason in {Reason.CLOSED, Reason.STOPPING}:
+        return await query_json(connection, bounded_sql(sql, limit_s), progress.timeout_s, name, adapter)
+    except ProbeFailed as error:
+        if error.failure.reason in {Reason.CLOSED, Reason.STOPPING}:
             raise
-        progress.log.add(f"skipped: {failed.failure.sentence}")
+        progress.log.add(f"skipped: {error.failure.sentence}")
         return None
 
 
@@ -191,7 +191,9 @@ def _sessions(facts: DeepFacts) -> Mapping[str, int]:
 
 def _standby_lag_bytes(facts: DeepFacts) -> Mapping[str, int | None]:
     """Return the lag of each standby. If several have the same name, the largest lag counts."""
-    replaying = sorted((each for each in facts.replicas if each.replayed_lsn is not None), key=lambda each: each.lag_bytes or 0)
+    replaying = sorted(
+        (standby for standby in facts.replicas if standby.replayed_lsn is not None), key=lambda standby: standby.lag_bytes or 0
+    )
     return {replica.application_name: replica.lag_bytes for replica in replaying}
 
 
@@ -207,7 +209,7 @@ def _optional(read: Callable[[Statistics], T]) -> Callable[[DeepFacts], T | None
 
 
 def _per_database(name: str, summary: str, field: str = "", unit: Unit = Unit.NONE) -> Measurement[DeepFacts]:
-    read = _optional(lambda statistics: {each.name: getattr(each, field or name) for each in statistics.databases})
+    read = _optional(lambda statistics: {database.name: getattr(database, field or name) for database in statistics.databases})
     return Measurement(name, unit, summary, read, labels=("database",), is_counter=True)
 
 

@@ -27,7 +27,7 @@ class AccessOptions(TlsCheckOptions):
     """A file whose first line is the password. It is read on every run, so the password can be rotated."""
 
     @model_validator(mode="after")
-    def _login_is_whole(self) -> AccessOptions:
+    def _validate_login(self) -> AccessOptions:
         at_most_one("password", self.password, self.password_file)
         if self.user is not None and self.password is None and self.password_file is None:
             raise ValueError("user requires password or password_file")

@@ -13,7 +13,17 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
 from checks.base import RunLog
-from checks.network import MAY_SERVE, RESOLVER, LastKnownResolver, ProbeFailed, Progress, Reason, Resolver, explain_os_error, late
+from checks.network import (
+    MAY_STILL_SERVE,
+    RESOLVER,
+    LastKnownResolver,
+    ProbeFailed,
+    Progress,
+    Reason,
+    Resolver,
+    explain_os_error,
+    timeout_failure,
+)
 from checks.redis.client import Login, Refused, Session, Target, connected
 
 PROBE_KEY = "quorate:probe"
@@ -29,24 +39,24 @@ class Server:
     context: ssl.SSLContext | None = None
 
 
-async def ask(server: Server, timeout_s: float, *command: str | int, resolver: Resolver = RESOLVER) -> str:
+async def execute_once(server: Server, timeout_s: float, *command: str | int, resolver: Resolver = RESOLVER) -> str:
     """Execute one command on a new connection, and return the reply. Raises ProbeFailed, also on a timeout."""
     async with (
-        _in_time(server, timeout_s) as progress,
+        _with_deadline(server, timeout_s) as progress,
         connected(server.target, server.login, server.context, progress, resolver) as session,
     ):
-        return await session.ask(*command)
+        return await session.execute(*command)
 
 
 @asynccontextmanager
-async def _in_time(server: Server, timeout_s: float) -> AsyncIterator[Progress]:
+async def _with_deadline(server: Server, timeout_s: float) -> AsyncIterator[Progress]:
     """Enforce the deadline, and convert a timeout or a socket error into ProbeFailed."""
     progress = Progress(RunLog())
     try:
         async with asyncio.timeout(timeout_s):
             yield progress
     except TimeoutError:
-        raise late(server.target.name, timeout_s, progress).error from None
+        raise timeout_failure(server.target.name, timeout_s, progress).error from None
     except OSError as error:
         raise explain_os_error(error, server.target.name).error from None
 
@@ -57,39 +67,39 @@ class PooledConnection:
     def __init__(self, server: Callable[[], Server]) -> None:
         """`server` is called for each new connection, because the password may have changed by then."""
         self._server = server
-        self._kept: tuple[Session, AsyncExitStack] | None = None
+        self._idle: tuple[Session, AsyncExitStack] | None = None
         """The connection while it is not in use. A caller removes it from here, so that two replies cannot be mixed up."""
 
-    async def ask(self, timeout_s: float, *command: str | int) -> str:
+    async def execute(self, timeout_s: float, *command: str | int) -> str:
         """Execute one command and return the reply. Raises ProbeFailed, also on a timeout."""
         server = self._server()
-        async with _in_time(server, timeout_s) as progress:
-            kept = self._kept
-            self._kept = None
-            if kept is not None:
+        async with _with_deadline(server, timeout_s) as progress:
+            idle = self._idle
+            self._idle = None
+            if idle is not None:
                 try:
-                    return await self._ask_over(*kept, *command)
-                except ProbeFailed as failed:
-                    if failed.failure.reason is not Reason.CLOSED:
+                    return await self._execute_on(*idle, *command)
+                except ProbeFailed as error:
+                    if error.failure.reason is not Reason.CLOSED:
                         raise
             async with AsyncExitStack() as stack:
                 session = await stack.enter_async_context(connected(server.target, server.login, server.context, progress))
-                return await self._ask_over(session, stack.pop_all(), *command)
+                return await self._execute_on(session, stack.pop_all(), *command)
 
-    async def _ask_over(self, session: Session, stack: AsyncExitStack, *command: str | int) -> str:
+    async def _execute_on(self, session: Session, stack: AsyncExitStack, *command: str | int) -> str:
         """Execute a command on `session`, and keep the connection unless the command fails or another one is idle by now."""
-        async with AsyncExitStack() as ending:
-            ending.push_async_exit(stack)
-            answer = await session.ask(*command)
-            if self._kept is None:
-                self._kept = session, ending.pop_all()
-            return answer
+        async with AsyncExitStack() as cleanup:
+            cleanup.push_async_exit(stack)
+            reply = await session.execute(*command)
+            if self._idle is None:
+                self._idle = session, cleanup.pop_all()
+            return reply
 
     async def close(self) -> None:
-        kept = self._kept
-        self._kept = None
-        if kept is not None:
-            await kept[1].aclose()
+        idle = self._idle
+        self._idle = None
+        if idle is not None:
+            await idle[1].aclose()
 
 
 async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, str]:
@@ -99,13 +109,13 @@ async def is_writable(server: Server, timeout_s: float) -> tuple[bool | None, st
     a failover would not help, because the others hold the same data. If its name no longer resolves, the last known address is probed. A
     writable server there may be a different one, so that gives None too.
     """
-    look = LastKnownResolver()
+    resolver = LastKnownResolver()
     sentence = f"{server.target.name} accepts writes"
     try:
-        await ask(server, timeout_s, "SETRANGE", PROBE_KEY, 0, "", resolver=look)
-    except ProbeFailed as failed:
-        reason = failed.failure.reason
-        sentence = failed.failure.sentence
-        if not isinstance(failed, Refused) or failed.code != "OOM":
-            return None if reason in MAY_SERVE else False, sentence
-    return look.qualify(sentence)
+        await execute_once(server, timeout_s, "SETRANGE", PROBE_KEY, 0, "", resolver=resolver)
+    except ProbeFailed as error:
+        reason = error.failure.reason
+        sentence = error.failure.sentence
+        if not isinstance(error, Refused) or error.code != "OOM":
+            return None if reason in MAY_STILL_SERVE else False, sentence
+    return resolver.qualify(sentence)

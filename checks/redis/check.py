@@ -13,28 +13,28 @@ from typing import Annotated, ClassVar
 from pydantic import AfterValidator, Field, model_validator
 
 from agent.toolkit.option_types import Duration, Size
-from agent.toolkit.words import counted, size_text
+from agent.toolkit.words import pluralise, size_text
 from checks.base import CheckOptions, Level, Result, Status
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy, worst_first
-from checks.network import ProbeFailed, Progress, Reason, as_written, host_alone
+from checks.network import ProbeFailed, Progress, Reason, parse_host, validated_by
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.redis.client import DEFAULT_PORT, Refused, Session, Target, network_target, parse_url
 from checks.redis.facts import LinkFacts, MemoryFacts, RedisFacts, Role
 from checks.redis.statistics import MEASUREMENTS, MeasuredFacts, parse_measured
 
-FULL_AT = 0.9
+ALMOST_FULL_SHARE = 0.9
 """The share of maxclients in use that counts as degraded, and of maxmemory unless any key may be evicted."""
 WRITTEN_KEY_TTL_S = 60
-_ALIVE_ALL_THE_SAME = frozenset({"MISCONF", "MASTERDOWN", "NOREPLICAS"})
+_NONFATAL_PING_ERRORS = frozenset({"MISCONF", "MASTERDOWN", "NOREPLICAS"})
 """The errors with which a server that is alive, but impaired, may reply to PING."""
 
 
 class RedisOptions(AccessOptions):
     """Options of `type: redis`."""
 
-    url: Annotated[str, as_written(parse_url)] | None = None
+    url: Annotated[str, validated_by(parse_url)] | None = None
     """redis://HOST:PORT/DB, rediss:// for TLS, or unix:///PATH, without credentials. Alternatively, set host, port, db and tls."""
-    host: Annotated[str, AfterValidator(host_alone)] | None = None
+    host: Annotated[str, AfterValidator(parse_host)] | None = None
     port: int = Field(default=DEFAULT_PORT, ge=1, le=65535)
     db: int = Field(default=0, ge=0)
     tls: bool = False
@@ -52,7 +52,7 @@ class RedisOptions(AccessOptions):
     """deep: a dedicated key for a test write on a primary, with a short TTL. Without it, nothing is written."""
 
     @model_validator(mode="after")
-    def _fits_together(self) -> RedisOptions:
+    def _validate_combination(self) -> RedisOptions:
         if (self.url is None) == (self.host is None):
             raise ValueError("expected either url or host")
         if self.url is not None and {"port", "db", "tls"} & self.model_fields_set and not self.url.startswith("unix:"):
@@ -93,42 +93,42 @@ cache:
     def __init__(self, level: Level, options: RedisOptions) -> None:
         super().__init__(level, options, _target_of(options))
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         if self.level is Level.LIVENESS:
-            return await self._ask_liveness(progress)
+            return await self._probe_liveness(progress)
         async with self._session(progress) as session:
-            facts = await _facts(session, progress)
-            ready = self._judge(facts)
-            if self.level is Level.READINESS or ready.status is Status.UNHEALTHY:
-                return ready.result(facts)
-            findings = await self._deep(session, facts, progress)
-        return conclude((ready, *findings), f"{ready.sentence}; {joined(findings) or _summary(facts)}", facts)
+            facts = await _read_facts(session, progress)
+            readiness = self._readiness_finding(facts)
+            if self.level is Level.READINESS or readiness.status is Status.UNHEALTHY:
+                return readiness.result(facts)
+            findings = await self._deep_findings(session, facts, progress)
+        return conclude((readiness, *findings), f"{readiness.sentence}; {joined(findings) or _summary(facts)}", facts)
 
-    async def _ask_liveness(self, progress: Progress) -> Result:
+    async def _probe_liveness(self, progress: Progress) -> Result:
         async with self._session(progress) as session:
             _, refusal = await _ping(session, progress)
         if refusal is None:
             return Result(Status.HEALTHY, f"{session.name} is responding")
         return refusal._replace(status=Status.DEGRADED).result()
 
-    def _judge(self, facts: RedisFacts) -> Finding:
+    def _readiness_finding(self, facts: RedisFacts) -> Finding:
         """Return the finding on whether the server is ready to serve in the expected role."""
         name = self._target.name
         role = self.options.role
         if facts.is_loading:
-            left = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
-            return unhealthy(Cause.STARTING_UP, f"{name} is loading its dataset and cannot serve requests yet{left}")
+            remaining = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
+            return unhealthy(Cause.STARTING_UP, f"{name} is loading its dataset and cannot serve requests yet{remaining}")
         if role not in {Role.ANY, facts.role}:
             return unhealthy(Cause.WRONG_ROLE, f"{name} is a {_role_text(facts.role)} (expected role: {role})")
         if facts.link is not None and not facts.link.is_up:
-            return unhealthy(Cause.REPLICATION_BROKEN, f"{name} is a replica, but {_link_down(facts.link)}")
+            return unhealthy(Cause.REPLICATION_BROKEN, f"{name} is a replica, but {_describe_link_down(facts.link)}")
         online = sum(replica.is_online for replica in facts.replicas)
         if facts.role is Role.MASTER and online < self.options.min_replicas:
-            words = f"{name} is a primary with {counted(online, 'replica')} online (min_replicas: {self.options.min_replicas})"
-            return degraded(Cause.TOO_FEW_STANDBYS, words)
+            message = f"{name} is a primary with {pluralise(online, 'replica')} online (min_replicas: {self.options.min_replicas})"
+            return degraded(Cause.TOO_FEW_STANDBYS, message)
         return healthy(f"{name} is a {_role_text(facts.role)}")
 
-    async def _deep(self, session: Session, facts: MeasuredFacts, progress: Progress) -> list[Finding]:
+    async def _deep_findings(self, session: Session, facts: MeasuredFacts, progress: Progress) -> list[Finding]:
         latency_s, refusal = await _ping(session, progress)
         if refusal is not None and facts.role is Role.REPLICA:  # it accepts no writes in any case
             refusal = refusal._replace(status=Status.DEGRADED)
@@ -137,9 +137,9 @@ cache:
         if self.options.write_key is not None and facts.role is Role.MASTER and not rejects_writes:
             progress.enter("writing write_key")
             try:
-                await session.ask("SET", self.options.write_key, "quorate", "EX", WRITTEN_KEY_TTL_S)
-            except Refused as refused:
-                findings.insert(0, refused.failure.finding)
+                await session.execute("SET", self.options.write_key, "quorate", "EX", WRITTEN_KEY_TTL_S)
+            except Refused as error:
+                findings.insert(0, error.failure.finding)
         return findings
 
     def _findings(self, facts: MeasuredFacts, latency_s: float) -> Iterator[Finding]:
@@ -148,15 +148,15 @@ cache:
         statistics = facts.statistics
         if facts.is_out_of_memory:
             yield unhealthy(Cause.OUT_OF_MEMORY, f"out of memory, so writes are rejected: {_memory_text(memory)}")
-        elif memory.limit_bytes and not memory.evicts and memory.used_bytes > memory.limit_bytes * FULL_AT:
+        elif memory.limit_bytes and not memory.evicts and memory.used_bytes > memory.limit_bytes * ALMOST_FULL_SHARE:
             yield degraded(Cause.MEMORY_ALMOST_FULL, f"memory is almost full: {_memory_text(memory)}")
         if facts.role is Role.MASTER and statistics.min_slaves_good_slaves == 0:
             yield unhealthy(Cause.TOO_FEW_STANDBYS, "writes are rejected because no replica is current (min-replicas-to-write)")
-        if statistics.maxclients and (statistics.connected_clients or 0) > statistics.maxclients * FULL_AT:
-            words = f"{statistics.connected_clients} of {statistics.maxclients} connections are in use. Raise maxclients"
-            yield degraded(Cause.CONNECTIONS_ALMOST_EXHAUSTED, words)
-        for way in facts.failed_saves:
-            yield degraded(Cause.PERSISTENCE_FAILED, f"{way} could not be written to disk")
+        if statistics.maxclients and (statistics.connected_clients or 0) > statistics.maxclients * ALMOST_FULL_SHARE:
+            message = f"{statistics.connected_clients} of {statistics.maxclients} connections are in use. Raise maxclients"
+            yield degraded(Cause.CONNECTIONS_ALMOST_EXHAUSTED, message)
+        for file_kind in facts.failed_saves:
+            yield degraded(Cause.PERSISTENCE_FAILED, f"{file_kind} could not be written to disk")
         if latency_s > self.options.slow_after:
             yield degraded(Cause.SLOW_RESPONSE, f"PING took {latency_s * 1000:.0f} ms (slow_after: {self.options.slow_after * 1000:g} ms)")
 
@@ -188,23 +188,23 @@ def _target_of(options: RedisOptions) -> Target:
 async def _ping(session: Session, progress: Progress) -> tuple[float, Finding | None]:
     """Send PING. Return how long the reply took, and a finding if a live server sent an error instead of PONG."""
     progress.enter("sending PING")
-    began_s = progress.elapsed_s
+    started_s = progress.elapsed_s
     refusal = None
     try:
-        if await session.ask("PING") != "PONG":
+        if await session.execute("PING") != "PONG":
             raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Redis response to PING")
-    except Refused as refused:
-        if refused.code not in _ALIVE_ALL_THE_SAME:
+    except Refused as error:
+        if error.code not in _NONFATAL_PING_ERRORS:
             raise
-        refusal = refused.failure.finding
-    return progress.elapsed_s - began_s, refusal
+        refusal = error.failure.finding
+    return progress.elapsed_s - started_s, refusal
 
 
-async def _facts(session: Session, progress: Progress) -> MeasuredFacts:
+async def _read_facts(session: Session, progress: Progress) -> MeasuredFacts:
     progress.enter("reading INFO")
-    said = await session.ask("INFO")
+    reply = await session.execute("INFO")
     try:
-        return parse_measured(said)
+        return parse_measured(reply)
     except (ValueError, KeyError):
         raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Redis response to INFO") from None
 
@@ -217,7 +217,7 @@ def _memory_text(memory: MemoryFacts) -> str:
     return f"{size_text(memory.used_bytes)} used, maxmemory {size_text(memory.limit_bytes)}, policy {memory.policy}"
 
 
-def _link_down(link: LinkFacts) -> str:
+def _describe_link_down(link: LinkFacts) -> str:
     upstream = f"its primary {link.host}:{link.port}"
     if link.is_syncing:
         return f"a full synchronisation from {upstream} is still in progress"
@@ -228,4 +228,4 @@ def _link_down(link: LinkFacts) -> str:
 def _summary(facts: RedisFacts) -> str:
     if facts.link is not None:
         return f"its link to {facts.link.host}:{facts.link.port} is up"
-    return f"{counted(len(facts.replicas), 'replica')} online"
+    return f"{pluralise(len(facts.replicas), 'replica')} online"

@@ -24,7 +24,7 @@ from checks.tls_trust import explain_certificate, explain_handshake
 DEFAULT_PORT = 6379
 SCHEMES = {"redis": False, "valkey": False, "rediss": True, "valkeys": True}
 """The URL schemes, and whether each means TLS."""
-_WRONG_URL = "expected a URL such as redis://127.0.0.1:6379/0, rediss://redis.example.test or unix:///run/redis/redis.sock"
+_INVALID_URL = "expected a URL such as redis://127.0.0.1:6379/0, rediss://redis.example.test or unix:///run/redis/redis.sock"
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
@@ -54,7 +54,7 @@ def parse_url(url: str) -> Target:
         parts = urlsplit(url)
         port = parts.port or DEFAULT_PORT
     except ValueError:
-        raise ValueError(_WRONG_URL) from None
+        raise ValueError(_INVALID_URL) from None
     if parts.username or parts.password:
         raise ValueError("expected a URL without credentials; use user and password_file")
     if parts.query or parts.fragment:
@@ -65,7 +65,7 @@ def parse_url(url: str) -> Target:
         return Target(f"Redis at {parts.path}", "", socket=parts.path)
     number = parts.path.strip("/") or "0"
     if parts.scheme not in SCHEMES or not parts.hostname or not (number.isascii() and number.isdigit()):
-        raise ValueError(_WRONG_URL)
+        raise ValueError(_INVALID_URL)
     return network_target(parts.hostname, port, tls=SCHEMES[parts.scheme], db=int(number))
 
 
@@ -87,10 +87,10 @@ _CAUSES = {
 class Refused(ProbeFailed):
     """The server replied with an error. `code` is its first word, such as MISCONF or ERR; `text` is its text."""
 
-    def __init__(self, failure: Failure, code: str, words: str = "") -> None:
+    def __init__(self, failure: Failure, code: str, text: str = "") -> None:
         super().__init__(failure.reason, failure.sentence, _CAUSES.get(code))
         self.code = code
-        self.words = words
+        self.text = text
 
 
 class Session:
@@ -102,34 +102,34 @@ class Session:
         self._hint = hint
         self.name = name
 
-    async def ask(self, *command: str | int) -> str:
+    async def execute(self, *command: str | int) -> str:
         """Execute a command whose reply is a string or a number, and return the reply as text."""
         self._connection.send(command)
-        reply = await self.hear()
+        reply = await self.read_reply()
         if not isinstance(reply, str | int):
             raise ProbeFailed(Reason.GARBAGE, f"{self.name} {_GARBAGE}")
         return str(reply)
 
-    async def ask_together(self, *commands: tuple[str, ...]) -> list[object]:
+    async def pipeline(self, *commands: tuple[str, ...]) -> list[object]:
         """Pipeline the commands and return their replies in order. An error reply that concerns only its command becomes a Refused."""
         self._connection.send(*commands)
         return [await self._reply_or_refusal() for _ in commands]
 
     async def _reply_or_refusal(self) -> Reply | Refused:
         try:
-            return await self.hear()
-        except Refused as refused:
-            if refused.code in ("NOAUTH", "WRONGPASS") or refused.failure.reason in (Reason.STARTING, Reason.FULL):
+            return await self.read_reply()
+        except Refused as error:
+            if error.code in ("NOAUTH", "WRONGPASS") or error.failure.reason in (Reason.STARTING, Reason.FULL):
                 raise
-            return refused
+            return error
 
-    async def hear(self) -> Reply:
+    async def read_reply(self) -> Reply:
         """Wait for the next reply, or for the next message after SUBSCRIBE."""
         try:
             reply = await self._connection.read()
         except (ErrorReply, InvalidReply, OSError, EOFError) as error:
             raise explain(error, self.name, self._hint) from None
-        self._progress.awaits = ""
+        self._progress.awaited_protocol = ""
         return reply
 
     async def log_in(self, login: Login) -> None:
@@ -141,8 +141,8 @@ class Session:
             return
         try:
             await self._expect_ok("AUTH", login.user, password)
-        except Refused as refused:
-            if "wrong number of arguments" not in refused.words:
+        except Refused as error:
+            if "wrong number of arguments" not in error.text:
                 raise
             await self._expect_ok("AUTH", password)  # Redis 5 has no users
 
@@ -150,7 +150,7 @@ class Session:
         await self._expect_ok("SELECT", db)
 
     async def _expect_ok(self, *command: str | int) -> None:
-        if await self.ask(*command) != "OK":
+        if await self.execute(*command) != "OK":
             raise ProbeFailed(Reason.GARBAGE, f"{self.name} {_GARBAGE}")
 
 
@@ -160,7 +160,7 @@ async def connected(
 ) -> AsyncIterator[Session]:
     """Connect and log in, and abort the connection on exit. Raises ProbeFailed or OSError; the caller enforces the deadline."""
     reader, writer = await _open(target, context, progress, resolver)
-    progress.awaits = "Redis" if context is None else ""
+    progress.awaited_protocol = "Redis" if context is None else ""
     hint = " (it may require a client certificate)" if context is not None else ""
     session = Session(RespConnection(reader, writer), target.name, progress, hint)
     try:
@@ -178,7 +178,7 @@ async def _open(target: Target, context: ssl.SSLContext | None, progress: Progre
     if target.socket is not None:
         progress.enter(f"connecting to {target.socket}")
         return await asyncio.open_unix_connection(target.socket)
-    progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
+    progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
     addresses = await resolver.resolve(target.host)
     for address in addresses[:-1]:
         # A name may have several addresses, as localhost does. Try the next one only if no server was reached at this one.
@@ -204,7 +204,7 @@ async def _open_at(address: str, target: Target, context: ssl.SSLContext | None,
 # ------------------------------------------------------------------ failure classification
 
 _GARBAGE = "did not send a valid Redis response"
-_TEXTS: tuple[tuple[str, Reason, str], ...] = (
+_FAILURE_PATTERNS: tuple[tuple[str, Reason, str], ...] = (
     (r"^LOADING", Reason.STARTING, "is loading its dataset and cannot serve requests yet"),
     (r"^NOAUTH|authentication required", Reason.LOGIN, "requires a password"),
     (r"^WRONGPASS|invalid password|invalid username", Reason.LOGIN, "rejected the login: wrong user or password"),
@@ -242,7 +242,7 @@ def explain(error: Exception, name: str, hint: str = "") -> ProbeFailed:
 def _explain_error_reply(error: ErrorReply, name: str) -> Refused:
     reply = clean(str(error))
     text = str(error).removeprefix("ERR ").removeprefix("NOPERM ")
-    for pattern, reason, sentence in _TEXTS:
+    for pattern, reason, sentence in _FAILURE_PATTERNS:
         if re.search(pattern, reply, re.IGNORECASE):
             return Refused(Failure(reason, f"{name} {sentence.format(detail=clean(text))}"), error.code, text)
     return Refused(Failure(Reason.FAILED, f"{name} returned an error: {reply}"), error.code, text)

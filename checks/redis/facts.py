@@ -143,25 +143,27 @@ def _link(info: Mapping[str, str]) -> LinkFacts:
 
 def _replica(text: str, offset_bytes: int) -> ReplicaFacts:
     """Parse a replica's line of INFO, such as `ip=…,port=…,state=online,offset=…,lag=0`."""
-    said = info_subfields(text)
-    host = f"[{said['ip']}]" if ":" in said["ip"] else said["ip"]
-    acknowledged = int(said["offset"])
-    return ReplicaFacts(f"{host}:{said['port']}", said["state"], acknowledged, max(0, offset_bytes - acknowledged), float(said["lag"]))
+    fields = info_subfields(text)
+    host = f"[{fields['ip']}]" if ":" in fields["ip"] else fields["ip"]
+    acknowledged = int(fields["offset"])
+    return ReplicaFacts(
+        f"{host}:{fields['port']}", fields["state"], acknowledged, max(0, offset_bytes - acknowledged), float(fields["lag"])
+    )
 
 
 def _failed_saves(info: Mapping[str, str]) -> list[str]:
-    ways = {
+    file_kinds = {
         "rdb_last_bgsave_status": "the RDB snapshot",
         "aof_last_write_status": "the append-only file",
         "aof_last_bgrewrite_status": "the rewritten append-only file",
     }
-    return [way for key, way in ways.items() if info.get(key, "ok") != "ok"]
+    return [file_kind for key, file_kind in file_kinds.items() if info.get(key, "ok") != "ok"]
 
 
 def _unappended_bytes(info: Mapping[str, str]) -> int | None:
     """Return how much the append-only file lacks, or None during a rewrite. After a full sync the old file has the previous data."""
-    is_whole = (info.get("aof_enabled"), info.get("aof_rewrite_in_progress"), info.get("aof_rewrite_scheduled")) == ("1", "0", "0")
-    return int(info.get("aof_buffer_length", 0)) if is_whole else None
+    is_complete = (info.get("aof_enabled"), info.get("aof_rewrite_in_progress"), info.get("aof_rewrite_scheduled")) == ("1", "0", "0")
+    return int(info.get("aof_buffer_length", 0)) if is_complete else None
 
 
 def _seconds(text: str | None) -> float | None:

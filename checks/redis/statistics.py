@@ -50,10 +50,10 @@ class MeasuredFacts(RedisFacts):
     def headroom(self) -> Mapping[str, float | None]:
         memory = self.memory
         clients = self.statistics.connected_clients
-        most = self.statistics.maxclients
+        max_clients = self.statistics.maxclients
         return {
             "memory": 1 - memory.used_bytes / memory.limit_bytes if memory.limit_bytes and not memory.evicts else None,
-            "connections": 1 - clients / most if most and clients is not None else None,
+            "connections": 1 - clients / max_clients if max_clients and clients is not None else None,
         }
 
     @property

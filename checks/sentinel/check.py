@@ -14,7 +14,7 @@ from pydantic import AfterValidator, Field
 
 from checks.base import CheckOptions, Level, Measurement, Result, Status, Unit
 from checks.findings import Cause, Finding, conclude, degraded, healthy, joined, unhealthy
-from checks.network import ProbeFailed, Progress, Reason, host_alone
+from checks.network import ProbeFailed, Progress, Reason, parse_host
 from checks.redis.access import AccessCheck, AccessOptions
 from checks.sentinel.client import DEFAULT_PORT, read_facts, target_at
 from checks.sentinel.facts import SentinelFacts
@@ -23,7 +23,7 @@ from checks.sentinel.facts import SentinelFacts
 class SentinelOptions(AccessOptions):
     """Options of `type: sentinel`."""
 
-    host: Annotated[str, AfterValidator(host_alone)]
+    host: Annotated[str, AfterValidator(parse_host)]
     port: int = Field(default=DEFAULT_PORT, ge=1, le=65535)
     master: str = Field(default="mymaster", min_length=1)
     """The master's name in sentinel.conf."""
@@ -66,30 +66,30 @@ cache-sentinel:
     def __init__(self, level: Level, options: SentinelOptions) -> None:
         super().__init__(level, options, target_at(options.host, options.port, tls=options.tls))
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         if self.level is Level.LIVENESS:
-            return await self._ask_liveness(progress)
+            return await self._probe_liveness(progress)
         async with self._session(progress) as session:
             progress.enter(f"querying master {self.options.master}")
             facts = await read_facts(session, self.options.master)
-        return self._judge(facts)
+        return self._evaluate(facts)
 
-    async def _ask_liveness(self, progress: Progress) -> Result:
+    async def _probe_liveness(self, progress: Progress) -> Result:
         async with self._session(progress) as session:
             progress.enter("sending PING")
-            if await session.ask("PING") != "PONG":
+            if await session.execute("PING") != "PONG":
                 raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response")
         return Result(Status.HEALTHY, f"{session.name} is responding")
 
-    def _judge(self, facts: SentinelFacts) -> Result:
+    def _evaluate(self, facts: SentinelFacts) -> Result:
         name = self._target.name
         master = self.options.master
         if facts.is_down:
-            words = f"{name} reports that a quorum of Sentinels considers {master} at {facts.master} down"
-            return unhealthy(Cause.PRIMARY_DOWN, words).result(facts)
+            message = f"{name} reports that a quorum of Sentinels considers {master} at {facts.master} down"
+            return unhealthy(Cause.PRIMARY_DOWN, message).result(facts)
         if facts.is_tilted:
-            words = f"{name} is in TILT mode after a clock jump and takes no part in failovers for 30 s"
-            return degraded(Cause.QUORUM_AT_RISK, words).result(facts)
+            message = f"{name} is in TILT mode after a clock jump and takes no part in failovers for 30 s"
+            return degraded(Cause.QUORUM_AT_RISK, message).result(facts)
         findings = [healthy(f"{name} reports {facts.master} as the master of {master}")]
         findings += _failover_findings(facts) if self.level is Level.DEEP else ()
         return conclude(findings, joined(findings), facts)
@@ -99,7 +99,7 @@ def _failover_findings(facts: SentinelFacts) -> Iterator[Finding]:
     if facts.refusal:
         yield degraded(Cause.FAILOVER_IMPOSSIBLE, f"a failover cannot be authorised: {facts.refusal}")
     if facts.sentinels % 2 == 0:
-        words = f"there are {facts.sentinels} Sentinels, and an even number tolerates no more failures than one fewer"
-        yield degraded(Cause.WRONG_NUMBER_OF_SERVERS, words)
+        message = f"there are {facts.sentinels} Sentinels, and an even number tolerates no more failures than one fewer"
+        yield degraded(Cause.WRONG_NUMBER_OF_SERVERS, message)
     if not facts.eligible_replicas:
         yield degraded(Cause.FAILOVER_IMPOSSIBLE, "no replica is eligible for promotion")

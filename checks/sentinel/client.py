@@ -8,7 +8,7 @@ from __future__ import annotations
 from agent.toolkit.words import clean
 from checks.network import ProbeFailed, Reason
 from checks.redis.client import Refused, Session, Target
-from checks.sentinel.facts import SentinelFacts, address_of, facts_of
+from checks.sentinel.facts import SentinelFacts, address_of, parse_facts
 
 DEFAULT_PORT = 26379
 UNKNOWN_MASTER = "no such master"
@@ -24,26 +24,26 @@ async def read_facts(session: Session, master: str) -> SentinelFacts:
 
     Raises ProbeFailed if it does not know this master, or is not a Sentinel.
     """
-    address, said, replicas, info, able = await session.ask_together(
+    address, master_reply, replicas, info, quorum_reply = await session.pipeline(
         ("SENTINEL", "GET-MASTER-ADDR-BY-NAME", master),
         ("SENTINEL", "MASTER", master),
         ("SENTINEL", "REPLICAS", master),
         ("INFO", "sentinel"),
         ("SENTINEL", "CKQUORUM", master),
     )
-    for answer in (said, address, replicas, info):
-        if isinstance(answer, Refused):
-            raise _explained(answer, session, master)
-    refusal = "" if not isinstance(able, Refused) else clean(able.words)
+    for reply in (master_reply, address, replicas, info):
+        if isinstance(reply, Refused):
+            raise _explain_refusal(reply, session, master)
+    refusal = "" if not isinstance(quorum_reply, Refused) else clean(quorum_reply.text)
     try:
-        return facts_of(address, said, replicas, info, refusal)
+        return parse_facts(address, master_reply, replicas, info, refusal)
     except (ValueError, KeyError):
         raise ProbeFailed(Reason.GARBAGE, f"{session.name} did not send a valid Sentinel response") from None
 
 
-def _explained(refused: Refused, session: Session, master: str) -> ProbeFailed:
-    if UNKNOWN_MASTER in refused.words.lower():
+def _explain_refusal(error: Refused, session: Session, master: str) -> ProbeFailed:
+    if UNKNOWN_MASTER in error.text.lower():
         return ProbeFailed(Reason.FAILED, f"{session.name} does not monitor a master named {clean(master)}")
-    if "unknown command" in refused.words.lower():
+    if "unknown command" in error.text.lower():
         return ProbeFailed(Reason.GARBAGE, f"{session.name} is not a Sentinel")
-    return refused
+    return error

@@ -12,9 +12,9 @@ from dataclasses import dataclass
 
 from checks.base import Facts
 
-STALE_AFTER = 10
+STALE_LINK_FACTOR = 10
 """Sentinel never promotes a replica whose link has been down for this multiple of down-after-milliseconds."""
-SILENT = frozenset({"s_down", "o_down", "disconnected"})
+DOWN_FLAGS = frozenset({"s_down", "o_down", "disconnected"})
 """The flags of an instance that this Sentinel cannot reach."""
 
 
@@ -65,7 +65,7 @@ class SentinelFacts(Facts):
     @property
     def eligible_replicas(self) -> int:
         """The number of replicas that Sentinel could promote."""
-        return sum(each.priority > 0 and not each.is_stale and not each.is_down for each in self.instances[1:])
+        return sum(item.priority > 0 and not item.is_stale and not item.is_down for item in self.instances[1:])
 
 
 def address_of(host: str, port: str | int) -> str:
@@ -73,44 +73,44 @@ def address_of(host: str, port: str | int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def named(answer: object) -> dict[str, str]:
+def parse_pairs(reply: object) -> dict[str, str]:
     """Convert a flat list of names and values into a dictionary. Raises ValueError if the reply is not such a list."""
-    if not isinstance(answer, list) or len(answer) % 2 or not all(isinstance(each, str) for each in answer):
+    if not isinstance(reply, list) or len(reply) % 2 or not all(isinstance(item, str) for item in reply):
         raise ValueError("no list of names and values")
-    return dict(zip(answer[::2], answer[1::2], strict=True))
+    return dict(zip(reply[::2], reply[1::2], strict=True))
 
 
-def facts_of(address: object, master: object, replicas: object, info: object, refusal: str) -> SentinelFacts:
+def parse_facts(address: object, master: object, replicas: object, info: object, refusal: str) -> SentinelFacts:
     """Parse the replies to get-master-addr-by-name, master, replicas and INFO. Raises ValueError or KeyError if they are invalid."""
     if not isinstance(address, list) or len(address) != 2 or not isinstance(replicas, list) or not isinstance(info, str):
         raise ValueError("no answers of a Sentinel")
-    said = named(master)
-    flags = frozenset(said["flags"].split(","))
+    fields = parse_pairs(master)
+    flags = frozenset(fields["flags"].split(","))
     return SentinelFacts(
         master=address_of(*map(str, address)),
-        epoch=int(said["config-epoch"]),
+        epoch=int(fields["config-epoch"]),
         is_down="o_down" in flags,
         is_failing_over="failover_in_progress" in flags,
         is_tilted="sentinel_tilt:1" in info.splitlines(),
-        others=int(said["num-other-sentinels"]),
-        quorum=int(said["quorum"]),
+        others=int(fields["num-other-sentinels"]),
+        quorum=int(fields["quorum"]),
         refusal=refusal,
-        instances=(_instance(said, math.inf), *(_instance(named(each), _longest_without_a_link_ms(said)) for each in replicas)),
+        instances=(_instance(fields, math.inf), *(_instance(parse_pairs(item), _max_link_down_ms(fields)) for item in replicas)),
     )
 
 
-def _longest_without_a_link_ms(master: Mapping[str, str]) -> float:
+def _max_link_down_ms(master: Mapping[str, str]) -> float:
     """Return how long a replica's link may be down before it is ineligible. The time that the master itself has been down is added."""
-    return STALE_AFTER * int(master["down-after-milliseconds"]) + int(master.get("s-down-time", 0))
+    return STALE_LINK_FACTOR * int(master["down-after-milliseconds"]) + int(master.get("s-down-time", 0))
 
 
-def _instance(said: Mapping[str, str], longest_without_a_link_ms: float) -> InstanceFacts:
+def _instance(fields: Mapping[str, str], max_link_down_ms: float) -> InstanceFacts:
     return InstanceFacts(
-        address=address_of(said["ip"], said["port"]),
-        is_down=bool(SILENT & frozenset(said["flags"].split(","))),
-        is_linked=said.get("master-link-status", "ok") == "ok",
-        priority=int(said.get("slave-priority", 0)),
-        offset_bytes=int(said.get("slave-repl-offset", 0)),
-        heard_s=int(said["last-ok-ping-reply"]) / 1000,
-        is_stale=int(said.get("master-link-down-time", 0)) > longest_without_a_link_ms,
+        address=address_of(fields["ip"], fields["port"]),
+        is_down=bool(DOWN_FLAGS & frozenset(fields["flags"].split(","))),
+        is_linked=fields.get("master-link-status", "ok") == "ok",
+        priority=int(fields.get("slave-priority", 0)),
+        offset_bytes=int(fields.get("slave-repl-offset", 0)),
+        heard_s=int(fields["last-ok-ping-reply"]) / 1000,
+        is_stale=int(fields.get("master-link-down-time", 0)) > max_link_down_ms,
     )

@@ -10,63 +10,63 @@ from pydantic import TypeAdapter
 from agent.toolkit.words import clean
 from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.http_client import HttpResponse, HttpSession, parse_json
-from checks.network import ProbeFailed, Reason, some
+from checks.network import ProbeFailed, Reason, join_some
 from checks.traefik.facts import Router, Service, State
 
-PAGES_LIMIT = 50
+MAX_PAGES = 50
 """Lists come in pages of 100 entries. A longer list than this is reported as too long to read."""
 T = TypeVar("T")
 
 
-async def listed(session: HttpSession, path: str, adapter: TypeAdapter[tuple[T, ...]]) -> tuple[T, ...]:
+async def read_list(session: HttpSession, path: str, adapter: TypeAdapter[tuple[T, ...]]) -> tuple[T, ...]:
     """Return the entries of all pages of a list."""
     entries: list[T] = []
     page = 1
-    for _ in range(PAGES_LIMIT):
-        answer = await session.get(f"{path}?per_page=100&page={page}")
-        page_entries: tuple[T, ...] = parse(adapter, answer, session.name)
+    for _ in range(MAX_PAGES):
+        response = await session.get(f"{path}?per_page=100&page={page}")
+        page_entries: tuple[T, ...] = parse(adapter, response, session.name)
         entries += page_entries
-        following = answer.headers.get("X-Next-Page", "1")
-        if not following.isdigit() or int(following) <= page:
+        next_page = response.headers.get("X-Next-Page", "1")
+        if not next_page.isdigit() or int(next_page) <= page:
             return tuple(entries)
-        page = int(following)
+        page = int(next_page)
     raise ProbeFailed(Reason.LOCAL, f"{session.name} has more than {len(entries)} entries under {path}, which is too many to read")
 
 
-def parse(adapter: TypeAdapter[T], answer: HttpResponse, name: str) -> T:
+def parse(adapter: TypeAdapter[T], response: HttpResponse, name: str) -> T:
     """Return the response as a typed value. Raises ProbeFailed for an error status or an invalid body."""
-    if answer.code in {401, 403}:
-        raise refused(answer, name)
-    if answer.code == 404:
+    if response.code in {401, 403}:
+        raise login_failure(response, name)
+    if response.code == 404:
         raise ProbeFailed(
             Reason.LOCAL,
             f"{name} does not serve its API at this URL, or is still starting. Enable it (`api: {{}}`) or use the URL of its entry point",
             Cause.ENDPOINT_NOT_FOUND,
         )
-    if answer.code != 200:
-        raise ProbeFailed(Reason.FAILED, f"the API of {name} returned HTTP {answer.code}")
-    return parse_json(adapter, answer, name)
+    if response.code != 200:
+        raise ProbeFailed(Reason.FAILED, f"the API of {name} returned HTTP {response.code}")
+    return parse_json(adapter, response, name)
 
 
-def refused(answer: HttpResponse, name: str) -> ProbeFailed:
+def login_failure(response: HttpResponse, name: str) -> ProbeFailed:
     """Return the failure for HTTP 401 or 403."""
-    words = "wrong or missing password" if answer.code == 401 else "forbidden"
-    return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {words}", None if answer.code == 401 else Cause.PERMISSION_DENIED)
+    detail = "wrong or missing password" if response.code == 401 else "forbidden"
+    return ProbeFailed(Reason.LOGIN, f"{name} rejected the login: {detail}", None if response.code == 401 else Cause.PERMISSION_DENIED)
 
 
-def of_named(kind: str, name: str, entries: Sequence[Router | Service]) -> Iterator[Finding]:
+def entry_findings(kind: str, name: str, entries: Sequence[Router | Service]) -> Iterator[Finding]:
     """Yield the findings for a required router or service, which must exist and be enabled."""
     if not entries:
         yield unhealthy(Cause.NOT_FOUND, f"{kind} {name} does not exist")
     for entry in entries:
-        words = clean("; ".join(entry.error))
+        detail = clean("; ".join(entry.error))
         if entry.status is State.DISABLED:
-            yield unhealthy(Cause.CONFIGURATION_ERROR, f"{kind} {entry.name} is disabled: {words}")
+            yield unhealthy(Cause.CONFIGURATION_ERROR, f"{kind} {entry.name} is disabled: {detail}")
         elif entry.status is State.WARNING:
-            yield degraded(Cause.CONFIGURATION_ERROR, f"{kind} {entry.name} has a warning: {words}")
+            yield degraded(Cause.CONFIGURATION_ERROR, f"{kind} {entry.name} has a warning: {detail}")
 
 
-def of_servers(service: Service, *, must_serve: bool) -> Iterator[Finding]:
+def server_findings(service: Service, *, must_serve: bool) -> Iterator[Finding]:
     """Yield a finding if the service has no servers, or servers that are down."""
     if service.servers is None:
         return
@@ -76,5 +76,6 @@ def of_servers(service: Service, *, must_serve: bool) -> Iterator[Finding]:
         yield unhealthy(Cause.BACKEND_DOWN, f"all {service.servers} server(s) of service {service.name} are DOWN")
     elif service.down:
         yield degraded(
-            Cause.BACKEND_DOWN, f"{len(service.down)} of {service.servers} servers of service {service.name} are DOWN: {some(service.down)}"
+            Cause.BACKEND_DOWN,
+            f"{len(service.down)} of {service.servers} servers of service {service.name} are DOWN: {join_some(service.down)}",
         )

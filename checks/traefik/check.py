@@ -23,27 +23,27 @@ from agent.toolkit.words import clean
 from checks.base import CheckOptions, Level, Result, Status
 from checks.default_level import DefaultLevelOptions, FallbackCheck
 from checks.findings import Cause, Finding, conclude, degraded, unhealthy, worst_first
-from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, HttpUrl, time_of
-from checks.network import ProbeFailed, Progress, Reason, host_alone, some
+from checks.http_client import BaseUrl, HttpClient, HttpResponse, HttpSession, HttpUrl, server_time_of
+from checks.network import ProbeFailed, Progress, Reason, join_some, parse_host
 from checks.secret_file import at_most_one, secret_of
 from checks.state_file import StatefulOptions
 from checks.tls_trust import TlsCheckOptions
-from checks.traefik.api import listed, of_named, of_servers, parse, refused
-from checks.traefik.clients import RequestOptions, all_served, ask, expiring, server_name
-from checks.traefik.facts import MEASUREMENTS, Named, Overview, Router, Service, TraefikFacts, found
+from checks.traefik.api import entry_findings, login_failure, parse, read_list, server_findings
+from checks.traefik.clients import RequestOptions, expiry_findings, fetch_certificates, parse_server_name, probe_request
+from checks.traefik.facts import MEASUREMENTS, EntryPoint, Overview, Router, Service, TraefikFacts, entries_named
 from checks.traefik.known_routers import KnownRouters
-from checks.traefik.metrics import not_taken, read_metrics
+from checks.traefik.metrics import read_metrics, reload_findings
 
 _OVERVIEW = TypeAdapter(Overview)
-_NAMES = TypeAdapter(tuple[Named, ...])
+_NAMES = TypeAdapter(tuple[EntryPoint, ...])
 _ROUTERS = TypeAdapter(tuple[Router, ...])
 _SERVICES = TypeAdapter(tuple[Service, ...])
-Judged = tuple[TraefikFacts, list[Finding]]
+FactsAndFindings = tuple[TraefikFacts, list[Finding]]
 
 
-def _server_names(value: tuple[str, ...]) -> tuple[str, ...]:
+def _validate_server_names(value: tuple[str, ...]) -> tuple[str, ...]:
     for name in value:
-        server_name(name)
+        parse_server_name(name)
     return value
 
 
@@ -70,11 +70,11 @@ class TraefikOptions(TlsCheckOptions, DefaultLevelOptions, StatefulOptions):
     """deep: how long any other router that has disappeared makes the check unhealthy."""
     terminating_status: int = Field(default=503, ge=201, le=599)
     """Traefik's ping.terminatingStatusCode, which it returns while draining."""
-    entry_host: Annotated[str, AfterValidator(host_alone)] | None = None
+    entry_host: Annotated[str, AfterValidator(parse_host)] | None = None
     """The host on which the entry points listen, regardless of DNS. Defaults to the host in `url`."""
     requests: tuple[RequestOptions, ...] = ()
     """readiness: client requests that must be answered by the backend of a router."""
-    certificates: Annotated[tuple[str, ...], AfterValidator(_server_names)] = ()
+    certificates: Annotated[tuple[str, ...], AfterValidator(_validate_server_names)] = ()
     """deep: the names (NAME:PORT if the port is not 443) whose certificates are checked, in addition to those of HTTPS `requests`."""
     degraded_before_expiry: Duration = 336 * 3600.0
     """Report degraded this long before a certificate expires."""
@@ -88,7 +88,7 @@ class TraefikOptions(TlsCheckOptions, DefaultLevelOptions, StatefulOptions):
     """How long Traefik may take to reload after such a change."""
 
     @model_validator(mode="after")
-    def _fits_together(self) -> TraefikOptions:
+    def _validate_combination(self) -> TraefikOptions:
         at_most_one("password", self.password, self.password_file)
         if (self.user is None) != (self.password is None and self.password_file is None):
             raise ValueError("expected user together with password or password_file")
@@ -103,9 +103,9 @@ class TraefikOptions(TlsCheckOptions, DefaultLevelOptions, StatefulOptions):
     @property
     def server_names(self) -> tuple[tuple[str, int], ...]:
         """The name and port of each certificate to check."""
-        asked = [URL(request.url) for request in self.requests if self.verify]
-        implied = [(url.host or "", url.port or 443) for url in asked if url.scheme == "https"]
-        return tuple(dict.fromkeys([*map(server_name, self.certificates), *implied]))
+        urls = [URL(request.url) for request in self.requests if self.verify]
+        implied = [(url.host or "", url.port or 443) for url in urls if url.scheme == "https"]
+        return tuple(dict.fromkeys([*map(parse_server_name, self.certificates), *implied]))
 
 
 class TraefikCheck(FallbackCheck[TraefikOptions]):
@@ -152,8 +152,10 @@ edge:
         tls = options.client_tls
         self._client = HttpClient(self._target_name, options.url, tls)
         entry_host = options.entry_host or URL(options.url).host
-        scheme = "https" if options.certificates or any(each.url.startswith("https") for each in options.requests) else "http"
-        self._entry = HttpClient(f"the entry point at {entry_host}", f"{scheme}:", replace(tls, server_name=None), at=entry_host)
+        scheme = "https" if options.certificates or any(item.url.startswith("https") for item in options.requests) else "http"
+        self._entry_client = HttpClient(
+            f"the entry point at {entry_host}", f"{scheme}:", replace(tls, server_name=None), connect_to=entry_host
+        )
         self._metrics = HttpClient(options.metrics_url or "", options.metrics_url or "", tls)
         untracked = (*options.optional_routers, *options.routers)  # the latter are required anyway
         self._known_routers = KnownRouters(options.url, untracked, options.forget_routers_after, options.state_file)
@@ -168,31 +170,31 @@ edge:
             headers["Authorization"] = aiohttp.encode_basic_auth(self.options.user, password.get_secret_value(), "utf-8")
         return headers
 
-    async def _ask_liveness(self, progress: Progress) -> Result:
+    async def _probe_liveness(self, progress: Progress) -> Result:
         async with self._client.open(progress, self._headers()) as session:
             ping = await session.get("/ping")
-        return self._alive(ping, drains=_drains(ping, self.options.terminating_status))
+        return self._liveness_result(ping, is_draining=_is_draining(ping, self.options.terminating_status))
 
-    async def _ask(self, progress: Progress) -> Result:
+    async def _probe_target(self, progress: Progress) -> Result:
         headers = self._headers()
         async with self._client.open(progress, headers) as session:
             ping = await session.get("/ping")
-            drains = _drains(ping, self.options.terminating_status)
-            if drains or self.level is Level.LIVENESS:
-                return self._alive(ping, drains=drains)
-            answer = await session.get("/api/overview")
-            if answer.code == 401 and not headers:
-                raise replace(refused(answer, session.name).failure, cause=Cause.PERMISSION_DENIED).error
-            overview = parse(_OVERVIEW, answer, session.name)
+            is_draining = _is_draining(ping, self.options.terminating_status)
+            if is_draining or self.level is Level.LIVENESS:
+                return self._liveness_result(ping, is_draining=is_draining)
+            response = await session.get("/api/overview")
+            if response.code == 401 and not headers:
+                raise replace(login_failure(response, session.name).failure, cause=Cause.PERMISSION_DENIED).error
+            overview = parse(_OVERVIEW, response, session.name)
             entry_points = await self._entry_points(session)
             facts = TraefikFacts(overview, await self._routers(session), await self._services(session))
         findings = list(self._findings(facts, entry_points))
-        findings += [finding async for finding in self._unanswered(progress)]
+        findings += [finding async for finding in self._request_findings(progress)]
         if self.level is Level.DEEP and (self.options.server_names or self.options.metrics_url):
-            now_wall_s = time_of(answer, self._client.name)
-            facts, of_certificates = await self._lasting(facts, now_wall_s, progress)
-            facts, of_metrics = await self._metered(facts, now_wall_s, headers, progress)
-            findings += of_certificates + of_metrics
+            now_wall_s = server_time_of(response, self._client.name)
+            facts, certificate_findings = await self._check_certificates(facts, now_wall_s, progress)
+            facts, metrics_findings = await self._check_metrics(facts, now_wall_s, headers, progress)
+            findings += certificate_findings + metrics_findings
         if self.level is Level.DEEP:
             findings += await self._known_routers.compare(facts.routers, time(), progress)
         return _conclude(self._client.name, facts, tuple(dict.fromkeys(findings)))
@@ -207,47 +209,49 @@ edge:
     async def _routers(self, session: HttpSession) -> tuple[Router, ...]:
         if not self.options.routers and self.level is not Level.DEEP:
             return ()
-        return (*await listed(session, "/api/http/routers", _ROUTERS), *await listed(session, "/api/tcp/routers", _ROUTERS))
+        return (*await read_list(session, "/api/http/routers", _ROUTERS), *await read_list(session, "/api/tcp/routers", _ROUTERS))
 
     async def _services(self, session: HttpSession) -> tuple[Service, ...]:
         if not self.options.services and self.level is not Level.DEEP:
             return ()
-        return (*await listed(session, "/api/http/services", _SERVICES), *await listed(session, "/api/tcp/services", _SERVICES))
+        return (*await read_list(session, "/api/http/services", _SERVICES), *await read_list(session, "/api/tcp/services", _SERVICES))
 
-    async def _unanswered(self, progress: Progress) -> AsyncIterator[Finding]:
+    async def _request_findings(self, progress: Progress) -> AsyncIterator[Finding]:
         for request in self.options.requests:
-            finding = await ask(request, self._entry, progress)
+            finding = await probe_request(request, self._entry_client, progress)
             if finding is not None:
                 yield finding
 
-    async def _lasting(self, facts: TraefikFacts, now_wall_s: float, progress: Progress) -> Judged:
+    async def _check_certificates(self, facts: TraefikFacts, now_wall_s: float, progress: Progress) -> FactsAndFindings:
         """Check the expiry of the certificates that clients are served."""
         options = self.options
-        certificates, findings = await all_served(options.server_names, self._entry, progress)
-        findings += expiring(certificates, now_wall_s, options.degraded_before_expiry, options.unhealthy_before_expiry)
+        certificates, findings = await fetch_certificates(options.server_names, self._entry_client, progress)
+        findings += expiry_findings(certificates, now_wall_s, options.degraded_before_expiry, options.unhealthy_before_expiry)
         return replace(facts, certificates=certificates), findings
 
-    async def _metered(self, facts: TraefikFacts, now_wall_s: float, headers: Mapping[str, str], progress: Progress) -> Judged:
+    async def _check_metrics(
+        self, facts: TraefikFacts, now_wall_s: float, headers: Mapping[str, str], progress: Progress
+    ) -> FactsAndFindings:
         """Check in the metrics the expiry of all other loaded certificates, and that the newest configuration was loaded."""
         if self.options.metrics_url is None:
             return facts, []
         try:
             async with self._metrics.open(progress, headers) as session:
                 metrics = await read_metrics(session)
-        except ProbeFailed as failed:
-            return facts, [failed.failure.finding]
-        shown = {each.serial for each in facts.certificates}
-        others = tuple(each for each in metrics.certificates if each.serial not in shown)
+        except ProbeFailed as error:
+            return facts, [error.failure.finding]
+        served_serials = {certificate.serial for certificate in facts.certificates}
+        others = tuple(certificate for certificate in metrics.certificates if certificate.serial not in served_serials)
         # At most degraded, because such a certificate may be left over from a name that is no longer in use.
-        findings = [*expiring(others, now_wall_s, self.options.degraded_before_expiry)]
-        findings += not_taken(self.options.config_files, metrics.reloaded_wall_s, now_wall_s, self.options.reload_within)
+        findings = [*expiry_findings(others, now_wall_s, self.options.degraded_before_expiry)]
+        findings += reload_findings(self.options.config_files, metrics.reloaded_wall_s, now_wall_s, self.options.reload_within)
         return replace(facts, certificates=(*facts.certificates, *others), reloaded_wall_s=metrics.reloaded_wall_s), findings
 
     # ------------------------------------------------------------ evaluation
 
-    def _alive(self, ping: HttpResponse, *, drains: bool) -> Result:
+    def _liveness_result(self, ping: HttpResponse, *, is_draining: bool) -> Result:
         name = self._client.name
-        if drains:
+        if is_draining:
             report = degraded if self.level is Level.LIVENESS else unhealthy
             return report(Cause.SHUTTING_DOWN, f"{name} is draining connections before it shuts down").result()
         if ping.code == 200 and ping.text.strip() == "OK":
@@ -260,9 +264,9 @@ edge:
                 Cause.ENDPOINT_NOT_FOUND,
             )
         if ping.code in {401, 403}:
-            raise refused(ping, name)
-        said = clean(ping.text, 80)
-        return unhealthy(Cause.UNEXPECTED_STATUS, f"{name} returned HTTP {ping.code} for /ping{f': {said}' if said else ''}").result()
+            raise login_failure(ping, name)
+        body = clean(ping.text, 80)
+        return unhealthy(Cause.UNEXPECTED_STATUS, f"{name} returned HTTP {ping.code} for /ping{f': {body}' if body else ''}").result()
 
     def _findings(self, facts: TraefikFacts, entry_points: frozenset[str]) -> Iterator[Finding]:
         options = self.options
@@ -270,28 +274,28 @@ edge:
             if name not in entry_points:
                 yield unhealthy(Cause.NOT_FOUND, f"entry point {name} does not exist")
         for name in options.routers:
-            yield from of_named("router", name, found(facts.routers, name))
+            yield from entry_findings("router", name, entries_named(facts.routers, name))
         for name in options.services:
-            services = found(facts.services, name)
-            yield from of_named("service", name, services)
+            services = entries_named(facts.services, name)
+            yield from entry_findings("service", name, services)
             for service in services:
                 if isinstance(service, Service):
-                    yield from of_servers(service, must_serve=True)
+                    yield from server_findings(service, must_serve=True)
         if self.level is Level.DEEP:
             yield from self._deep_findings(facts)
 
     def _deep_findings(self, facts: TraefikFacts) -> Iterator[Finding]:
-        named = {service.name for name in self.options.services for service in found(facts.services, name)}
+        required = {service.name for name in self.options.services for service in entries_named(facts.services, name)}
         for service in facts.services:
-            if service.name not in named:
-                yield from of_servers(service, must_serve=False)
+            if service.name not in required:
+                yield from server_findings(service, must_serve=False)
         if facts.overview.errors:
             yield degraded(Cause.CONFIGURATION_ERROR, f"{facts.overview.errors} error(s) in its routers, services and middlewares")
         if facts.overview.warnings:
             yield degraded(Cause.CONFIGURATION_ERROR, f"{facts.overview.warnings} warning(s) in its routers, services and middlewares")
 
 
-def _drains(ping: HttpResponse, terminating_status: int) -> bool:
+def _is_draining(ping: HttpResponse, terminating_status: int) -> bool:
     """Return whether Traefik is draining. It then sends only the status code's reason phrase, unlike a proxy that cannot reach it."""
     return ping.code == terminating_status and ping.text.strip() in {"", responses.get(ping.code, "")}
 
@@ -299,8 +303,8 @@ def _drains(ping: HttpResponse, terminating_status: int) -> bool:
 def _conclude(name: str, facts: TraefikFacts, findings: Sequence[Finding]) -> Result:
     """Return a result with the worst status of the findings, and a message that lists them with the worst first."""
     if findings:
-        return conclude(findings, f"{name}: {some((each.sentence for each in worst_first(findings)), '; ')}", facts)
+        return conclude(findings, f"{name}: {join_some((finding.sentence for finding in worst_first(findings)), '; ')}", facts)
     unchecked = [service.name for service in facts.services if service.servers and not service.is_checked]
-    caveat = f"; no health check is configured for {some(unchecked)}" if unchecked else ""
+    caveat = f"; no health check is configured for {join_some(unchecked)}" if unchecked else ""
     http = facts.overview.http
     return Result(Status.HEALTHY, f"{name} has {http.routers.total} routers and {http.services.total} services{caveat}", facts=facts)

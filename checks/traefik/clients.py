@@ -17,37 +17,37 @@ from checks.base import CheckOptions
 from checks.findings import Cause, Finding, degraded, unhealthy
 from checks.http_client import HttpClient, HttpResponse, HttpUrl, StatusCodes
 from checks.network import RESOLVER, ProbeFailed, Progress, Reason, abort, explain_os_error, split_address
-from checks.tls_trust import OTHER_NAMES, explain_certificate, explain_handshake, time_left
+from checks.tls_trust import HOSTNAME_MISMATCH, explain_certificate, explain_handshake, time_left
 from checks.traefik.facts import Certificate
 
-DEFAULT_NAME = b"TRAEFIK DEFAULT CERT"
+DEFAULT_CERTIFICATE_NAME = b"TRAEFIK DEFAULT CERT"
 """The subject of the self-signed certificate that Traefik serves when it has none for a name."""
 _NAME_REFUSED = "TLSV1_UNRECOGNIZED_NAME"
 """The TLS alert with which Traefik's `sniStrict` rejects a name that it has no certificate for."""
 
 
-def server_name(written: str) -> tuple[str, int]:
+def parse_server_name(value: str) -> tuple[str, int]:
     """Return the name and port of NAME or NAME:PORT. Raises ValueError with the expected format."""
-    return split_address(written if ":" in written else f"{written}:443")
+    return split_address(value if ":" in value else f"{value}:443")
 
 
-async def served(name: str, port: int, client: HttpClient, progress: Progress) -> Certificate:
+async def fetch_certificate(name: str, port: int, client: HttpClient, progress: Progress) -> Certificate:
     """Return the certificate that the entry point serves for `name`, using the address and the trusted CAs of `client`.
 
     Raises ProbeFailed with the reason if a client that trusts the same CAs would reject it.
     """
-    at = client.at or name
-    progress.enter("resolving the host name", ours=Reason.UNRESOLVED)
-    address = (await RESOLVER.resolve(at))[0]
+    host = client.connect_to or name
+    progress.enter("resolving the host name", local_reason=Reason.UNRESOLVED)
+    address = (await RESOLVER.resolve(host))[0]
     progress.enter(f"requesting the certificate of {name}")
     try:
-        found, _ = await _shown(address, name, port, client.context)
+        fields, _ = await _handshake(address, name, port, client.context)
     except ssl.SSLCertVerificationError as error:
-        if error.verify_code == OTHER_NAMES:
+        if error.verify_code == HOSTNAME_MISMATCH:
             raise ProbeFailed(
                 Reason.FAILED, f"the certificate served for {name} is not valid for this name", Cause.CERTIFICATE_INVALID
             ) from None
-        if DEFAULT_NAME in (await _shown(address, name, port, Tls(verify=False).context()))[1]:
+        if DEFAULT_CERTIFICATE_NAME in (await _handshake(address, name, port, Tls(verify=False).context()))[1]:
             raise ProbeFailed(
                 Reason.FAILED, f"there is no certificate for {name}, so Traefik serves its default certificate", Cause.CERTIFICATE_INVALID
             ) from None
@@ -59,11 +59,11 @@ async def served(name: str, port: int, client: HttpClient, progress: Progress) -
             ) from None
         raise explain_handshake(error.reason, name).error from None
     except OSError as error:
-        raise explain_os_error(error, f"the entry point at {at}:{port}").error from None
-    return Certificate(name, int(str(found["serialNumber"]), 16), ssl.cert_time_to_seconds(str(found["notAfter"])))
+        raise explain_os_error(error, f"the entry point at {host}:{port}").error from None
+    return Certificate(name, int(str(fields["serialNumber"]), 16), ssl.cert_time_to_seconds(str(fields["notAfter"])))
 
 
-async def all_served(
+async def fetch_certificates(
     names: Iterable[tuple[str, int]], client: HttpClient, progress: Progress
 ) -> tuple[tuple[Certificate, ...], list[Finding]]:
     """Return the valid certificates for these names and ports, and a finding for each of the others."""
@@ -71,13 +71,13 @@ async def all_served(
     findings = []
     for name, port in names:
         try:
-            certificates.append(await served(name, port, client, progress))
-        except ProbeFailed as failed:
-            findings.append(failed.failure.finding)
+            certificates.append(await fetch_certificate(name, port, client, progress))
+        except ProbeFailed as error:
+            findings.append(error.failure.finding)
     return tuple(certificates), findings
 
 
-async def _shown(address: str, name: str, port: int, context: ssl.SSLContext) -> tuple[dict[str, object], bytes]:
+async def _handshake(address: str, name: str, port: int, context: ssl.SSLContext) -> tuple[dict[str, object], bytes]:
     """Make one handshake, and return the certificate's fields (only if it was verified) and its DER bytes."""
     _, writer = await asyncio.open_connection(address, port, ssl=context, server_hostname=name)
     try:
@@ -87,32 +87,32 @@ async def _shown(address: str, name: str, port: int, context: ssl.SSLContext) ->
         abort(writer.transport)
 
 
-def expiring(
+def expiry_findings(
     certificates: Iterable[Certificate], now_wall_s: float, degraded_before_s: float, unhealthy_before_s: float = -math.inf
 ) -> Iterator[Finding]:
     """Yield a finding for each certificate that has expired or expires soon."""
     for certificate in certificates:
-        left_s = certificate.expires_wall_s - now_wall_s
-        if left_s < degraded_before_s:
-            is_urgent = left_s < unhealthy_before_s
+        remaining_s = certificate.expires_wall_s - now_wall_s
+        if remaining_s < degraded_before_s:
+            is_urgent = remaining_s < unhealthy_before_s
             report = unhealthy if is_urgent else degraded
             subject = f"the certificate for {certificate.names}"
             key = "unhealthy_before_expiry" if is_urgent else "degraded_before_expiry"
             limit_s = unhealthy_before_s if is_urgent else degraded_before_s
-            if left_s <= 0:
+            if remaining_s <= 0:
                 yield report(Cause.CERTIFICATE_EXPIRED, f"{subject} has expired")
             else:
-                yield report(Cause.CERTIFICATE_EXPIRES_SOON, f"{subject} expires in {time_left(left_s)} ({key}: {time_left(limit_s)})")
+                yield report(Cause.CERTIFICATE_EXPIRES_SOON, f"{subject} expires in {time_left(remaining_s)} ({key}: {time_left(limit_s)})")
 
 
-OWN_ANSWERS = {
+TRAEFIK_ERROR_RESPONSES = {
     (404, "404 page not found"): "no router matches",
     (502, "Bad Gateway"): "the service's servers are unreachable",
     (503, "no available server"): "no server of the service is up",
     (504, "Gateway Timeout"): "the service's servers timed out",
 }
 """The meaning of the responses that Traefik itself sends when no service responds, by status code and body."""
-_OWN_ANSWER_BYTES = 64
+_ERROR_RESPONSE_BYTES = 64
 _TEXT_LIMIT_BYTES = 1 << 20
 
 
@@ -127,33 +127,35 @@ class RequestOptions(CheckOptions):
     """Text that must occur in the first MiB of the body."""
 
 
-async def ask(request: RequestOptions, client: HttpClient, progress: Progress) -> Finding | None:
+async def probe_request(request: RequestOptions, client: HttpClient, progress: Progress) -> Finding | None:
     """Send one client request. Return a finding if it fails or the response is wrong, and otherwise None."""
     try:
         async with client.open(progress) as session:
             progress.enter(f"requesting {request.url}")
-            limit_bytes = _OWN_ANSWER_BYTES if request.expect_text is None else _TEXT_LIMIT_BYTES
-            return judge(request, await session.ask("GET", request.url, limit_bytes=limit_bytes))
-    except ProbeFailed as failed:
-        failure = failed.failure
+            limit_bytes = _ERROR_RESPONSE_BYTES if request.expect_text is None else _TEXT_LIMIT_BYTES
+            return evaluate(request, await session.request("GET", request.url, limit_bytes=limit_bytes))
+    except ProbeFailed as error:
+        failure = error.failure
     if failure.reason is Reason.TLS:
         try:
-            await served(URL(request.url).host or "", URL(request.url).port or 443, client, progress)
-        except ProbeFailed as failed:  # this explains Traefik's certificate problems more precisely
-            return failed.failure.finding
+            await fetch_certificate(URL(request.url).host or "", URL(request.url).port or 443, client, progress)
+        except ProbeFailed as error:  # this explains Traefik's certificate problems more precisely
+            return error.failure.finding
     return failure.finding._replace(sentence=f"{request.url}: {failure.sentence}")
 
 
-def judge(request: RequestOptions, answer: HttpResponse) -> Finding | None:
+def evaluate(request: RequestOptions, response: HttpResponse) -> Finding | None:
     """Return a finding if the response is wrong. One that is identical to Traefik's own error response is attributed to Traefik."""
-    own = OWN_ANSWERS.get((answer.code, answer.text.strip()))
-    if own is not None:
-        cause = Cause.NOT_FOUND if answer.code == 404 else Cause.BACKEND_DOWN
-        return unhealthy(cause, f"{request.url} returned HTTP {answer.code} from Traefik itself ({own})")
-    if not answer.is_one_of(request.expect_status):
+    traefik_error = TRAEFIK_ERROR_RESPONSES.get((response.code, response.text.strip()))
+    if traefik_error is not None:
+        cause = Cause.NOT_FOUND if response.code == 404 else Cause.BACKEND_DOWN
+        return unhealthy(cause, f"{request.url} returned HTTP {response.code} from Traefik itself ({traefik_error})")
+    if not response.is_one_of(request.expect_status):
         return unhealthy(
-            Cause.UNEXPECTED_STATUS, f"{request.url} returned HTTP {answer.code}, expected {' or '.join(request.expect_status)}"
+            Cause.UNEXPECTED_STATUS, f"{request.url} returned HTTP {response.code}, expected {' or '.join(request.expect_status)}"
         )
-    if request.expect_text is not None and request.expect_text.encode() not in answer.body:
-        return unhealthy(Cause.UNEXPECTED_CONTENT, f"{request.url} returned HTTP {answer.code}, but the body does not contain expect_text")
+    if request.expect_text is not None and request.expect_text.encode() not in response.body:
+        return unhealthy(
+            Cause.UNEXPECTED_CONTENT, f"{request.url} returned HTTP {response.code}, but the body does not contain expect_text"
+        )
     return None

@@ -67,7 +67,7 @@ class Overview:
 
 
 @parsed(frozen=True)
-class Named:
+class EntryPoint:
     """An entry of `/api/entrypoints`."""
 
     name: str
@@ -139,14 +139,14 @@ class TraefikFacts(Facts):
     """When it last loaded a configuration, in whole seconds."""
 
 
-def _balanced(facts: TraefikFacts) -> list[Service]:
+def _load_balanced(facts: TraefikFacts) -> list[Service]:
     """Return the services that have servers. Those with a server that is down come first, so that the limit on series omits others."""
     return sorted((service for service in facts.services if service.servers is not None), key=lambda service: not service.down)
 
 
 def _expiries(facts: TraefikFacts) -> dict[str, float]:
     expiries: dict[str, float] = {}
-    for certificate in sorted(facts.certificates, key=lambda each: each.expires_wall_s):
+    for certificate in sorted(facts.certificates, key=lambda item: item.expires_wall_s):
         expiries.setdefault(certificate.names, certificate.expires_wall_s)
     return expiries
 
@@ -163,12 +163,14 @@ MEASUREMENTS: tuple[Measurement[TraefikFacts], ...] = (
         lambda f: sum(len(service.down) for service in f.services) if f.services else None,
         is_key=True,
     ),
-    Measurement("servers", Unit.NONE, "Servers of a service.", lambda f: {s.name: s.servers for s in _balanced(f)}, labels=("service",)),
+    Measurement(
+        "servers", Unit.NONE, "Servers of a service.", lambda f: {s.name: s.servers for s in _load_balanced(f)}, labels=("service",)
+    ),
     Measurement(
         "servers_up",
         Unit.NONE,
         "Servers of a service that receive requests.",
-        lambda f: {s.name: (s.servers or 0) - len(s.down) for s in _balanced(f)},
+        lambda f: {s.name: (s.servers or 0) - len(s.down) for s in _load_balanced(f)},
         labels=("service",),
     ),
     Measurement("certificate_expiry", Unit.TIMESTAMP, "When a certificate expires.", _expiries, labels=("name",)),
@@ -176,6 +178,6 @@ MEASUREMENTS: tuple[Measurement[TraefikFacts], ...] = (
 )
 
 
-def found(entries: Iterable[Router] | Iterable[Service], name: str) -> tuple[Router | Service, ...]:
+def entries_named(entries: Iterable[Router] | Iterable[Service], name: str) -> tuple[Router | Service, ...]:
     """Return the entries called `name`. A name without `@provider` matches any provider."""
     return tuple(entry for entry in entries if entry.name == name or entry.name.partition("@")[0] == name)

@@ -13,9 +13,9 @@ from itertools import islice
 from pydantic import TypeAdapter
 
 from agent.toolkit.files import StorageError
-from agent.toolkit.threads import LateAnswer, Worker
+from agent.toolkit.threads import JobTimeout, Worker
 from checks.findings import Cause, Finding, alert_only
-from checks.network import Progress, some
+from checks.network import Progress, join_some
 from checks.state_file import StateFile
 from checks.traefik.facts import Router, State
 
@@ -36,7 +36,7 @@ _STORED = TypeAdapter(dict[str, dict[str, KnownRouter]])
 """The file's format: by Traefik's URL, so that a check with another target starts empty, and then by router name."""
 
 
-def updated(
+def updated_routers(
     known: Mapping[str, KnownRouter], routers: Sequence[Router], now_wall_s: float, forget_after_s: float
 ) -> dict[str, KnownRouter]:
     """Return the enabled routers and the lost ones. A router is not lost if another has taken over its rule and entry points. Pure."""
@@ -54,10 +54,10 @@ def updated(
 def _findings(known: Mapping[str, KnownRouter], routers: Sequence[Router]) -> Iterator[Finding]:
     lost = {name for name, router in known.items() if router.lost_wall_s is not None}
     if gone := sorted(lost - {router.name for router in routers}):
-        yield alert_only(Cause.NOT_FOUND, f"router(s) {some(gone, most=3)} disappeared (if that is intended, set optional_routers)")
+        yield alert_only(Cause.NOT_FOUND, f"router(s) {join_some(gone, most=3)} disappeared (if that is intended, set optional_routers)")
     for router in routers:
         if router.name in lost:
-            yield alert_only(Cause.CONFIGURATION_ERROR, f"router {router.name} is disabled: {some(router.error, '; ')}")
+            yield alert_only(Cause.CONFIGURATION_ERROR, f"router {router.name} is disabled: {join_some(router.error, '; ')}")
 
 
 class KnownRouters:
@@ -77,7 +77,7 @@ class KnownRouters:
         """Record the current routers, and report those that were lost."""
         if self._file is not None and self._stored is None:
             await self._load(self._file, progress)
-        known = updated(self._known, routers, now_wall_s, self._forget_after_s)
+        known = updated_routers(self._known, routers, now_wall_s, self._forget_after_s)
         self._known = {name: router for name, router in known.items() if not self._is_optional(name)}
         if self._file is not None and self._stored not in (None, self._known):
             await self._save(self._file, progress)
@@ -95,7 +95,7 @@ class KnownRouters:
             self._stored = _STORED.validate_json(content).get(self._url, {})
         except (FileNotFoundError, ValueError):
             self._stored = {}
-        except (OSError, LateAnswer) as error:
+        except (OSError, JobTimeout) as error:
             progress.log.add(f"cannot read the known routers from {file.path}: {error}")
         else:
             self._known = self._stored | self._known
@@ -104,7 +104,7 @@ class KnownRouters:
         content = _STORED.dump_json({self._url: self._known})
         try:
             await self._disk.run(lambda _: file.write(content), _disk_timeout_s(progress))
-        except (StorageError, LateAnswer) as error:
+        except (StorageError, JobTimeout) as error:
             progress.log.add(f"cannot save the known routers: {error}")
         else:
             self._stored = self._known

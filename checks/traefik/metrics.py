@@ -36,15 +36,15 @@ class Metrics:
 
 async def read_metrics(session: HttpSession) -> Metrics:
     """Scrape the metrics. Raises ProbeFailed, with advice if they are not enabled."""
-    answer = await session.get_lines("", RELOADED.encode(), NOT_AFTER.encode())
-    if answer.code == 404:
+    response = await session.get_lines("", RELOADED.encode(), NOT_AFTER.encode())
+    if response.code == 404:
         raise ProbeFailed(
             Reason.LOCAL,
             f"there are no metrics at {session.url}. Enable them (`metrics: {{prometheus: {{}}}}`) or use the URL of their entry point",
         )
-    if answer.code != 200:
-        raise ProbeFailed(Reason.LOGIN if answer.code in {401, 403} else Reason.FAILED, f"{session.name} returned HTTP {answer.code}")
-    return parse(answer.text, session.name)
+    if response.code != 200:
+        raise ProbeFailed(Reason.LOGIN if response.code in {401, 403} else Reason.FAILED, f"{session.name} returned HTTP {response.code}")
+    return parse(response.text, session.name)
 
 
 def parse(text: str, name: str) -> Metrics:
@@ -69,24 +69,24 @@ def _newest(samples: Iterable[Sample]) -> Iterable[Certificate]:
     return newest.values()
 
 
-def not_taken(paths: Iterable[Path], reloaded_wall_s: float, now_wall_s: float, patience_s: float) -> Iterator[Finding]:
+def reload_findings(paths: Iterable[Path], reloaded_wall_s: float, now_wall_s: float, reload_within_s: float) -> Iterator[Finding]:
     """Yield a finding for each file that changed after the last reload and more than `reload_within_s` ago.
 
     Directories are searched recursively.
     """
     for path in paths:
         try:
-            files = [each for each in path.rglob("*") if each.suffix in _FILE_TYPES and each.is_file()] if path.is_dir() else [path]
-            changed = {each: each.stat().st_mtime for each in files}
+            files = [entry for entry in path.rglob("*") if entry.suffix in _FILE_TYPES and entry.is_file()] if path.is_dir() else [path]
+            changed = {entry: entry.stat().st_mtime for entry in files}
         except OSError as error:
             yield unknown(Cause.PROBE_FAILED, f"cannot read {path} (config_files): {error.strerror}")
             continue
         for file, changed_s in changed.items():
-            if int(changed_s) > reloaded_wall_s and now_wall_s - changed_s > patience_s:
+            if int(changed_s) > reloaded_wall_s and now_wall_s - changed_s > reload_within_s:
                 yield degraded(
                     Cause.CONFIGURATION_NOT_LOADED,
                     (
-                        f"no configuration was reloaded after {file} changed (reload_within: {patience_s:g} s). See Traefik's log, "
+                        f"no configuration was reloaded after {file} changed (reload_within: {reload_within_s:g} s). See Traefik's log, "
                         "unless the change has no effect"
                     ),
                 )

@@ -40,49 +40,60 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="make package", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--output", type=Path, default=ROOT / "build")
     parser.add_argument("--pythons", default=" ".join(PYTHONS), help="Python versions, separated by spaces")
-    parser.add_argument("--architecture", choices=MACHINES, default=_said("dpkg", "--print-architecture").strip())
+    parser.add_argument("--architecture", choices=MACHINES, default=_run("dpkg", "--print-architecture").strip())
     parser.add_argument("--compression", choices=("xz", "gzip", "none"), default="xz")
-    wanted = parser.parse_args()
-    pythons = tuple(wanted.pythons.split())
-    wanted.output.mkdir(parents=True, exist_ok=True)
-    package = wanted.output / f"quorate_{__version__}_{wanted.architecture}.deb"
+    args = parser.parse_args()
+    pythons = tuple(args.pythons.split())
+    args.output.mkdir(parents=True, exist_ok=True)
+    package = args.output / f"quorate_{__version__}_{args.architecture}.deb"
     with tempfile.TemporaryDirectory(prefix="quorate-package-") as name:
         tree = Path(name) / "tree"
-        _fill_environment(tree / "opt/quorate", Path(name), pythons, MACHINES[wanted.architecture])
-        _place_files(tree)
-        _write_control(tree, pythons, wanted.architecture)
+        _build_venv(tree / "opt/quorate", Path(name), pythons, MACHINES[args.architecture])
+        _install_system_files(tree)
+        _write_control(tree, pythons, args.architecture)
         for path in (tree, *tree.rglob("*")):  # whatever the builder's umask is
             if not path.is_symlink():
                 path.chmod(0o755 if path.is_dir() or path.stat().st_mode & 0o100 else 0o644)
-        _said("dpkg-deb", "--root-owner-group", f"-Z{wanted.compression}", "-z3", "--build", str(tree), str(package))
+        _run("dpkg-deb", "--root-owner-group", f"-Z{args.compression}", "-z3", "--build", str(tree), str(package))
     sys.stdout.write(f"{package}: {package.stat().st_size >> 20} MB, for Python {', '.join(pythons)}\n")
     return 0
 
 
-def _fill_environment(place: Path, scratch: Path, pythons: tuple[str, ...], machine: str) -> None:
+def _build_venv(venv: Path, scratch: Path, pythons: tuple[str, ...], machine: str) -> None:
     """Install quorate and its libraries from wheels only, so that nothing is compiled and the target Python versions are not needed."""
     wheels = scratch / "wheels"
     pip = (sys.executable, "-m", "pip", "--disable-pip-version-check", "-q")
     source = scratch / "source"  # setuptools writes into the source tree
-    shutil.copytree(ROOT, source, ignore=lambda folder, names: [each for each in names if Path(folder) == ROOT and each not in SOURCES])
-    _said(*pip, "wheel", "--no-deps", "-w", str(wheels), str(source))
+    shutil.copytree(
+        ROOT, source, ignore=lambda directory, names: [name for name in names if Path(directory) == ROOT and name not in SOURCES]
+    )
+    _run(*pip, "wheel", "--no-deps", "-w", str(wheels), str(source))
     wheel = next(wheels.glob("quorate-*.whl"))
     platforms = [f"--platform=manylinux_{glibc}_{machine}" for glibc in GLIBCS] + [f"--platform=manylinux2014_{machine}"]
     for python in pythons:
-        target = place / f"lib/python{python}/site-packages"
-        which = (*platforms, f"--python-version={python}", "--implementation=cp", "--only-binary=:all:")
-        locked = ("--constraint", str(ROOT / "requirements.lock"))
-        _said(*pip, "install", *which, *locked, "--no-compile", "--target", str(target), f"quorate[{EXTRAS}] @ {wheel.as_uri()}")
+        target = venv / f"lib/python{python}/site-packages"
+        compatibility_args = (*platforms, f"--python-version={python}", "--implementation=cp", "--only-binary=:all:")
+        constraint_args = ("--constraint", str(ROOT / "requirements.lock"))
+        _run(
+            *pip,
+            "install",
+            *compatibility_args,
+            *constraint_args,
+            "--no-compile",
+            "--target",
+            str(target),
+            f"quorate[{EXTRAS}] @ {wheel.as_uri()}",
+        )
         shutil.rmtree(target / "bin", ignore_errors=True)  # these scripts name the builder's Python in their shebang line
-    _share(place / "lib")
-    (place / "bin").mkdir()
-    (place / "bin/python3").symlink_to("/usr/bin/python3")
-    (place / "bin/quorate").write_text(LAUNCHER, encoding="utf-8")
-    (place / "bin/quorate").chmod(0o755)
-    (place / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n", encoding="utf-8")
+    _hardlink_duplicates(venv / "lib")
+    (venv / "bin").mkdir()
+    (venv / "bin/python3").symlink_to("/usr/bin/python3")
+    (venv / "bin/quorate").write_text(LAUNCHER, encoding="utf-8")
+    (venv / "bin/quorate").chmod(0o755)
+    (venv / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n", encoding="utf-8")
 
 
-def _share(libraries: Path) -> None:
+def _hardlink_duplicates(libraries: Path) -> None:
     """Replace identical files with hard links, because most files are the same for every Python version."""
     seen: dict[bytes, Path] = {}
     for path in sorted(libraries.rglob("*")):
@@ -93,19 +104,19 @@ def _share(libraries: Path) -> None:
                 path.hardlink_to(first)
 
 
-def _place_files(tree: Path) -> None:
+def _install_system_files(tree: Path) -> None:
     """Add the files outside /opt/quorate: systemd units, logrotate configuration, bash completion and documentation."""
     program = tree / "usr/bin/quorate"
     program.parent.mkdir(parents=True)
     program.symlink_to("/opt/quorate/bin/quorate")
     shutil.copytree(ROOT / "config/systemd", tree / "lib/systemd/system")
-    _put(tree / "etc/logrotate.d/quorate", (ROOT / "config/logrotate/quorate").read_text(encoding="utf-8"))
-    _put(tree / "usr/share/bash-completion/completions/quorate", completion())
-    _put(tree / "usr/share/man/man1/quorate.1", manual(__version__))
+    _write(tree / "etc/logrotate.d/quorate", (ROOT / "config/logrotate/quorate").read_text(encoding="utf-8"))
+    _write(tree / "usr/share/bash-completion/completions/quorate", completion())
+    _write(tree / "usr/share/man/man1/quorate.1", manual(__version__))
     documents = tree / "usr/share/doc/quorate"
     for name in ("README.md", "CHANGELOG.md"):
-        _put(documents / name, (ROOT / name).read_text(encoding="utf-8"))
-    _put(documents / "copyright", (ROOT / "LICENSE").read_text(encoding="utf-8"))
+        _write(documents / name, (ROOT / name).read_text(encoding="utf-8"))
+    _write(documents / "copyright", (ROOT / "LICENSE").read_text(encoding="utf-8"))
     for name in ("docs", "alerts", "grafana", "config/examples", "config/catalog", "config/consul", "config/kubernetes"):
         shutil.copytree(ROOT / name, documents / name)
 
@@ -125,28 +136,28 @@ def _write_control(tree: Path, pythons: tuple[str, ...], architecture: str) -> N
     text = (ROOT / "config/debian/control").read_text(encoding="utf-8")
     for name, value in fields.items():
         text = text.replace(f"@{name}@", value)
-    _put(control / "control", text)
-    _put(control / "conffiles", "/etc/logrotate.d/quorate\n")
-    _put(control / "triggers", "interest-noawait /usr/bin/python3\n")
+    _write(control / "control", text)
+    _write(control / "conffiles", "/etc/logrotate.d/quorate\n")
+    _write(control / "triggers", "interest-noawait /usr/bin/python3\n")
     for name in SCRIPTS:
-        _put(control / name, (ROOT / "config/debian" / name).read_text(encoding="utf-8"))
+        _write(control / name, (ROOT / "config/debian" / name).read_text(encoding="utf-8"))
         (control / name).chmod(0o755)
 
 
-def _put(path: Path, text: str) -> None:
+def _write(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text, encoding="utf-8")
 
 
-def _said(*command: str) -> str:
+def _run(*command: str) -> str:
     """Run a command and return its standard output. If it fails, exit with its error output."""
     try:
-        done = subprocess.run(command, check=False, capture_output=True, text=True, env=os.environ | {"LC_ALL": "C"})
+        completed = subprocess.run(command, check=False, capture_output=True, text=True, env=os.environ | {"LC_ALL": "C"})
     except FileNotFoundError:
         sys.exit(f"package: {command[0]} not found; build the package on Debian or Ubuntu")
-    if done.returncode != 0:
-        sys.exit(f"package: {command[0]} {command[-1]} failed:\n{done.stderr or done.stdout}")
-    return done.stdout
+    if completed.returncode != 0:
+        sys.exit(f"package: {command[0]} {command[-1]} failed:\n{completed.stderr or completed.stdout}")
+    return completed.stdout
 
 
 if __name__ == "__main__":

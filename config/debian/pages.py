@@ -21,18 +21,18 @@ def manual(version: str) -> str:
     lines = [
         f'.TH QUORATE 1 "" "quorate {version}"',
         ".SH NAME",
-        f"quorate \\- {_plain(root.help).rstrip('.')}",
+        f"quorate \\- {_roff_text(root.help).rstrip('.')}",
         ".SH SYNOPSIS",
         ".B quorate",
         "[\\-\\-version] COMMAND [OPTION]...",
         ".SH COMMANDS",
         "For the options of a command, run quorate COMMAND \\-\\-help",
     ]
-    for words, command in _commands(root):
-        lines += [".TP", f".B {_plain(' '.join(words))}", _plain(command.help)]
+    for command_path, command in _commands(root):
+        lines += [".TP", f".B {_roff_text(' '.join(command_path))}", _roff_text(command.help)]
     lines.append(".SH FILES")
-    for path, what in FILES.items():
-        lines += [".TP", f".I {_plain(path)}", _plain(what)]
+    for path, description in FILES.items():
+        lines += [".TP", f".I {_roff_text(path)}", _roff_text(description)]
     return "\n".join(lines) + "\n"
 
 
@@ -40,15 +40,15 @@ def completion() -> str:
     """Return the bash completion script. It lists all commands and options, because running quorate would take a second each time."""
     commands = list(_commands(whole_command()))
     following: dict[str, list[str]] = {}
-    for words, _ in commands:
-        for place, word in enumerate(words):
-            names = following.setdefault(" ".join(words[:place]), [])
-            if word not in names:
-                names.append(word)
+    for command_path, _ in commands:
+        for depth, name_part in enumerate(command_path):
+            names = following.setdefault(" ".join(command_path[:depth]), [])
+            if name_part not in names:
+                names.append(name_part)
     rows = [f"""        "{before}") words="{" ".join(names)}" ;;""" for before, names in following.items()]
-    for words, command in commands:
-        options = [option for each in command.params for option in each.opts if option.startswith("--")]
-        rows.append(f"""        "{" ".join(words)}"*) [[ "$current" != -* ]] || words="{" ".join([*options, "--help"])}" ;;""")
+    for command_path, command in commands:
+        options = [option for parameter in command.params for option in parameter.opts if option.startswith("--")]
+        rows.append(f"""        "{" ".join(command_path)}"*) [[ "$current" != -* ]] || words="{" ".join([*options, "--help"])}" ;;""")
     return f"""_quorate() {{
     local words="" current="${{COMP_WORDS[COMP_CWORD]}}" before="${{COMP_WORDS[*]:1:COMP_CWORD-1}}"
     case "$before" in
@@ -63,13 +63,13 @@ complete -o default -F _quorate quorate
 def _commands(root: Any) -> Iterator[tuple[tuple[str, ...], Any]]:
     """Yield each command with the names that invoke it, in the order of the help text."""
     for name, command in root.commands.items():
-        if inner := getattr(command, "commands", None):
-            yield from (((name, word), each) for word, each in inner.items())
+        if subcommands := getattr(command, "commands", None):
+            yield from (((name, subcommand_name), subcommand) for subcommand_name, subcommand in subcommands.items())
         else:
             yield (name,), command
 
 
-def _plain(text: str | None) -> str:
+def _roff_text(text: str | None) -> str:
     """Return the first paragraph, escaped for roff."""
     paragraph = " ".join((text or "").split("\n\n")[0].split())
     return paragraph.replace("\\", "\\\\").replace("-", "\\-").removeprefix(".").removeprefix("'")

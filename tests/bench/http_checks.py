@@ -158,7 +158,7 @@ class Bench:
 async def is_ready(contender: Contender) -> bool:
     """Whether it listens, and for quorate whether all checks are healthy."""
     if contender.is_quorate:
-        status = await client.ask_status(contender.address)
+        status = await client.fetch_status(contender.address)
         return status is not None and all(check.status == "healthy" for check in status.checks)
     try:
         async with open_session() as session, session.get(f"http://{contender.address}/-/healthy") as response:

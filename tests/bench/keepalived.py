@@ -11,7 +11,7 @@ import os
 import signal
 from pathlib import Path
 
-from agent.watchdog.process import members_of
+from agent.watchdog.process import service_pids
 from tests.bench.contenders import KeepalivedSettings
 from tests.bench.driver import START_WITHIN_S
 from tests.bench.lab_driver import VIP, LabPeer
@@ -81,7 +81,7 @@ class Keepalived(LabPeer):
 
     def kill_agent(self, host: LabHost) -> None:
         """Stop all its processes first. Otherwise the VRRP process may see its parent die, and remove the address before it is killed."""
-        pids = members_of(str(_folder(host)), 0)
+        pids = service_pids(str(_folder(host)), 0)
         for number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
             with contextlib.suppress(ProcessLookupError):  # the script has ended
                 os.kill(pid, number)

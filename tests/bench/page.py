@@ -18,7 +18,7 @@ import yaml
 from agent.demo import client
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
-from agent.web.api import METRICS_KEPT_S
+from agent.web.api import METRICS_CACHE_S
 from tests.plugins.left_out import require_part
 from tests.servers.browser import Browser
 
@@ -62,13 +62,13 @@ async def measure(browser: Browser, address: str, total: int) -> None:
     searches_ms = list[float]()
     for _ in range(1 + LOADS):
         await asyncio.to_thread(browser.open, "about:blank")
-        await asyncio.sleep(METRICS_KEPT_S + 0.1)  # so that the overview does not come from the agent's cache
+        await asyncio.sleep(METRICS_CACHE_S + 0.1)  # so that the overview does not come from the agent's cache
         await asyncio.to_thread(browser.open, f"http://{address}/")
         if not loads_ms:
             own_ms = await asyncio.to_thread(browser.run, PAINTED + LISTED, 1)
         loads_ms.append(await asyncio.to_thread(browser.run, PAINTED + LISTED, total))
         searches_ms.append(await asyncio.to_thread(browser.run, PAINTED + SEARCHED))
-    status = await client.ask_status(address)
+    status = await client.fetch_status(address)
     assert status is not None
     sys.stdout.write(f"{total} checks, {len(status.check_verdicts)} problems; load {os.getloadavg()[0]:.1f}\n")
     sys.stdout.write(f"first load: {own_ms:.0f} ms, and {loads_ms[0]:.0f} ms until the other nodes have published their checks\n")

@@ -14,7 +14,7 @@ import time
 from dataclasses import dataclass
 
 from agent.simulation import run
-from agent.simulation.report import Tally
+from agent.simulation.report import RunTotals
 
 RUNS = 60
 FIRST = 1000
@@ -41,7 +41,7 @@ class Speed:
 
 def measure(runs: int, first: int = FIRST) -> Speed:
     """Run these seeds one after the other."""
-    tally = Tally()
+    tally = RunTotals()
     began_s = time.monotonic()
     with run.quiet():
         for seed in range(first, first + runs):

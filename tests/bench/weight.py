@@ -22,7 +22,7 @@ from agent.demo import client
 from agent.demo.cluster import MEMBERS, Cluster
 from agent.monitoring.history_file import FILE_NAME
 from agent.toolkit.processes import cpu_time_s, stat_fields
-from agent.web.api import METRICS_KEPT_S
+from agent.web.api import METRICS_CACHE_S
 from tests.integration.test_weight import add_consul_and_checks, status_of
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
@@ -94,17 +94,17 @@ async def time_requests(cluster: Cluster) -> None:
         for path in ("/metrics", "/api/v1/status", "/api/v1/overview"):
             times_ms = []
             for _ in range(REQUESTS):
-                await asyncio.sleep(METRICS_KEPT_S + 0.1)  # so that no response comes from the cache
+                await asyncio.sleep(METRICS_CACHE_S + 0.1)  # so that no response comes from the cache
                 began_s = time.monotonic()
                 async with session.get(f"http://{address}{path}") as response:
                     body = await response.read()
                 times_ms.append(1000 * (time.monotonic() - began_s))
             size = f"{len(body) >> 10} KiB, {len(body.splitlines())} lines"
             sys.stdout.write(f"{path}: median {statistics.median(times_ms):.0f} ms, maximum {max(times_ms):.0f} ms; {size}\n")
-    status = await client.ask_status(address)
+    status = await client.fetch_status(address)
     assert status is not None
     sys.stdout.write(f"{status.check_verdicts[0].line}; epoch {status.groups[0].epoch}\n")
-    sys.stdout.write(f"history files: {[path.stat().st_size for path in cluster.folder.rglob(FILE_NAME)]} bytes\n")
+    sys.stdout.write(f"history files: {[path.stat().st_size for path in cluster.directory.rglob(FILE_NAME)]} bytes\n")
 
 
 async def main() -> int:
@@ -119,7 +119,7 @@ async def main() -> int:
             highest_mb = await measure(cluster)
             await time_requests(cluster)
         finally:
-            await cluster.take_down()
+            await cluster.close_uninterruptibly()
     sys.stdout.write(f"highest PSS: {highest_mb:.1f} MB (budget: {BUDGET_MB} MB)\n")
     return int(highest_mb > BUDGET_MB)
 

@@ -12,7 +12,7 @@ import structlog
 
 from agent.coordination.coordinator import Committed, Coordinator
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.decision.lease import CountedVote, LeaseRecord, LeaseState, Terms, decode_record, lease_key, takeover, vote_key
+from agent.decision.lease import CountedVote, LeaseRecord, LeaseState, Terms, decode_record, lease_key, takeover_transaction, vote_key
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import SystemClock
 
@@ -94,7 +94,7 @@ async def race(coordinator: Coordinator, rounds: str) -> None:
         if seen >= epoch:
             epoch = seen + 1
             continue
-        attempt = takeover(record_of(session, epoch), session, entry, (CountedVote("c", vote.index),))
+        attempt = takeover_transaction(record_of(session, epoch), session, entry, (CountedVote("c", vote.index),))
         if isinstance(await coordinator.transact(attempt, TIMEOUT_S), Committed):
             say(f"won {epoch}")
         else:

@@ -37,7 +37,7 @@ class Keeper(abc.ABC):
     has_aliases = True
 
     @abc.abstractmethod
-    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
         """A new one; `secret`: a wrong one."""
 
     @abc.abstractmethod

@@ -44,7 +44,7 @@ class Scene(abc.ABC):
         """This node, elected just now."""
         return Leader("pg-main", epoch or next(self._epochs), node, "127.0.0.1", self.ports[node])
 
-    def signpost(self, timeout: str = TIMEOUT) -> AnyEndpoint:
+    def endpoint(self, timeout: str = TIMEOUT) -> AnyEndpoint:
         """A new one, as an agent that was just started has it."""
         return self.turned_by(self.turned_by.options_model.model_validate({**self.options(), "timeout": timeout}))
 

@@ -152,7 +152,7 @@ async def test_an_agent_that_dies_after_noting_a_step_is_mended_by_the_next(
         await situation.make(world).apply(guard)
     assert noted[-1] == step
     for each in (world.primary, world.standby):
-        await each.session.drop()
+        await each.session.disconnect()
     await getattr(world, situation.who).do(situation.make(world))
 
 

@@ -14,12 +14,12 @@ from ipaddress import ip_interface
 import pytest
 
 from actions.base import ActionTooLate, Guard
-from actions.hook import Occasion, Role, run_hook
+from actions.hook import HookEvent, Role, run_hook
 from actions.vip.address import NetlinkVip, Vip
 from tests.guards import GUARD
 from tests.unit.actions.netns import ip, wired
 
-OCCASION = Occasion("pg-main", 7, Role.ELECTED, "pg1")
+OCCASION = HookEvent("pg-main", 7, Role.ELECTED, "pg1")
 VIPS = (Vip(ip_interface("192.0.2.100/24")), Vip(ip_interface("2001:db8::64/64"), "near"))
 
 
@@ -33,7 +33,7 @@ class Situation:
     others: tuple[Vip, ...] = ()
 
     async def is_so(self) -> bool:
-        found = {one: await NetlinkVip(one).points_here() for one in (*self.stands, *self.others)}
+        found = {one: await NetlinkVip(one).is_present() for one in (*self.stands, *self.others)}
         return found == {**dict.fromkeys(self.stands, True), **dict.fromkeys(self.others, False)}
 
 
@@ -42,8 +42,8 @@ def by_hand(one: Vip) -> Callable[[], None]:
 
 
 SITUATIONS: Mapping[str, Situation] = {
-    **{f"raise {one.text}": Situation(lambda one=one: NetlinkVip(one).raise_here(GUARD, lambda: 5.0), stands=(one,)) for one in VIPS},  # type: ignore[misc]
-    **{f"drop {one.text}": Situation(lambda one=one: NetlinkVip(one).drop(), by_hand(one), others=(one,)) for one in VIPS},  # type: ignore[misc]
+    **{f"raise {one.text}": Situation(lambda one=one: NetlinkVip(one).assign(GUARD, lambda: 5.0), stands=(one,)) for one in VIPS},  # type: ignore[misc]
+    **{f"drop {one.text}": Situation(lambda one=one: NetlinkVip(one).remove(), by_hand(one), others=(one,)) for one in VIPS},  # type: ignore[misc]
     "run a hook": Situation(lambda: run_hook((sys.executable, "-c", "print(1)"), 20.0, OCCASION, GUARD)),
 }
 ALL = pytest.mark.parametrize("situation", SITUATIONS.values(), ids=SITUATIONS)
@@ -83,5 +83,5 @@ async def test_nothing_is_raised_without_permission(one: Vip) -> None:
         raise ActionTooLate("over")
 
     with pytest.raises(ActionTooLate):
-        await NetlinkVip(one).raise_here(Guard(refuse), lambda: 5.0)
-    assert not await NetlinkVip(one).points_here()
+        await NetlinkVip(one).assign(Guard(refuse), lambda: 5.0)
+    assert not await NetlinkVip(one).is_present()

@@ -58,7 +58,7 @@ MODES: Mapping[str, Make] = {
 def followers(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[VipDriver, ...]]:
     """All that one entry of `follows_leader` makes, in a network of its own. Here everybody waits for what takes its time."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 20.0)
-    monkeypatch.setattr(vip_exec, "LOOK_S", 20.0)
+    monkeypatch.setattr(vip_exec, "CHECK_WAIT_S", 20.0)
     with wired(), ExitStack() as stack:
         vip = request.param(tmp_path, stack)
         group = Group.model_validate({"engine": "postgres", "members": {"pg1": {}}, "follows_leader": ({"vip": vip},)})
@@ -68,9 +68,9 @@ def followers(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytes
 @pytest.fixture
 async def raised(followers: tuple[VipDriver, ...]) -> tuple[VipDriver, ...]:
     for follower in followers:
-        assert not await follower.points_here()
-        await follower.raise_here(GUARD, lambda: 30.0)
-        assert await follower.points_here()
+        assert not await follower.is_present()
+        await follower.assign(GUARD, lambda: 30.0)
+        assert await follower.is_present()
     assert stands()
     return followers
 
@@ -82,32 +82,32 @@ def stands() -> bool:
 
 async def test_raised_it_points_here_and_twice_is_harmless(raised: tuple[VipDriver, ...]) -> None:
     for follower in raised:
-        assert await follower.rival() is None
-        await follower.raise_here(GUARD, lambda: 30.0)
+        assert await follower.probe_conflict() is None
+        await follower.assign(GUARD, lambda: 30.0)
         assert await follower.renew(lambda: 30.0)
         await follower.announce()
-        assert await follower.points_here()
+        assert await follower.is_present()
 
 
 async def test_dropped_nothing_points_here_and_twice_is_harmless(raised: tuple[VipDriver, ...]) -> None:
     for _ in range(2):
         for follower in raised:
-            await follower.drop()
-            assert not await follower.points_here()
+            await follower.remove()
+            assert not await follower.is_present()
     assert not stands()
     assert not ip("route", "show", "table", "all", "proto", "81") + ip("-6", "route", "show", "table", "all", "proto", "81")
 
 
 async def test_one_whose_raising_is_cut_short_is_dropped(followers: tuple[VipDriver, ...]) -> None:
     for follower in followers:
-        raising = asyncio.ensure_future(follower.raise_here(GUARD, lambda: 30.0))
+        raising = asyncio.ensure_future(follower.assign(GUARD, lambda: 30.0))
         for _ in range(20):
             await asyncio.sleep(0)
         raising.cancel()
         await asyncio.wait({raising}, timeout=240)
     for follower in followers:
-        await follower.drop()
-        assert not await follower.points_here()
+        await follower.remove()
+        assert not await follower.is_present()
     assert not stands()
 
 
@@ -117,6 +117,6 @@ async def test_without_permission_nothing_is_raised(followers: tuple[VipDriver, 
 
     for follower in followers:
         with pytest.raises(ActionError):
-            await follower.raise_here(Guard(refuse, no_step), lambda: 30.0)
-        assert not await follower.points_here()
+            await follower.assign(Guard(refuse, no_step), lambda: 30.0)
+        assert not await follower.is_present()
     assert not stands()

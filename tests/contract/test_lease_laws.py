@@ -11,14 +11,14 @@ from hypothesis import strategies as st
 from agent.decision.lease import (
     RATE_ERROR,
     Attempt,
+    HeldLease,
     LeaseRecord,
     LeaseState,
     ObservedLease,
-    Tenure,
     Terms,
     is_expired,
-    look,
-    settle,
+    observe,
+    reconcile,
     with_attempt,
 )
 from agent.toolkit.instant import Instant, has_passed
@@ -59,13 +59,13 @@ def test_at_the_moment_a_lease_expires_its_holder_is_over_and_fenced(
 ) -> None:
     record = replace(PLAIN, terms=of_record)
     seen_s = commit_s + see_s
-    tenure = Tenure(record, 1, "session", holder.at(0))
-    sight = look(None, record, 1, observer.at(seen_s))
-    expires_s = observer.moment_after_s(seen_s, sight.wait_s)
-    assert is_expired(sight, Terms(0.1, 0.0), observer.at(expires_s))
-    assert not is_expired(sight, Terms(0.1, 0.0), observer.at(expires_s - 10 * TOLERANCE_S))
-    assert tenure.deadline is not None
-    assert has_passed(tenure.deadline.after(of_record.fence_budget_s - 10 * TOLERANCE_S), holder.at(expires_s))
+    held_lease = HeldLease(record, 1, "session", holder.at(0))
+    observed_lease = observe(None, record, 1, observer.at(seen_s))
+    expires_s = observer.moment_after_s(seen_s, observed_lease.wait_s)
+    assert is_expired(observed_lease, Terms(0.1, 0.0), observer.at(expires_s))
+    assert not is_expired(observed_lease, Terms(0.1, 0.0), observer.at(expires_s - 10 * TOLERANCE_S))
+    assert held_lease.deadline is not None
+    assert has_passed(held_lease.deadline.after(of_record.fence_budget_s - 10 * TOLERANCE_S), holder.at(expires_s))
 
 
 @dataclass
@@ -79,21 +79,21 @@ class World:
     now_s: float = 0.0
     seen_s: float = 0.0
     in_flight: list[tuple[LeaseRecord, int]] = field(default_factory=list)
-    tenure: Tenure = field(init=False)
+    held_lease: HeldLease = field(init=False)
     stored: tuple[LeaseRecord, int] = field(init=False)
-    sight: ObservedLease | None = None
+    observed_lease: ObservedLease | None = None
 
     def __post_init__(self) -> None:
         record = replace(PLAIN, terms=self.terms)
-        dated = Tenure(record, 1, "session", self.holder.at(0))
-        self.tenure = replace(dated, dated=None, adopted_deadline=dated.deadline) if self.adopted else dated
+        dated = HeldLease(record, 1, "session", self.holder.at(0))
+        self.held_lease = replace(dated, confirmed_sent_at=None, adopted_deadline=dated.deadline) if self.adopted else dated
         self.stored = (record, 1)
 
     def send(self, new: Terms, fate: str) -> None:
-        sequence = self.tenure.last_sequence + 1
+        sequence = self.held_lease.last_sequence + 1
         record = replace(PLAIN, sequence=sequence, nonce=f"n{sequence}", terms=new)
-        over = self.tenure.index
-        self.tenure = with_attempt(self.tenure, Attempt(record, self.holder.at(self.now_s)))
+        over = self.held_lease.index
+        self.held_lease = with_attempt(self.held_lease, Attempt(record, self.holder.at(self.now_s)))
         if fate == "delayed":
             self.in_flight.append((record, over))
         elif fate != "lost":
@@ -111,23 +111,23 @@ class World:
             self.commit(*self.in_flight.pop(0))
 
     def read_back(self) -> None:
-        settled = settle(self.tenure, *self.stored)
+        settled = reconcile(self.held_lease, *self.stored)
         assert settled is not None, "nobody else writes here"
-        self.tenure = settled
+        self.held_lease = settled
 
     def observe(self) -> None:
         seen = self.observer.at(self.now_s)
-        self.sight = look(self.sight, *self.stored, seen)
-        if self.sight.since == seen:
+        self.observed_lease = observe(self.observed_lease, *self.stored, seen)
+        if self.observed_lease.since == seen:
             self.seen_s = self.now_s
 
     def check(self) -> None:
         """If nothing more happens: at the first moment at which the lease could be taken over, its holder is over."""
-        if self.sight is None or self.sight.index != self.stored[1]:
+        if self.observed_lease is None or self.observed_lease.index != self.stored[1]:
             return  # a takeover would fail: the lease has moved since it was seen
-        expires_s = max(self.now_s, self.observer.moment_after_s(self.seen_s, self.sight.wait_s))
-        assert is_expired(self.sight, Terms(0.1, 0.0), self.observer.at(expires_s))
-        deadline = self.tenure.deadline
+        expires_s = max(self.now_s, self.observer.moment_after_s(self.seen_s, self.observed_lease.wait_s))
+        assert is_expired(self.observed_lease, Terms(0.1, 0.0), self.observer.at(expires_s))
+        deadline = self.held_lease.deadline
         assert deadline is not None
         assert has_passed(deadline.after(-10 * TOLERANCE_S), self.holder.at(expires_s))
 

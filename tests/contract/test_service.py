@@ -14,15 +14,15 @@ import pytest
 from actions.base import ActionTooLate, Guard
 from agent.configuration.instances import INSTANCES
 from agent.configuration.instances import Service as Section
-from agent.configuration.model import LED_ELSEWHERE
+from agent.configuration.model import EXTERNAL_FAILOVER_ENGINES
 from agent.decision.view import ServiceState
 from agent.engines.contract import Service
 from agent.engines.postgres.adapter import PostgresAdapter
 from agent.engines.redis.adapter import RedisAdapter
-from agent.engines.service.adapter import ServiceAdapter, place_of
+from agent.engines.service.adapter import ServiceAdapter, target_of
 from agent.engines.service.container import container_of
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.places import strike_place
+from agent.watchdog.places import kill_target
 from tests.guards import GUARD
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
@@ -64,13 +64,13 @@ def _plain(runs: str, **how: list[str]) -> Make:
         (folder / "own").mkdir()
         said = {key: [word.replace("{own}", str(folder / "own")) for word in words] for key, words in how.items()}
         section = Section.model_validate({"runs": runs, "directory": folder / "own", **said})
-        place = place_of(section, 2.0)
+        place = target_of(section, 2.0)
         assert place is not None
         service = ServiceAdapter(section, place, folder / "mark", SystemClock())
         try:
             yield service
         finally:
-            strike_place(place)
+            kill_target(place)
             for child in service._children:
                 child.wait()
 
@@ -85,7 +85,7 @@ def _contained(folder: Path, docker: Docker) -> Iterator[Service]:
     container = container_of(section, folder / "cgroup", 2.0)
     assert container is not None
     try:
-        yield ServiceAdapter(section, container.place, folder / "mark", SystemClock(), container)
+        yield ServiceAdapter(section, container.target, folder / "mark", SystemClock(), container)
     finally:
         engine.remove("one")
 
@@ -119,7 +119,7 @@ async def _known(service: Service) -> ServiceState | None:
 
 
 def test_each_engine_is_here() -> None:
-    assert {name.split()[0] for name in SERVICES} == set(INSTANCES) - LED_ELSEWHERE
+    assert {name.split()[0] for name in SERVICES} == set(INSTANCES) - EXTERNAL_FAILOVER_ENGINES
 
 
 async def test_it_is_down_stands_by_and_leads(service: Service) -> None:

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Overtaken
-from actions.loading import Folder, known_kinds
+from actions.endpoint import EndpointState, Leader, LeaderEndpoint, Superseded
+from actions.loading import Package, known_kinds
 from tests.contract.name_keepers import ADDRESSES, ALIASES, Keeper, Keepers
 from tests.guards import GUARD, no_step
 from tests.plugins.left_out import does_not_apply
@@ -20,7 +20,7 @@ from tests.polling import PATIENCE_S, eventually_async
 
 KEEPERS: Keepers = {
     name: keeper
-    for provider in known_kinds(Folder.DNS)
+    for provider in known_kinds(Package.DNS)
     for name, keeper in import_module(f"tests.unit.actions.dns.test_{provider}").KEEPERS.items()
 }
 FAST = "cloudflare"
@@ -35,58 +35,58 @@ async def keeper(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterato
 
 
 @pytest.fixture
-async def signpost(keeper: Keeper) -> AsyncIterator[LeaderEndpoint]:
-    one = keeper.signpost()
+async def endpoint(keeper: Keeper) -> AsyncIterator[LeaderEndpoint]:
+    one = keeper.endpoint()
     yield one
     await one.close()
 
 
 def test_every_provider_is_in_this_suite() -> None:
-    assert {name.partition(" ")[0] for name in KEEPERS} == set(known_kinds(Folder.DNS))
+    assert {name.partition(" ")[0] for name in KEEPERS} == set(known_kinds(Package.DNS))
 
 
-async def arrives(signpost: LeaderEndpoint, leader: Leader) -> EndpointState:
+async def arrives(endpoint: LeaderEndpoint, leader: Leader) -> EndpointState:
     """Wait until every server says it: a secondary hears of a change a little later."""
 
     async def here() -> EndpointState | None:
-        direction = await signpost.read_state(leader)
-        return direction if direction.here else None
+        direction = await endpoint.read_state(leader)
+        return direction if direction.is_current else None
 
-    direction = await eventually_async(here, what=f"{signpost.name} points to {leader.node}")
+    direction = await eventually_async(here, what=f"{endpoint.name} points to {leader.node}")
     assert direction is not None
     return direction
 
 
-async def test_it_turns_and_says_so(keeper: Keeper, signpost: LeaderEndpoint) -> None:
-    before = await signpost.read_state(FIRST)
-    assert (before.here, before.epoch) == (False, None)
+async def test_it_turns_and_says_so(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
+    before = await endpoint.read_state(FIRST)
+    assert (before.is_current, before.epoch) == (False, None)
     assert "missing" in before.sentence or "points to nothing" in before.sentence
-    await signpost.update(FIRST, GUARD)
-    assert (await arrives(signpost, FIRST)).epoch == FIRST.epoch
+    await endpoint.update(FIRST, GUARD)
+    assert (await arrives(endpoint, FIRST)).epoch == FIRST.epoch
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])
-    other = await signpost.read_state(SECOND)
-    assert (other.here, other.epoch) == (False, FIRST.epoch)
+    other = await endpoint.read_state(SECOND)
+    assert (other.is_current, other.epoch) == (False, FIRST.epoch)
 
 
-async def test_to_repeat_it_writes_nothing(signpost: LeaderEndpoint) -> None:
+async def test_to_repeat_it_writes_nothing(endpoint: LeaderEndpoint) -> None:
     asked: list[None] = []
     guard = Guard(lambda: asked.append(None), no_step)
-    await signpost.update(FIRST, guard)
+    await endpoint.update(FIRST, guard)
     assert asked
     asked.clear()
-    await signpost.update(FIRST, guard)
+    await endpoint.update(FIRST, guard)
     assert asked == []
 
 
-async def test_the_next_leader_leaves_nothing_of_the_last(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+async def test_the_next_leader_leaves_nothing_of_the_last(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
     """pg1 has an IPv6 address and pg2 has none: it must go."""
-    await signpost.update(FIRST, GUARD)
-    await signpost.update(SECOND, GUARD)
-    await arrives(signpost, SECOND)
+    await endpoint.update(FIRST, GUARD)
+    await endpoint.update(SECOND, GUARD)
+    await arrives(endpoint, SECOND)
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg2"])
 
 
-async def test_addresses_and_aliases_replace_each_other_in_one_write(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+async def test_addresses_and_aliases_replace_each_other_in_one_write(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
     """pg1 and pg3 have their own entries, which win over those of their sites."""
     if not keeper.has_aliases:
         does_not_apply("it has no CNAME records")
@@ -94,61 +94,61 @@ async def test_addresses_and_aliases_replace_each_other_in_one_write(keeper: Kee
     writes: list[None] = []
     for epoch, (node, site) in enumerate(path, 1):
         leader = Leader("pg-main", epoch, node, "192.0.2.99", 5432, site)
-        await signpost.update(leader, Guard(lambda: writes.append(None), no_step))
-        assert ((await arrives(signpost, leader)).epoch, len(writes)) == (epoch, epoch)
+        await endpoint.update(leader, Guard(lambda: writes.append(None), no_step))
+        assert ((await arrives(endpoint, leader)).epoch, len(writes)) == (epoch, epoch)
         assert {each.removesuffix(".") for each in await asyncio.to_thread(keeper.told)} == set(ADDRESSES.get(node, ALIASES[site]))
-        with pytest.raises(Overtaken):
-            await signpost.update(Leader("pg-main", epoch - 1, "e3", "192.0.2.98", 5432, "east"), GUARD)
+        with pytest.raises(Superseded):
+            await endpoint.update(Leader("pg-main", epoch - 1, "e3", "192.0.2.98", 5432, "east"), GUARD)
 
 
-async def test_what_is_half_done_is_seen_and_mended(keeper: Keeper, signpost: LeaderEndpoint) -> None:
-    await signpost.update(FIRST, GUARD)
-    await arrives(signpost, FIRST)
+async def test_what_is_half_done_is_seen_and_mended(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
+    await endpoint.update(FIRST, GUARD)
+    await arrives(endpoint, FIRST)
     await asyncio.to_thread(keeper.by_hand, "192.0.2.99")
-    half = await signpost.read_state(FIRST)
-    assert not half.here
+    half = await endpoint.read_state(FIRST)
+    assert not half.is_current
     assert "192.0.2.99" in half.sentence
-    await signpost.update(FIRST, GUARD)
-    await arrives(signpost, FIRST)
+    await endpoint.update(FIRST, GUARD)
+    await arrives(endpoint, FIRST)
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])
 
 
-async def test_an_old_leader_gives_way(keeper: Keeper, signpost: LeaderEndpoint) -> None:
-    await signpost.update(SECOND, GUARD)
-    with pytest.raises(Overtaken, match=f"epoch {SECOND.epoch}"):
-        await signpost.update(FIRST, GUARD)
-    assert (await arrives(signpost, SECOND)).epoch == SECOND.epoch
+async def test_an_old_leader_gives_way(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
+    await endpoint.update(SECOND, GUARD)
+    with pytest.raises(Superseded, match=f"epoch {SECOND.epoch}"):
+        await endpoint.update(FIRST, GUARD)
+    assert (await arrives(endpoint, SECOND)).epoch == SECOND.epoch
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg2"])
 
 
-async def test_of_two_at_the_same_moment_the_newer_wins(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+async def test_of_two_at_the_same_moment_the_newer_wins(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
     """The newer one writes after the older one has read, and right before it writes."""
     if not keeper.compares:
         does_not_apply("it changes without comparing; the next look of the newer leader turns it back")
-    await signpost.update(FIRST, GUARD)
+    await endpoint.update(FIRST, GUARD)
     meanwhile = Guard(lambda: keeper.by_hand("192.0.2.13", f"{THIRD.epoch} pg3"), no_step)
-    with pytest.raises(Overtaken, match=f"epoch {THIRD.epoch}"):
-        await signpost.update(SECOND, meanwhile)
-    await signpost.update(THIRD, GUARD)
-    await arrives(signpost, THIRD)
+    with pytest.raises(Superseded, match=f"epoch {THIRD.epoch}"):
+        await endpoint.update(SECOND, meanwhile)
+    await endpoint.update(THIRD, GUARD)
+    await arrives(endpoint, THIRD)
 
 
-async def test_without_permission_nothing_is_changed(keeper: Keeper, signpost: LeaderEndpoint) -> None:
+async def test_without_permission_nothing_is_changed(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
     def refuse() -> None:
         raise ActionTooLate("the lease ran out")
 
-    await signpost.update(FIRST, GUARD)
-    await arrives(signpost, FIRST)
+    await endpoint.update(FIRST, GUARD)
+    await arrives(endpoint, FIRST)
     with pytest.raises(ActionTooLate):
-        await signpost.update(SECOND, Guard(refuse, no_step))
+        await endpoint.update(SECOND, Guard(refuse, no_step))
     assert await asyncio.to_thread(keeper.told) == set(ADDRESSES["pg1"])
 
 
-async def test_with_a_wrong_secret_nothing_is_changed_and_it_is_not_told(keeper: Keeper, signpost: LeaderEndpoint) -> None:
-    await signpost.update(FIRST, GUARD)
-    await arrives(signpost, FIRST)
+async def test_with_a_wrong_secret_nothing_is_changed_and_it_is_not_told(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
+    await endpoint.update(FIRST, GUARD)
+    await arrives(endpoint, FIRST)
     secret = "d3JvbmctYnV0LXdlbGwtZm9ybWVk"
-    stranger = keeper.signpost(secret=secret)
+    stranger = keeper.endpoint(secret=secret)
     with pytest.raises(ActionError) as refused:
         await stranger.update(SECOND, GUARD)
     await stranger.close()
@@ -158,12 +158,12 @@ async def test_with_a_wrong_secret_nothing_is_changed_and_it_is_not_told(keeper:
 
 async def test_a_provider_that_is_down_is_one_sentence(keeper: Keeper) -> None:
     keeper.stop()
-    signpost = keeper.signpost()
+    endpoint = keeper.endpoint()
     began_s = time.monotonic()
     with pytest.raises(ActionError) as looked:
-        await signpost.read_state(FIRST)
+        await endpoint.read_state(FIRST)
     with pytest.raises(ActionError):
-        await signpost.update(FIRST, GUARD)
-    await signpost.close()
+        await endpoint.update(FIRST, GUARD)
+    await endpoint.close()
     assert time.monotonic() - began_s < PATIENCE_S
     assert "\n" not in str(looked.value)

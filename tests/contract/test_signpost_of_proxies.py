@@ -16,8 +16,8 @@ from inspect import isabstract
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import Leader, LeaderEndpoint, Overtaken
-from actions.loading import Folder, known_kinds
+from actions.endpoint import Leader, LeaderEndpoint, Superseded
+from actions.loading import Package, known_kinds
 from tests.contract.proxy_scenes import Scene
 from tests.guards import GUARD, no_step
 from tests.plugins.left_out import does_not_apply
@@ -31,7 +31,7 @@ DEADLINE_S = 3.0
 
 def scenes() -> list[type[Scene]]:
     """Those that stand in the unit tests of the proxies."""
-    names = {module.replace("proxies.", "proxies.test_") for module in known_kinds(Folder.PROXIES).values()}
+    names = {module.replace("proxies.", "proxies.test_") for module in known_kinds(Package.PROXIES).values()}
     modules = [import_module(f"tests.unit.{name}") for name in sorted(names)]
     found = {value: None for module in modules for value in vars(module).values() if isinstance(value, type) and issubclass(value, Scene)}
     return [scene for scene in found if not isabstract(scene)]
@@ -72,12 +72,12 @@ async def scene(standing: Scene) -> Scene:
 
 
 def test_every_kind_is_in_this_suite() -> None:
-    assert {scene.turned_by.kind for scene in SCENES} == set(known_kinds(Folder.PROXIES))
+    assert {scene.turned_by.kind for scene in SCENES} == set(known_kinds(Package.PROXIES))
 
 
 async def turned(scene: Scene, node: str) -> Leader:
     leader = scene.leader(node)
-    await scene.signpost().update(leader, GUARD)
+    await scene.endpoint().update(leader, GUARD)
     await arrived(scene, node)
     return leader
 
@@ -86,29 +86,29 @@ async def arrived(scene: Scene, node: str) -> None:
     await asyncio.to_thread(eventually, lambda: scene.reached() == node, what=f"clients reach {node}")
 
 
-async def is_here(signpost: LeaderEndpoint, leader: Leader) -> bool:
-    direction = await signpost.read_state(leader)
+async def is_here(endpoint: LeaderEndpoint, leader: Leader) -> bool:
+    direction = await endpoint.read_state(leader)
     assert direction.sentence
-    return direction.here
+    return direction.is_current
 
 
 async def test_turned_clients_reach_the_leader_and_nobody_else(scene: Scene) -> None:
-    signpost = scene.signpost()
+    endpoint = scene.endpoint()
     leader = scene.leader("pg2")
-    assert not await is_here(signpost, leader)
-    await signpost.update(leader, GUARD)
-    assert await is_here(signpost, leader)
-    assert await is_here(scene.signpost(), leader)
+    assert not await is_here(endpoint, leader)
+    await endpoint.update(leader, GUARD)
+    assert await is_here(endpoint, leader)
+    assert await is_here(scene.endpoint(), leader)
     await arrived(scene, "pg2")
     if scene.compares:
-        assert (await signpost.read_state(leader)).epoch == leader.epoch
-    assert not await is_here(signpost, scene.leader("pg1"))
-    await signpost.close()
+        assert (await endpoint.read_state(leader)).epoch == leader.epoch
+    assert not await is_here(endpoint, scene.leader("pg1"))
+    await endpoint.close()
 
 
 async def test_turned_again_it_changes_nothing(scene: Scene) -> None:
     leader = await turned(scene, "pg2")
-    await scene.signpost().update(leader, Permits(0).guard)
+    await scene.endpoint().update(leader, Permits(0).guard)
     assert scene.reached() == "pg2"
 
 
@@ -117,11 +117,11 @@ async def test_a_turn_that_was_cut_off_anywhere_is_mended_by_the_next(scene: Sce
         permits = Permits(most)
         leader = scene.leader("pg2" if most % 2 == 0 else "pg1")
         try:
-            await scene.signpost().update(leader, permits.guard)
+            await scene.endpoint().update(leader, permits.guard)
         except ActionTooLate:
-            assert not await is_here(scene.signpost(), leader)
-            await scene.signpost().update(leader, GUARD)
-            assert await is_here(scene.signpost(), leader)
+            assert not await is_here(scene.endpoint(), leader)
+            await scene.endpoint().update(leader, GUARD)
+            assert await is_here(scene.endpoint(), leader)
             await arrived(scene, leader.node)
         else:
             assert most > 0, "it writes without asking for permission"
@@ -149,16 +149,16 @@ async def test_clients_are_served_all_the_while(scene: Scene) -> None:
 
 async def test_without_permission_clients_stay_where_they_are(scene: Scene) -> None:
     with pytest.raises(ActionTooLate):
-        await scene.signpost().update(scene.leader("pg2"), Permits(0).guard)
+        await scene.endpoint().update(scene.leader("pg2"), Permits(0).guard)
     assert scene.reached() == "pg1"
 
 
 async def test_what_was_undone_by_hand_is_seen_and_mended(scene: Scene) -> None:
     leader = await turned(scene, "pg2")
     scene.spoil()
-    assert not await is_here(scene.signpost(), leader)
-    await scene.signpost().update(leader, GUARD)
-    assert await is_here(scene.signpost(), leader)
+    assert not await is_here(scene.endpoint(), leader)
+    await scene.endpoint().update(leader, GUARD)
+    assert await is_here(scene.endpoint(), leader)
     await arrived(scene, "pg2")
 
 
@@ -167,30 +167,30 @@ async def test_an_older_epoch_loses(scene: Scene) -> None:
         does_not_apply("this system keeps no epoch")
     older = scene.leader("pg1")
     newer = await turned(scene, "pg2")
-    with pytest.raises(Overtaken, match=f"epoch {newer.epoch}, which is newer than epoch {older.epoch}"):
-        await scene.signpost().update(older, GUARD)
-    assert await is_here(scene.signpost(), newer)
+    with pytest.raises(Superseded, match=f"epoch {newer.epoch}, which is newer than epoch {older.epoch}"):
+        await scene.endpoint().update(older, GUARD)
+    assert await is_here(scene.endpoint(), newer)
     assert scene.reached() == "pg2"
 
 
 async def test_one_that_does_not_answer_is_one_clear_error_in_time(scene: Scene) -> None:
     leader = scene.leader("pg2")
     with scene.out_of_order():
-        for ask in (lambda: scene.signpost("700ms").read_state(leader), lambda: scene.signpost("700ms").update(leader, GUARD)):
+        for ask in (lambda: scene.endpoint("700ms").read_state(leader), lambda: scene.endpoint("700ms").update(leader, GUARD)):
             began_s = time.monotonic()
             with pytest.raises(ActionError) as caught:
                 await ask()
             assert time.monotonic() - began_s < PATIENCE_S
             assert "did not respond within 0.7 s" in str(caught.value)
             assert "\n" not in str(caught.value)
-    await scene.signpost().update(leader, GUARD)
+    await scene.endpoint().update(leader, GUARD)
     await arrived(scene, "pg2")
 
 
 async def test_after_a_restart_the_next_look_finds_what_was_forgotten(scene: Scene) -> None:
     leader = await turned(scene, "pg2")
     scene.restart()
-    if not await is_here(scene.signpost(), leader):
-        await scene.signpost().update(leader, GUARD)
-    assert await is_here(scene.signpost(), leader)
+    if not await is_here(scene.endpoint(), leader):
+        await scene.endpoint().update(leader, GUARD)
+    assert await is_here(scene.endpoint(), leader)
     await arrived(scene, "pg2")

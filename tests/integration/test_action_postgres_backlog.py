@@ -13,7 +13,7 @@ from actions.base import ActionError, ReinitRequired
 from actions.postgres.instance import parse_lsn
 from actions.postgres.lifecycle import Start
 from actions.postgres.promotion import Promote
-from actions.postgres.replication import sends_wal_from
+from actions.postgres.replication import has_wal_from
 from actions.postgres.session import upstream_connection
 from tests.integration.test_action_postgres_replication import (
     VERSIONS,
@@ -139,4 +139,4 @@ async def test_wal_that_is_there_is_sent(one_group: Group) -> None:
     written = parse_lsn(one_group.a.server.psql("SELECT pg_current_wal_lsn()"))
     for lsn in (written - written % (16 << 20), written):
         async with upstream_connection(b.instance, one_group.a.upstream, b.instance.replication, 2.0, replication=True) as connection:
-            assert await sends_wal_from(connection, 1, lsn)
+            assert await has_wal_from(connection, 1, lsn)

@@ -12,7 +12,7 @@ from actions.postgres.instance import parse_lsn
 from actions.postgres.lifecycle import Start, Stop
 from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
-from actions.postgres.replication import Follow, StopReceiving, ask_upstream, final_position
+from actions.postgres.replication import Follow, StopReceiving, final_position, query_upstream
 from tests.polling import eventually_async
 from tests.servers.postgres import PostgresFailed, PostgresServer, oldest_and_newest, server_folder
 from tests.servers.postgres_member import Member, member, new_server, standby_of
@@ -72,7 +72,7 @@ async def test_who_catches_up_from_an_archive_is_not_stranded(version: str) -> N
         hasty = c.with_settings(follow_timeout_s=4.0)
         await hasty.do(follow(hasty, a))
         assert c.server.psql("SELECT count(*) FROM w") == "200001"
-        await hasty.session.drop()
+        await hasty.session.disconnect()
 
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
@@ -181,7 +181,7 @@ async def test_a_slot_that_the_leader_gave_up_is_made_anew(version: str, limit: 
         await c.do(stop_receiving(c))
         throw_wal_away(primary)
         await eventually_async(lambda: primary.psql("CHECKPOINT") or primary.psql(SLOT) == "f")
-        assert (await ask_upstream(c.instance, a.upstream)).slot == "quorate_c"
+        assert (await query_upstream(c.instance, a.upstream)).slot == "quorate_c"
         assert primary.psql(SLOT) == "t"
         await Copy(c.instance, c.session, a.upstream).apply(c.guard)
         assert c.server.psql("SELECT slot_name FROM pg_stat_wal_receiver") == "quorate_c"

@@ -19,7 +19,7 @@ from actions.base import ActionError, ActionTimeout
 from actions.postgres.action import PostgresAction
 from actions.postgres.files import is_sealed
 from actions.postgres.instance import Upstream
-from actions.postgres.keep import begin_keeping, end_keeping
+from actions.postgres.keep import discard_saved_files, save_own_files
 from actions.postgres.lifecycle import Fence, Seal, Start, Stop
 from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.process import current_postmaster, processes_of
@@ -170,11 +170,11 @@ async def test_a_failed_start_says_the_servers_own_words(one: Member) -> None:
 
 
 async def test_half_a_cluster_is_not_started(one: Member) -> None:
-    begin_keeping(one.server.data_dir)
+    save_own_files(one.server.data_dir)
     with pytest.raises(ActionError, match="needs a new base backup"):
         await Start(one.instance, one.session).apply(one.guard)
     assert (await read_offline(one.instance)).state is ControlState.ABSENT
-    end_keeping(one.server.data_dir)
+    discard_saved_files(one.server.data_dir)
     (one.server.data_dir / "global" / "pg_control").unlink()
     with pytest.raises(ActionError, match="not contain a complete database cluster"):
         await Start(one.instance, one.session).apply(one.guard)

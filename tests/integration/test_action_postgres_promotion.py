@@ -18,11 +18,11 @@ import pytest
 
 from actions.base import ActionError, ActionTimeout, ActionTooLate, Guard
 from actions.postgres import files
-from actions.postgres.files import is_sealed, known_histories, newest_timeline, place_placeholders, read_history
+from actions.postgres.files import create_placeholders, is_sealed, known_histories, newest_timeline, read_history
 from actions.postgres.instance import parse_lsn
 from actions.postgres.lifecycle import Start, Stop
 from actions.postgres.process import processes_of
-from actions.postgres.promotion import Promote, Promoted, SetSyncNames
+from actions.postgres.promotion import Promote, PromotionResult, SetSyncNames
 from actions.postgres.replication import Follow, StopReceiving
 from tests.polling import eventually_async, holds_async
 from tests.servers.freezing import freeze
@@ -99,7 +99,7 @@ async def test_a_promotion(pair: Pair) -> None:
     promoted = await action.apply(Guard(permit=lambda: None, step=note))
     marks.append(("end", time.perf_counter()))
     assert await pair.b.has(action)
-    assert promoted == Promoted(2, 1, promoted.switch_lsn, waited_from_start=True)
+    assert promoted == PromotionResult(2, 1, promoted.switch_lsn, waited_from_start=True)
     assert promoted.switch_lsn >= position
     assert read_history(pair.b.server.data_dir, 2) == ((1, promoted.switch_lsn),)
     assert is_sealed(pair.b.server.data_dir)
@@ -165,7 +165,7 @@ async def test_an_agent_that_dies_at_a_step_is_finished_by_the_next(lone: Member
     with pytest.raises(Crash):
         await promote(lone, names=("c",)).apply(guard)
     assert noted[-1] == step
-    await lone.session.drop()
+    await lone.session.disconnect()
     promoted = await lone.do(promote(lone, names=("c",)))
     assert promoted.timeline == 2
     assert is_writable(lone)
@@ -235,7 +235,7 @@ async def test_a_promotion_that_is_late_is_undone(one_pair: Pair) -> None:
     freeze(int(b.server.psql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")))
     action = promote(b)
     promoting = asyncio.create_task(action.apply(b.guard))
-    await eventually_async(lambda: action._requested or promoting.done())
+    await eventually_async(lambda: action._is_requested or promoting.done())
     hurry(action, 0.7)
     with pytest.raises(ActionTimeout, match="replay of the received WAL"):
         await promoting
@@ -270,7 +270,7 @@ async def test_a_promotion_with_much_to_replay_takes_its_time() -> None:
         _, took_ms = await promoting
         assert took_ms > 3000, "there was too little to replay for this test"
         assert server.psql("SELECT count(*) FROM t") == "500000"
-        await hasty.session.drop()
+        await hasty.session.disconnect()
 
 
 async def test_a_number_that_others_used_is_not_taken_and_standbys_follow_over_it(pair: Pair) -> None:
@@ -293,7 +293,7 @@ async def test_a_number_that_others_used_is_not_taken_and_standbys_follow_over_i
 
 async def test_a_start_after_a_promotion_that_broke_off_before_it_began(lone: Member) -> None:
     """Below a placeholder Postgres waits for ever for WAL of that number: a start takes it away."""
-    await asyncio.to_thread(place_placeholders, lone.server.data_dir, 3)
+    await asyncio.to_thread(create_placeholders, lone.server.data_dir, 3)
     await lone.do(Stop(lone.instance, lone.session))
     assert known_histories(lone.server.data_dir) == (2, 3)
     await lone.do(Start(lone.instance, lone.session))

@@ -18,7 +18,7 @@ from actions.postgres.files import is_sealed
 from actions.postgres.lifecycle import Fence, Start, Stop
 from actions.postgres.process import processes_of
 from actions.postgres.promotion import Promote
-from actions.postgres.recovery import LOCK, NOTE, must_recover_alone
+from actions.postgres.recovery import LOCK_SETTING, PRIMARY_MARKER, needs_single_user_recovery
 from tests.polling import eventually_async
 from tests.servers.postgres import PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import Crash, Member, crash_at, hurry, member, new_server
@@ -74,7 +74,7 @@ def large_transaction(server: PostgresServer) -> Iterator[None]:
 
 
 def is_locked(node: Member) -> bool:
-    return LOCK in (node.server.data_dir / "postgresql.auto.conf").read_text(encoding="utf-8")
+    return LOCK_SETTING in (node.server.data_dir / "postgresql.auto.conf").read_text(encoding="utf-8")
 
 
 async def comes_back(node: Member) -> None:
@@ -161,12 +161,12 @@ async def test_after_one_killed_backend_it_is_the_next_start_that_brings_it_back
 
 
 async def test_a_copy_or_the_image_of_a_disk_is_not_recovered_alone(one: Member) -> None:
-    assert await must_recover_alone(one.instance)
-    assert not await must_recover_alone(replace(one.instance, node="n2"))
+    assert await needs_single_user_recovery(one.instance)
+    assert not await needs_single_user_recovery(replace(one.instance, node="n2"))
     label = one.server.data_dir / "backup_label"
     label.touch()
-    assert not await must_recover_alone(one.instance)
+    assert not await needs_single_user_recovery(one.instance)
     label.unlink()
-    note = one.server.data_dir / NOTE
+    note = one.server.data_dir / PRIMARY_MARKER
     note.write_text(note.read_text()[:-2] + "x\n")  # another boot's
-    assert not await must_recover_alone(one.instance)
+    assert not await needs_single_user_recovery(one.instance)

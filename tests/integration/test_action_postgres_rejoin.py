@@ -24,7 +24,7 @@ from actions.postgres.promotion import Promote
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
 from tests.polling import eventually_async
-from tests.servers.postgres import PASSWORDS, free_port, oldest_and_newest, own, server_folder
+from tests.servers.postgres import PASSWORDS, chown_to_os_user, free_port, oldest_and_newest, server_folder
 from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, standby_of
 
 VERSIONS = oldest_and_newest()
@@ -94,7 +94,7 @@ async def has_come_back(split: Split) -> None:
     assert split.old.server.psql("SHOW work_mem") == "5MB", "its own settings were replaced by the source's"
     assert split.old.server.psql("SHOW synchronous_standby_names") == ""
     assert split.old.server.psql("SHOW port") == str(split.old.server.port)
-    assert not keep.rewind_is_unfinished(split.old.server.data_dir)
+    assert not keep.is_rewind_unfinished(split.old.server.data_dir)
     never_writable(split.old)
 
 
@@ -148,7 +148,7 @@ async def test_a_rewind_that_failed_before_it_wrote_leaves_everything_as_it_was(
     plain = Login("plain", PASSWORDS["plain"])
     with pytest.raises(ActionError, match=r"pg_rewind failed: .*permission denied"):
         await rewind(one_split, rewind=plain).apply(one_split.old.guard)
-    assert not keep.rewind_is_unfinished(one_split.old.server.data_dir)
+    assert not keep.is_rewind_unfinished(one_split.old.server.data_dir)
     await one_split.old.do(rewind(one_split))
     await has_come_back(one_split)
 
@@ -204,8 +204,8 @@ async def test_an_agent_that_dies_in_a_rewind_leaves_what_the_next_one_mends(one
     with pytest.raises(Crash):
         await rewind(one_split).apply(guard)
     assert noted[-1] == step
-    await one_split.old.session.drop()
-    if keep.rewind_is_unfinished(one_split.old.server.data_dir):
+    await one_split.old.session.disconnect()
+    if keep.is_rewind_unfinished(one_split.old.server.data_dir):
         assert (await read_offline(one_split.old.instance)).state is ControlState.ABSENT
         with pytest.raises(ActionError, match="needs a new base backup"):
             await rewind(one_split).apply(one_split.old.guard)
@@ -259,7 +259,7 @@ async def test_an_agent_that_dies_in_a_copy_is_finished_by_the_next(one_split: S
     with pytest.raises(Crash):
         await copy(one_split).apply(guard)
     assert noted[-1] == step
-    await one_split.old.session.drop()
+    await one_split.old.session.disconnect()
     await one_split.old.do(copy(one_split))
     await has_come_back(one_split)
 
@@ -271,16 +271,16 @@ async def test_a_swap_that_breaks_off_anywhere_cannot_be_started_and_is_gone_on_
     """Every rename and removal of the swap is once the last thing that the agent did. `inside`: as in a mount point of its own."""
     data_dir = one_split.old.server.data_dir
     if inside:
-        monkeypatch.setattr(rejoin, "staging_folder", lambda folder: folder / rejoin.INNER_STAGING)
+        monkeypatch.setattr(rejoin, "staging_directory", lambda folder: folder / rejoin.STAGING_NAME)
     guard, _ = crash_at("swap")
     with pytest.raises(Crash):
         await copy(one_split).apply(guard)
     for after in range(0, 60, 7):
         for name in ("unlink", "rename"):
-            if (rejoin.staging_folder(data_dir) / "global").exists():
+            if (rejoin.staging_directory(data_dir) / "global").exists():
                 breaks_off(monkeypatch, name, after, lambda: rejoin.swap(data_dir))
-            if (rejoin.staging_folder(data_dir) / "global").exists():
-                assert rejoin.swap_is_unfinished(data_dir) or after == 0
+            if (rejoin.staging_directory(data_dir) / "global").exists():
+                assert rejoin.is_swap_unfinished(data_dir) or after == 0
                 await cannot_start(one_split.old)
     await one_split.old.do(copy(one_split))
     await has_come_back(one_split)
@@ -331,7 +331,7 @@ async def test_a_new_member_without_any_data_is_copied(one_split: Split) -> None
 async def test_a_cluster_below_the_data_directory_is_not_replaced(one_split: Split) -> None:
     with new_server(VERSIONS[0]) as server:
         moved = server.data_dir.rename(server.directory / "moved")
-        rejoin.keep.make_private_folder(server.data_dir, moved.stat())
+        rejoin.keep.make_private_directory(server.data_dir, moved.stat())
         nested = moved.rename(server.data_dir / "pgdata")
         async with member(server, "fresh") as fresh:
             with pytest.raises(ActionError, match=str(nested)):
@@ -355,7 +355,7 @@ async def test_a_leftover_copy_of_a_killed_agent_is_ended_first(one_split: Split
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await running
-    await old.session.drop()
+    await old.session.disconnect()
     await old.do(copy(one_split))
     await has_come_back(one_split)
 
@@ -414,7 +414,7 @@ async def test_a_copy_keeps_tablespaces_and_wal_on_their_own_disks(split: Split)
     try:
         for name in ("fast", "wal"):
             (disks / name).mkdir()
-            own(disks / name)
+            chown_to_os_user(disks / name)
         shutil.copytree(old.data_dir / "pg_wal", disks / "wal", dirs_exist_ok=True)
         shutil.rmtree(old.data_dir / "pg_wal")
         (old.data_dir / "pg_wal").symlink_to(disks / "wal")

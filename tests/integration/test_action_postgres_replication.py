@@ -24,7 +24,7 @@ from agent.toolkit.words import format_lsn
 from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.freezing import freeze
 from tests.servers.misbehaving import hung
-from tests.servers.postgres import PostgresServer, free_port, oldest_and_newest, own
+from tests.servers.postgres import PostgresServer, chown_to_os_user, free_port, oldest_and_newest
 from tests.servers.postgres_member import Member, hurry, member, new_server, standby_of
 
 VERSIONS = oldest_and_newest()
@@ -134,7 +134,7 @@ async def test_one_that_replays_late_on_purpose_stops_at_once_and_follows_when_i
     await set_delay(b, "0")
     await following
     assert rows(b) == 110
-    await b.session.drop()
+    await b.session.disconnect()
 
 
 async def test_a_receiver_that_is_only_connecting_is_stopped_too(one_group: Group) -> None:
@@ -155,13 +155,13 @@ async def test_who_waits_for_a_leader_that_does_not_answer_leaves_off_when_told(
     b = one_group.b
     before = files.read_role_settings(b.server.data_dir)
     async with hung() as port:
-        guard = replace(b.guard, patience=CancellableWait())
+        guard = replace(b.guard, wait=CancellableWait())
         action = Follow(b.instance, b.session, Upstream("a", "127.0.0.1", port))
         following = asyncio.create_task(action.apply(guard))
-        await eventually_async(lambda: "did not respond" in action.lateness())
+        await eventually_async(lambda: "did not respond" in action.timeout_reason())
         assert files.read_role_settings(b.server.data_dir) == before, "nobody knows yet what it has"
         began_s = time.monotonic()
-        guard.patience.end("a leads no more")
+        guard.wait.cancel("a leads no more")
         with pytest.raises(ActionAbandoned, match="a leads no more"):
             await following
         await b.do(stop_receiving(b))
@@ -181,7 +181,7 @@ async def test_a_future_that_never_came_does_not_spoil_the_next_history(group: G
     beyond = group.a.server.psql("SELECT pg_current_wal_lsn()")
     history = files.history_path(b.server.data_dir, 2)
     history.write_text(f"1\t{beyond}\tno recovery target specified\n")
-    own(history)
+    chown_to_os_user(history)
     b.server.psql("SELECT pg_reload_conf()")
     await eventually_async(lambda: "new target timeline is 2" in b.server.log())
     life = current_postmaster(b.server.data_dir)
@@ -221,11 +221,11 @@ async def test_a_receiver_that_went_over_to_the_next_timeline_is_known_again(gro
     settled = "SELECT received_tli = 2 AND wait_event = 'WalReceiverMain' FROM pg_stat_wal_receiver JOIN pg_stat_activity USING (pid)"
     await eventually_async(lambda: c.server.psql(settled) == "t")
     assert await follow(c, group.b).is_done()
-    await c.session.drop()
+    await c.session.disconnect()
 
 
 async def test_a_receiver_that_is_busy_writing_streams_all_the_same(one_group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("actions.postgres.replication.LOOKS", 10_000)  # a busy machine keeps it in one write for seconds
+    monkeypatch.setattr("actions.postgres.replication.RECEIVER_POLLS", 10_000)  # a busy machine keeps it in one write for seconds
     await one_group.b.do(follow(one_group.b, one_group.a))
     ended = asyncio.Event()
 
@@ -249,7 +249,7 @@ async def test_an_upstream_that_comes_up_later_is_found_at_once(one_group: Group
     a.server.stop()
     action = follow(b, a)
     following = asyncio.ensure_future(action.apply(b.guard))
-    await eventually_async(lambda: bool(action.lateness()))
+    await eventually_async(lambda: bool(action.timeout_reason()))
     a.server.start()
     began = time.perf_counter()
     await following
@@ -273,7 +273,7 @@ async def test_a_receiver_of_before_its_settings_changed_proves_nothing(one_grou
         os.kill(startup, signal.SIGCONT)
     await following
     assert "wal_sender_timeout=7000" in b.server.psql("SELECT conninfo FROM pg_stat_wal_receiver")
-    await changed.session.drop()
+    await changed.session.disconnect()
 
 
 async def test_a_follower_makes_its_own_slot_and_drops_those_of_others(one_group: Group) -> None:
@@ -333,7 +333,7 @@ async def follow_briefly(who: Member, upstream: Upstream) -> None:
     """Once it has met an obstacle, it has a second."""
     action = Follow(who.instance, who.session, upstream)
     following = asyncio.create_task(action.apply(who.guard))
-    await eventually_async(lambda: action.lateness() or following.done())
+    await eventually_async(lambda: action.timeout_reason() or following.done())
     hurry(action, 1.0)
     await following
 
@@ -348,7 +348,7 @@ async def test_a_follow_that_is_refused_ends_also_where_nothing_was_received_yet
     hasty = b.with_settings(replication=stranger)
     with pytest.raises(ActionTimeout, match=r"cannot connect to .* as nobody_at_all"):
         await follow_briefly(hasty, one_group.a.upstream)
-    await hasty.session.drop()
+    await hasty.session.disconnect()
 
 
 async def test_it_does_not_follow_into_the_past(one_group: Group) -> None:
@@ -383,7 +383,7 @@ async def test_a_follow_that_is_late_says_why(one_group: Group, user: str, words
     where = one_group.a.upstream if user != "replicator" else Upstream("a", "127.0.0.1", free_port())
     with pytest.raises(ActionTimeout, match=words):
         await follow_briefly(hasty, where)
-    await hasty.session.drop()
+    await hasty.session.disconnect()
 
 
 async def test_a_placeholder_of_a_promotion_that_never_was_does_not_keep_it_from_the_true_history(one_group: Group) -> None:
@@ -391,7 +391,7 @@ async def test_a_placeholder_of_a_promotion_that_never_was_does_not_keep_it_from
     b = one_group.b
     c = one_group.c
     await c.do(stop_receiving(c))
-    await asyncio.to_thread(files.place_placeholders, c.server.data_dir, 3)
+    await asyncio.to_thread(files.create_placeholders, c.server.data_dir, 3)
     assert files.known_histories(c.server.data_dir) == (2, 3)
     await b.do(stop_receiving(b))
     await promote(b)

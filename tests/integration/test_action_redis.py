@@ -14,11 +14,11 @@ import trustme
 
 from actions.base import ActionError, ActionTooLate, Guard
 from actions.instance import Login
-from actions.redis.files import UNLOADABLE, is_sealed, read_history
-from actions.redis.instance import LOOPBACK, NOBODY
+from actions.redis.files import UNLOADABLE_DIRECTORY, is_sealed, read_history
+from actions.redis.instance import LOOPBACK, NO_UPSTREAM
 from actions.redis.lifecycle import Fence, Seal, Start, StartAnew, Stop
-from actions.redis.process import find_server, noted_process, processes_of
-from actions.redis.replication import Copy, Follow, Promote, StopReceiving, ask_timeline
+from actions.redis.process import find_server, processes_of, recorded_process
+from actions.redis.replication import Copy, Follow, Promote, StopReceiving, query_timeline
 from actions.redis.session import RedisRefused, RedisSession
 from agent.configuration.instances import Redis, RedisTls
 from agent.configuration.redis_tls import redis_context
@@ -149,7 +149,7 @@ async def test_a_disk_that_hangs_once_it_is_master_is_not_waited_for(
         hanging.setattr(os, "fsync", lambda _: disk.wait(10))
         line = await two.do(Promote(two.instance, 2))
         disk.set()
-    assert await ask_timeline(two.instance.local, 2.0) == line
+    assert await query_timeline(two.instance.local, 2.0) == line
     assert await two.ask("GET", "a") == "1"
 
 
@@ -161,9 +161,9 @@ async def test_a_server_that_hangs_once_it_is_master_keeps_its_data_and_its_time
     one.kill()
     await two.do(StopReceiving(two.instance))
     two.instance = replace(two.instance, promote_timeout_s=2.0)
-    server = noted_process(two.instance.data_dir)
+    server = recorded_process(two.instance.data_dir)
     assert server is not None
-    do = RedisSession.do
+    do = RedisSession.execute
 
     async def do_and_hang(session: RedisSession, *words: str | int) -> object:
         answer = await do(session, *words)
@@ -171,10 +171,10 @@ async def test_a_server_that_hangs_once_it_is_master_keeps_its_data_and_its_time
             os.kill(server.pid, signal.SIGSTOP)
         return answer
 
-    monkeypatch.setattr(RedisSession, "do", do_and_hang)
+    monkeypatch.setattr(RedisSession, "execute", do_and_hang)
     line = await Promote(two.instance, 2).apply(two.guard)
     os.kill(server.pid, signal.SIGCONT)
-    said = await ask_timeline(two.instance.local, 5.0)
+    said = await query_timeline(two.instance.local, 5.0)
     assert said is not None
     assert said[1:] == line[1:]
     assert await two.ask("GET", "a") == "1"
@@ -264,7 +264,7 @@ async def test_one_whose_files_do_not_load_starts_without_them_and_they_are_kept
     with pytest.raises(ActionError, match="failed to start"):
         await Start(one.instance).apply(one.guard)
     await one.do(StartAnew(one.instance))
-    assert (snapshot.parent / UNLOADABLE / snapshot.name).read_bytes() == b"REDIS9999"
+    assert (snapshot.parent / UNLOADABLE_DIRECTORY / snapshot.name).read_bytes() == b"REDIS9999"
 
 
 async def test_data_that_is_not_at_fault_stays_where_it_is(one: RedisMember) -> None:
@@ -304,7 +304,7 @@ async def test_who_stops_receiving_stays_a_replica_of_nobody(one: RedisMember, t
     await pair(one, two)
     end = await two.do(StopReceiving(two.instance))
     facts = await two.info()
-    assert (facts["master_host"], int(facts["master_port"])) == NOBODY
+    assert (facts["master_host"], int(facts["master_port"])) == NO_UPSTREAM
     await one.ask("SET", "a", "2")
     assert int((await two.info())["master_repl_offset"]) == end
 
@@ -314,7 +314,7 @@ async def test_who_stops_receiving_stays_a_replica_of_nobody(one: RedisMember, t
 
 async def test_a_server_outlives_whoever_started_it_and_is_found_by_its_folder(one: RedisMember) -> None:
     server = await one.do(Start(one.instance))
-    assert find_server(one.instance.data_dir) == server == noted_process(one.instance.data_dir)
+    assert find_server(one.instance.data_dir) == server == recorded_process(one.instance.data_dir)
     assert Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()[1] != str(os.getpid())
     await one.do(Fence(one.instance, 1.0))
     assert find_server(one.instance.data_dir) is None
@@ -324,7 +324,7 @@ async def test_a_replica_whose_stop_takes_too_long_is_ended_by_force(one: RedisM
     await lead(one)
     await one.ask("EVAL", "for i = 1, 1000 do redis.call('SET', i, i) end", 0)
     await one.ask("CONFIG", "SET", "save", "3600 1", "rdb-key-save-delay", 5000)
-    await one.ask("REPLICAOF", *NOBODY)
+    await one.ask("REPLICAOF", *NO_UPSTREAM)
     one.instance = replace(one.instance, stop_timeout_s=0.2)
     assert await one.do(Stop(one.instance)) is None
 
@@ -338,7 +338,7 @@ async def test_a_file_that_redis_does_not_understand_is_told(one: RedisMember) -
 
 async def test_what_an_earlier_life_left_is_fenced_first(one: RedisMember) -> None:
     await lead(one)
-    server = noted_process(one.instance.data_dir)
+    server = recorded_process(one.instance.data_dir)
     assert server is not None
     await one.ask("CONFIG", "SET", "rdb-key-save-delay", 1_000_000)
     await one.ask("MSET", *(str(number) for number in range(60)))
@@ -374,7 +374,7 @@ async def test_over_tls_alone_it_leads_and_follows(redis_binary: Path, tmp_path:
             member.instance = replace(member.instance, local=local)
         await pair(one, two)
         assert await two.ask("GET", "a") == "1"
-        assert (await ask_timeline(one.instance.local, 2.0)) == read_history(one.instance.data_dir)[-1]._replace(
+        assert (await query_timeline(one.instance.local, 2.0)) == read_history(one.instance.data_dir)[-1]._replace(
             replication_id=(await one.info())["master_replid"]
         )
 

@@ -32,10 +32,10 @@ async def test_a_restarted_leader_renews_first_and_imports_the_rest_in_a_thread(
     async with running_group(ClusterOptions(bin_dir=postgres_bin, lease={"ttl": "20s", "renew": "400ms"})) as group:
         supervisor = group.cluster.supervisor
         name = f"agent {group.leader}"
-        log = group.cluster.folder / "restarted.log"
+        log = group.cluster.directory / "restarted.log"
         program = supervisor.programs[name]
         await supervisor.stop(name, signal.SIGKILL)
-        supervisor.start(replace(program, command=[sys.executable, str(AGENT), *program.command[3:]], log=log, wanted=True))
+        supervisor.start(replace(program, command=[sys.executable, str(AGENT), *program.command[3:]], log=log, should_run=True))
         await eventually_async(lambda: group.status(group.leader), PATIENCE_S, "the restarted agent responds")
         before, renewal, after = log.read_text().partition("lease.first_renewal")
         assert renewal, before

@@ -81,7 +81,7 @@ async def test_an_agent_starts_without_consul_and_outlives_it(cluster: ConsulClu
     api = f"127.0.0.1:{port}"
 
     async def coordination_is(up: bool) -> bool:
-        document = await client.ask_status(api)
+        document = await client.fetch_status(api)
         return document is not None and document.coordination.up is up
 
     try:

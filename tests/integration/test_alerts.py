@@ -18,13 +18,13 @@ import yaml
 
 from agent.configuration.remediations import Alerts
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.coordination.remediation_runs import FOLDER, StoredRun, runs_in
+from agent.coordination.remediation_runs import KEY_PREFIX, StoredRun, parse_runs
 from agent.demo import client
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
 from agent.policies.matchers import match_all, parse_matcher
 from agent.policies.remediation import Verdict
-from agent.remediation.alertmanagers import OpenAlerts, ask_open_alerts
+from agent.remediation.alertmanagers import OpenAlerts, fetch_open_alerts
 from agent.toolkit.clock import SystemClock
 from tests.plugins.left_out import require_part
 from tests.polling import eventually, eventually_async
@@ -50,7 +50,7 @@ async def test_a_real_one_says_what_fires_and_what_was_silenced() -> None:
         await eventually_async(lambda: _says(asked, OpenAlerts((DISK,), (SHOP,))))
         alertmanager.tell(DISK, is_over=True)
         await eventually_async(lambda: _says(asked, OpenAlerts((), (SHOP,))))
-    assert (await ask_open_alerts(Alerts(alertmanagers=asked), [[]]))[0] is None
+    assert (await fetch_open_alerts(Alerts(alertmanagers=asked), [[]]))[0] is None
 
 
 async def test_unrelated_alerts_are_filtered_out_and_no_matching_one_is() -> None:
@@ -68,12 +68,12 @@ async def test_unrelated_alerts_are_filtered_out_and_no_matching_one_is() -> Non
             alertmanager.tell(labels)
         settings = Alerts(alertmanagers=(alertmanager.url,))
         for asked in (matchers, *([each] for each in matchers)):
-            found, failures = await ask_open_alerts(settings, asked)
+            found, failures = await fetch_open_alerts(settings, asked)
             assert found is not None, failures
             wanted = [labels for labels in (SHOP, DISK, odd) if any(match_all(each, labels) for each in asked)]
             assert wanted
             assert [labels for labels in wanted if labels not in found.firing] == []
-        assert (await ask_open_alerts(settings, [[]]))[0] is None
+        assert (await fetch_open_alerts(settings, [[]]))[0] is None
 
 
 @pytest.mark.parametrize("severity", ["warning", "critical"])
@@ -134,7 +134,7 @@ def test_the_shipped_configuration_routes_groups_and_inhibits() -> None:
 
 
 async def _says(urls: tuple[str, ...], wanted: OpenAlerts) -> bool:
-    found, _ = await ask_open_alerts(Alerts(alertmanagers=urls), [[]])
+    found, _ = await fetch_open_alerts(Alerts(alertmanagers=urls), [[]])
     return found is not None and (_sorted(found.firing), _sorted(found.suppressed)) == (list(wanted.firing), list(wanted.suppressed))
 
 
@@ -153,7 +153,7 @@ class Site:
     api: Mapping[str, str]
 
     async def runs(self) -> list[StoredRun]:
-        return [kept.run for kept in runs_in(await self.store.read(FOLDER, 5)).values()]
+        return [kept.run for kept in parse_runs(await self.store.read(KEY_PREFIX, 5)).values()]
 
     async def ended(self) -> StoredRun | None:
         return next((run for run in await self.runs() if run.end is not None), None)
@@ -199,7 +199,7 @@ async def site(folder: Path, *, fires: bool = True, **remediation: object) -> As
             one.supervisor.start(Program(node, command, folder / f"{node}.log"))
         try:
             for address in api.values():
-                await eventually_async(partial(client.ask_status, address), READY_S, "the agents answer")
+                await eventually_async(partial(client.fetch_status, address), READY_S, "the agents answer")
             alertmanager.start(f"http://{api['n1']}/api/v1/alerts")
             if fires:
                 alertmanager.tell({"alertname": "JobDown"})
@@ -233,7 +233,7 @@ async def test_a_dry_run_tells_and_does_nothing(tmp_path: Path) -> None:
     async with site(tmp_path, mode="dry_run") as one:
         run = await eventually_async(one.ended, READY_S)
         assert run is not None
-        assert (run.end, run.sentence, run.past) == (Verdict.TELL, "would run /bin/sh now, but the mode is dry_run", ())
+        assert (run.end, run.sentence, run.past) == (Verdict.DRY_RUN, "would run /bin/sh now, but the mode is dry_run", ())
         assert one.steps == []
 
 
@@ -258,7 +258,7 @@ async def test_a_host_that_says_nothing_any_more_has_its_power_switched_by_anoth
             program = one.supervisor.programs["n2"]
             await one.supervisor.stop("n2", signal.SIGKILL)
             await eventually_async(lambda: "remediation.step" in one.told("n1"), READY_S)
-            program.wanted = True
+            program.should_run = True
             one.supervisor.start(program)
             run = await eventually_async(one.ended, READY_S)
             assert run is not None

@@ -17,7 +17,7 @@ import pytest
 
 from actions.postgres.files import waiting_for_archive
 from agent.demo.cluster import MEMBERS
-from agent.demo.throwaway_postgres import own
+from agent.demo.throwaway_postgres import chown_to_os_user
 from agent.reporting.backup_status import BackupStatus
 from tests.plugins.left_out import left_out
 from tests.polling import eventually_async
@@ -188,7 +188,7 @@ async def test_bad_input_is_refused_and_one_failing_repository_does_not_stop_the
             main.config(leader).write_text(f"{right}[global:backup]\nrepo1-cipher-pass=wrong\n[global:info]\nrepo1-cipher-pass=wrong\n")
             name = "main-backup.lock" if repositories.version < (2, 53) else "main-backup-1.lock"
             with (repositories.directory / f"{leader}.lock" / name).open("w") as lock:
-                own(Path(lock.name))
+                chown_to_os_user(Path(lock.name))
                 fcntl.flock(lock, fcntl.LOCK_EX)
                 started = await json_of(main, "backup", "run", "main", "--detach")
 
@@ -283,7 +283,7 @@ def small_file_system(directory: Path, size_mib: int) -> Iterator[None]:
     if subprocess.run(mount, check=False, capture_output=True).returncode != 0:
         left_out("a file system cannot be mounted", "run the tests as root")
     try:
-        own(directory)
+        chown_to_os_user(directory)
         yield
     finally:
         subprocess.run(("/bin/umount", "--lazy", str(directory)), check=True)

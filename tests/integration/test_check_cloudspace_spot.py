@@ -193,8 +193,8 @@ async def provider_failing(scene: Scene) -> None:
 def pass_minutes(scene: Scene, minutes: float) -> None:
     """So much longer the provider has been silent."""
     last_known = scene.check._provider
-    assert last_known._silent_since_s is not None
-    last_known._silent_since_s -= minutes * 60
+    assert last_known._unreachable_since_s is not None
+    last_known._unreachable_since_s -= minutes * 60
 
 
 async def not_found(scene: Scene) -> None:

@@ -17,7 +17,7 @@ from agent.configuration.check_kinds import build_check
 from agent.configuration.loader import parse
 from checks.base import AnyCheck, Result, RunLog, Status
 from checks.measuring import measure
-from checks.postgres.maintenance import TRANSACTIONS
+from checks.postgres.maintenance import MAX_TRANSACTION_AGE
 from tests.integration.test_check_http import serving
 from tests.plugins.left_out import require_part
 from tests.polling import eventually
@@ -83,7 +83,7 @@ async def test_postgres(version: str, postgres_bin: Path) -> None:
         assert after["headroom_ratio connections"] == pytest.approx(1 - after["connections"] / 20)
         assert after["connections"] >= 10
         assert after["longest_transaction_seconds"] >= after["longest_idle_in_transaction_seconds"] > 0
-        assert before["headroom_ratio transaction_ids"] - after["headroom_ratio transaction_ids"] >= 500 / TRANSACTIONS
+        assert before["headroom_ratio transaction_ids"] - after["headroom_ratio transaction_ids"] >= 500 / MAX_TRANSACTION_AGE
         assert after["slot_retained_bytes stalled"] >= 32 * MIB
         assert after["headroom_ratio slot_wal"] <= 1 - 16 / 256 < before["headroom_ratio slot_wal"]
 

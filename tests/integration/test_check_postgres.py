@@ -20,7 +20,7 @@ from pydantic import SecretStr
 from checks.base import Level, Result, RunLog, Status
 from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.check import PostgresCheck, PostgresOptions
-from checks.postgres.client import Connection, Writable, ask, bounded_sql, connect, is_writable, parse_target
+from checks.postgres.client import Connection, Writable, bounded_sql, connect, is_writable, parse_target, query_value
 from checks.postgres.facts import PostgresFacts, read_facts
 from tests.polling import PATIENCE_S, eventually, eventually_async
 from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy_new_cluster, initdb_with_tls, oldest_and_newest
@@ -210,7 +210,7 @@ async def test_a_primary_that_is_set_to_read_only_is_not_ready(postgres: Postgre
 
 async def test_a_slow_query_of_another_is_degraded(pair: tuple[PostgresServer, PostgresServer]) -> None:
     async with connected(pair[0].socket_dsn()) as other:
-        sleeping = asyncio.create_task(ask(other, "SELECT 1 FROM pg_sleep(30)", "x"))
+        sleeping = asyncio.create_task(query_value(other, "SELECT 1 FROM pg_sleep(30)", "x"))
 
         async def told() -> bool:
             result = await probe(pair[0], Level.DEEP, slow_after="100ms")
@@ -318,7 +318,7 @@ async def test_a_primary_that_waits_for_its_wal_disk_says_so(postgres: PostgresS
         async def is_caught() -> bool:
             os.kill(pid, signal.SIGSTOP)
             await eventually_async(lambda: ") T " in Path(f"/proc/{pid}/stat").read_text())
-            asked = asyncio.create_task(ask(other, waits.format(pid), "x"))
+            asked = asyncio.create_task(query_value(other, waits.format(pid), "x"))
             await asyncio.wait([asked], timeout=1)
             if asked.done() and asked.result():
                 return True
@@ -338,7 +338,7 @@ async def test_a_question_that_is_cancelled_on_a_stopped_server_ends_at_once(pos
     async with connected(postgres.socket_dsn()) as connection:
         postgres.signal_all(signal.SIGSTOP)
         tasks = asyncio.all_tasks()
-        asking = asyncio.create_task(ask(connection, "SELECT 1", "x"))
+        asking = asyncio.create_task(query_value(connection, "SELECT 1", "x"))
         await eventually_async(lambda: connection.info.transaction_status is psycopg.pq.TransactionStatus.ACTIVE)
         asking.cancel()
         began = time.monotonic()
@@ -351,14 +351,14 @@ async def test_a_question_that_is_cancelled_on_a_stopped_server_ends_at_once(pos
 async def test_a_question_has_a_limit_of_the_servers_own(pair: tuple[PostgresServer, PostgresServer]) -> None:
     async with connected(pair[0].dsn()) as connection:
         with pytest.raises(ProbeFailed, match="did not complete the query") as caught:
-            await ask(connection, bounded_sql("SELECT 1 FROM pg_sleep(30)", 0.1), "x")
+            await query_value(connection, bounded_sql("SELECT 1 FROM pg_sleep(30)", 0.1), "x")
     assert caught.value.failure.reason is Reason.TIMEOUT
 
 
 async def test_the_limit_does_not_stay_in_a_session_that_a_pooler_may_pass_on(pair: tuple[PostgresServer, PostgresServer]) -> None:
     async with connected(pair[0].dsn()) as connection:
-        assert await ask(connection, bounded_sql("SHOW statement_timeout", 20), "x") == "20s"
-        assert await ask(connection, "SHOW statement_timeout", "x") == "0"
+        assert await query_value(connection, bounded_sql("SHOW statement_timeout", 20), "x") == "20s"
+        assert await query_value(connection, "SHOW statement_timeout", "x") == "0"
 
 
 async def test_a_server_that_ends_in_the_middle_is_told(postgres: PostgresServer) -> None:

@@ -50,7 +50,7 @@ async def test_a_run_reuses_the_session_of_the_run_before(postgres: PostgresServ
 async def test_after_some_runs_it_logs_in_anew(postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(postgres_kept, "RENEW_AFTER_RUNS", 2)
     check = check_of(postgres)
-    check._kept._runs = 2
+    check._pooled._runs_since_login = 2
     results = [await run(check) for _ in range(4)]
     await check.close()
     assert [any("connecting" in line for line in result.log) for result in results] == [True, False, False, True]

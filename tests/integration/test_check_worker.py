@@ -46,7 +46,7 @@ def plugin(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.syspath_prepend(tmp_path / "site")
     loading.known_kinds.cache_clear()
     yield
-    for cached in (loading.known_kinds, loading.is_plugin, check_kinds.loaded_kind):
+    for cached in (loading.known_kinds, loading.is_plugin, check_kinds.load_kind_cached):
         cached.cache_clear()
     assert "faulty_checks" not in sys.modules
 

@@ -69,7 +69,7 @@ class Traffic:
         """Wait until the group, as the witness reports it, meets the condition. The name is resolved at every poll."""
 
         async def status() -> GroupStatus | None:
-            document = await client.ask_status(self.tree["nodes"]["witness"]["api"])
+            document = await client.fetch_status(self.tree["nodes"]["witness"]["api"])
             for target in await asyncio.to_thread(answers, self.bind.address, self.bind.port, f"app.{ZONE}", "CNAME", 30):
                 self.targets += [target] * (self.targets[-1:] != [target])
             return document.groups[0] if document is not None and document.groups and condition(document.groups[0]) else None

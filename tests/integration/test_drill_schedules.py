@@ -10,7 +10,7 @@ import yaml
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from agent.demo.client import ask_status
+from agent.demo.client import fetch_status
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
 from agent.reporting.job_status import JobOutcome, JobStatus
@@ -33,7 +33,7 @@ async def test_two_groups_that_are_due_at_one_time_drill_one_after_the_other(tmp
     reports: dict[str, JobStatus] = {}
 
     async def have_both_run() -> bool:
-        status = await ask_status(api["n1"])
+        status = await fetch_status(api["n1"])
         reports.update({kind.subject: kind.last for kind in (status.jobs.kinds if status else ()) if kind.last is not None})
         return len(reports) == 2
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from agent.demo.client import ask_status
-from agent.jobs.drills.guards import Conditions, evaluate, refusal
+from agent.demo.client import fetch_status
+from agent.jobs.drills.guards import GuardOptions, evaluate, refusal
 from tests.integration.test_operators import OUTLASTS_A_START, PATIENT, quorate
 from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.group import ClusterOptions, TestGroup, running_group
@@ -28,8 +28,8 @@ async def answer(group: TestGroup, *words: str) -> tuple[int, Any]:
 async def is_ready(group: TestGroup) -> bool:
     """Every agent has its own view, and the drill asks several."""
     for address in group.cluster.api.values():
-        status = await ask_status(address)
-        if status is None or not status.groups or refusal(evaluate(status, status.groups[0], (), Conditions(is_kill=True))):
+        status = await fetch_status(address)
+        if status is None or not status.groups or refusal(evaluate(status, status.groups[0], (), GuardOptions(is_kill=True))):
             return False
     return True
 
@@ -62,7 +62,7 @@ async def test_the_service_is_killed_at_most_once_if_the_runner_of_a_step_dies(p
         clients: list[str] = []
 
         async def has_reached_the_step() -> bool:
-            status = await ask_status(group.cluster.api[group.leader])
+            status = await fetch_status(group.cluster.api[group.leader])
             jobs = () if status is None else status.jobs.open
             clients.extend(job.node for job in jobs if job.step_number == 2 and job.node)
             return bool(clients) and any(job.step_number >= step for job in jobs)

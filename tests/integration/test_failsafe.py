@@ -29,8 +29,8 @@ from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, has_passed, remaining_s
 from agent.web.access import Access
-from agent.web.peers import PeerEdge
-from agent.web.server import Serving, make_app, serve
+from agent.web.peers import PeerHandlers
+from agent.web.server import RunningServer, make_app, serve
 from tests.polling import eventually_async, holds_async
 from tests.unit.agent.looped import Looped, looped
 from tests.unit.agent.stage import NODE, SPEC, ShiftedClock, Stage, staged
@@ -58,7 +58,7 @@ class Voter:
     """Another agent's HTTP edge with its own memory and disk."""
 
     stage: Stage
-    serving: Serving
+    serving: RunningServer
 
 
 @dataclass
@@ -75,7 +75,7 @@ class Cluster:
 
     def left_s(self) -> float:
         """What the watchdog was given, as the holder believes it."""
-        deadline = self.group.stage.tools.owned_deadline
+        deadline = self.group.stage.tools.effective_deadline
         return 0.0 if deadline is None else remaining_s(deadline, self.group.stage.clock.now())
 
     def cut(self) -> None:
@@ -88,9 +88,9 @@ class Cluster:
 
 async def voter(stack: AsyncExitStack, name: str) -> Voter:
     stage = await stack.enter_async_context(staged(GROUP, clock=RunningClock()))
-    stage.knowledge.node = name
-    desk = FailsafeVoter(stage.knowledge, stage.tools.remembered, stage.clock)
-    app = make_app(Face().sources, Metrics(), Access(None), PeerEdge(PeerVerifier(name, KEYS, stage.clock), {GROUP.name: desk}))
+    stage.runtime_state.node = name
+    desk = FailsafeVoter(stage.runtime_state, stage.tools.persistent_state, stage.clock)
+    app = make_app(Face().sources, Metrics(), Access(None), PeerHandlers(PeerVerifier(name, KEYS, stage.clock), {GROUP.name: desk}))
     serving = await serve(app, "127.0.0.1", 0)
     stack.push_async_callback(serving.close)
     return Voter(stage, serving)
@@ -144,7 +144,7 @@ async def test_one_voter_of_two_is_enough_and_none_is_not(leading: Cluster) -> N
 
 async def test_voters_with_a_vote_out_promise_nothing(leading: Cluster) -> None:
     for other in leading.voters.values():
-        other.stage.knowledge.own_vote = SentVote(1, down=True, over_index=0, settled=True)
+        other.stage.runtime_state.own_vote = SentVote(1, down=True, over_index=0, settled=True)
     leading.cut()
     await eventually_async(lambda: leading.fences() == 1, TTL_S + 3, "it is fenced at its deadline")
     asked = [f for f in leading.group.finished if f.command.stored_as == "AskPromises"]
@@ -178,12 +178,12 @@ async def restarted() -> AsyncIterator[Cluster]:
         old = before.group.stage
         async with cluster() as made:
             stage = made.group.stage
-            for record in old.tools.remembered.state.kept_records:
-                await stage.tools.remembered.note_record(record)
-            await stage.tools.remembered.note_seen(1, 9)
-            await stage.tools.remembered.loss_is_over()
-            stage.tools.remembered = PersistentGroupState(stage.folder, GROUP.name)
-            stage.knowledge.high = max(stage.knowledge.high, HighWaterMark(1, 9))
+            for record in old.tools.persistent_state.state.kept_records:
+                await stage.tools.persistent_state.note_record(record)
+            await stage.tools.persistent_state.note_seen(1, 9)
+            await stage.tools.persistent_state.clear_lost_mark()
+            stage.tools.persistent_state = PersistentGroupState(stage.folder, GROUP.name)
+            stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(1, 9))
             stage.service.seen = replace(stage.service.seen, state=ServiceState.PRIMARY)
             stage.watchdog.armed = Armed(1, stage.clock.now().after(1.2), "n")  # only now, because the writes above can be slow
             made.cut()
@@ -206,5 +206,5 @@ async def test_a_restarted_agent_without_a_live_deadline_asks_nobody(restarted: 
     await restarted.group.loop.start()
     await eventually_async(lambda: restarted.fences() > 0, 5, "the service is fenced")
     assert stage.watchdog.handed == []
-    assert all(other.stage.knowledge.promise is None for other in restarted.voters.values())
+    assert all(other.stage.runtime_state.promise is None for other in restarted.voters.values())
     assert has_passed(stage.watchdog.armed.deadline, stage.clock.now())

@@ -59,7 +59,7 @@ class Regions:
         return process.returncode, out.decode()
 
     async def says(self, node: str, state: str) -> bool:
-        document = await client.ask_status(self.api[node])
+        document = await client.fetch_status(self.api[node])
         return document is not None and [gate.state for gate in document.gates] == [state]
 
     @property

@@ -51,10 +51,10 @@ def test_a_running_primary_is_found_and_made_ready(primary: PostgresServer, tmp_
     configuration = load(output, {})
     section = configuration.groups["pg-main"].postgres
     assert section is not None
-    assert section.others["port"] == primary.port
+    assert section.extra_values["port"] == primary.port
     assert [*configuration.groups["pg-main"].members] == ["pg1", "pg2"]
     for role in ("monitor", "replication", "rewind"):
-        login = section.others[role]
+        login = section.extra_values[role]
         password = Path(login["password_file"]).read_text().strip()  # type: ignore[index, call-overload, arg-type]
         more = {"replication": "true"} if role == "replication" else {}
         user = login["user"]  # type: ignore[index, call-overload]

@@ -139,7 +139,7 @@ def test_a_sentinel_its_master_and_a_server_beside_them(tmp_path: Path, monkeypa
         for name in (f"one-{group}-deep", f"{group}-sentinel1-alive", f"one-redis-{other.port}-deep"):
             expect(name, "healthy")
         expect(f"{group}-sentinel1-deep", "degraded", "failover_impossible")  # it has no replica to promote
-        assert {check.others["path"] for check in checks.values() if check.type == "storage"} == {
+        assert {check.extra_values["path"] for check in checks.values() if check.type == "storage"} == {
             str(master.directory),
             str(other.directory),
         }

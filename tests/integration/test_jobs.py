@@ -18,7 +18,7 @@ import pytest
 
 from agent.demo import client
 from agent.demo.supervisor import Program, Supervisor
-from agent.jobs.rules import LOST_S
+from agent.jobs.rules import RUNNER_LOST_AFTER_S
 from agent.toolkit.processes import stat_fields
 from tests.lab.servers.consul.consul import ConsulCluster, ConsulServer, free_loopback_addresses, plans_of
 from tests.plugins.left_out import require_part
@@ -64,7 +64,7 @@ class Agents:
 
     async def ready(self) -> None:
         for api in self.api.values():
-            await eventually_async(lambda api=api: client.ask_status(api), PATIENCE_S, "the agent answers")
+            await eventually_async(lambda api=api: client.fetch_status(api), PATIENCE_S, "the agent answers")
 
     async def ask(self, node: str, path: str, body: dict | None = None) -> tuple[int, dict]:
         try:
@@ -237,7 +237,7 @@ async def test_a_program_continues_while_the_coordinator_is_down(agents: Agents)
     agents.consul.freeze()
     await holds_async(lambda: not are_gone(pids[:1]), 60)
     agents.consul.thaw()
-    await holds_async(lambda: not are_gone(pids[:1]), LOST_S)
+    await holds_async(lambda: not are_gone(pids[:1]), RUNNER_LOST_AFTER_S)
     (agents.folder / "go").touch()
     job = await agents.until(identity, "outcome")
     assert (job["outcome"], [event["node"] for event in job["events"]], agents.effects) == ("succeeded", [runner], [f"program {runner}"])

@@ -21,7 +21,7 @@ import yaml
 from tests.lab.network import Host, Network, why_impossible
 from tests.plugins.left_out import left_out
 from tests.polling import eventually_async, limit_s
-from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, copy_new_cluster, own
+from tests.servers.postgres import OS_USER, PASSWORDS, PostgresServer, chown_to_os_user, copy_new_cluster
 
 TTL_S = 2.0
 FENCE_BUDGET_S = 0.3
@@ -94,7 +94,7 @@ def _prepare(server: PostgresServer) -> None:
         hba.write("host all all 192.0.2.0/24 scram-sha-256\nhost all all 2001:db8::/32 scram-sha-256\n")
     seal = server.data_dir / "standby.signal"
     seal.touch()
-    own(seal)
+    chown_to_os_user(seal)
 
 
 def _configuration(site: Site, fence: list[str]) -> str:

@@ -85,7 +85,7 @@ class Leader:
     supervisor: Supervisor
 
     async def status(self) -> StatusDocument | None:
-        return await client.ask_status(self.address)
+        return await client.fetch_status(self.address)
 
     async def leads(self) -> bool:
         document = await self.status()

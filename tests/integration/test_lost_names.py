@@ -18,7 +18,7 @@ import dns.rdatatype
 import dns.rrset
 import pytest
 
-from agent.demo.client import ask_status
+from agent.demo.client import fetch_status
 from agent.demo.supervisor import Program, Supervisor
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async, holds_async
@@ -124,7 +124,7 @@ def failover_sections(alertmanager_url: str) -> dict[str, object]:
 
 
 async def leaders() -> set[tuple[str | None, int | None]]:
-    status = await ask_status(API["n2"])
+    status = await fetch_status(API["n2"])
     return set() if status is None else {(group.leader, group.epoch) for group in status.groups}
 
 
@@ -137,7 +137,7 @@ async def wait_for_leader(node: str, epoch: int) -> None:
 
 async def wait_for_level(level: str) -> None:
     async def has_level() -> bool:
-        status = await ask_status(API["n2"])
+        status = await fetch_status(API["n2"])
         return status is not None and [verdict.level for verdict in status.check_verdicts] == [level]
 
     await eventually_async(has_level, what=f"another node reports the check as {level}")

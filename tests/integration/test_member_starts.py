@@ -8,10 +8,10 @@ import psycopg
 import pytest
 
 from actions.base import ActionTimeout
-from actions.postgres.lifecycle import GroupHistory, Start, Stop, why_restart
+from actions.postgres.lifecycle import GroupHistory, Start, Stop, restart_reason
 from actions.postgres.offline import read_offline
 from actions.postgres.promotion import Promote
-from actions.postgres.recovery import NOTE, must_recover_alone
+from actions.postgres.recovery import PRIMARY_MARKER, needs_single_user_recovery
 from actions.postgres.replication import Follow
 from agent.engines.postgres.adapter import PostgresAdapter
 from tests.integration.test_action_postgres_recovery import comes_back, dead_under_load, large_transaction
@@ -49,8 +49,8 @@ async def test_a_standby_that_restarts_during_a_large_transaction_streams_until_
             await Start(n2.instance, n2.session, stuck_s=1).apply(n2.guard)
         await eventually_async(lambda: "redo starts" in n2.server.log().rpartition("is shut down")[2])
     n1.server.psql("CHECKPOINT")
-    assert not await why_restart(n2.instance, GroupHistory())
-    assert await why_restart(n2.instance, group)
+    assert not await restart_reason(n2.instance, GroupHistory())
+    assert await restart_reason(n2.instance, group)
     await n2.do(Stop(n2.instance, n2.session))
     await n2.do(Start(n2.instance, n2.session, group=group))
     assert n1.server.psql("SELECT application_name FROM pg_stat_replication") == "quorate of n2", "no commit waits for this name"
@@ -60,10 +60,10 @@ async def test_a_standby_that_restarts_during_a_large_transaction_streams_until_
 
 async def test_after_a_reboot_the_last_primary_finishes_its_recovery_unless_it_was_restored():
     async with dead_under_load(VERSION) as node:
-        (node.server.data_dir / NOTE).unlink()
+        (node.server.data_dir / PRIMARY_MARKER).unlink()
         written = (await read_offline(node.instance)).checkpoint_lsn
-        assert not await must_recover_alone(node.instance)
-        assert not await must_recover_alone(node.instance, {2: written + (4 << 20)})
+        assert not await needs_single_user_recovery(node.instance)
+        assert not await needs_single_user_recovery(node.instance, {2: written + (4 << 20)})
         await node.do(Start(node.instance, node.session, group=GroupHistory(safe_beyond={2: written})))
         assert node.steps == ["start", "recover_alone"]
         await comes_back(node)

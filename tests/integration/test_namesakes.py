@@ -51,7 +51,7 @@ async def test_another_agent_of_the_same_name_is_told_with_where_it_is(tmp_path:
     api = f"127.0.0.1:{free_port()}"
 
     async def edge() -> MemberStatus | None:
-        document = await client.ask_status(api)
+        document = await client.fetch_status(api)
         return document.groups[0].members[-1] if document is not None and document.groups else None
 
     async def is_well() -> bool:

@@ -90,7 +90,7 @@ async def test_a_leaders_agent_goes_on_after_a_restart_within_ttl_and_says_what_
     assert await group.whole() == group.leader
     assert len(group.sampler.members[group.leader].spans) == 1
     await group.cluster.supervisor.stop(agent, signal.SIGTERM)
-    log = (group.cluster.folder / f"{group.leader}.agent.log").read_text()
+    log = (group.cluster.directory / f"{group.leader}.agent.log").read_text()
     assert "fenced in" in log.splitlines()[-2], log[-2000:]
     await group.new_leader()
     assert not group.cluster.servers[group.leader].processes(), "the watchdog has fenced it"
@@ -103,7 +103,7 @@ async def test_reload_takes_a_good_file_and_leaves_all_as_it_is_for_a_bad_one(gr
     good = file.read_text()
     file.write_text(good.replace("ttl: 8s", "ttl: 8"))
     group.signal_agent(group.leader, signal.SIGHUP)
-    log = group.cluster.folder / f"{group.leader}.agent.log"
+    log = group.cluster.directory / f"{group.leader}.agent.log"
     await eventually_async(lambda: "configuration.refused" in log.read_text(), 5)
     file.write_text(good.replace("ttl: 8s", "ttl: 11s"))
     for name in group.cluster.servers:

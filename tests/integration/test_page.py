@@ -15,7 +15,7 @@ import pytest
 from agent.coordination.history import HistoryReason, HistoryStep
 from agent.reporting.other_nodes import with_hosts
 from agent.reporting.status import GroupStatus, OtherNode, WritesStatus
-from agent.reporting.verdict import judged
+from agent.reporting.verdict import with_verdict
 from agent.web import live
 from tests.servers.browser import Browser, Page
 from tests.snapshots.outputs import document_of, in_two_sites, without_active_site
@@ -44,7 +44,7 @@ async def page(browser: Browser, face: Face) -> AsyncIterator[Page]:
 
 
 def group(**changes: object) -> GroupStatus:
-    return judged(replace(document().groups[0], **changes), "pg1")  # type: ignore[arg-type]
+    return with_verdict(replace(document().groups[0], **changes), "pg1")  # type: ignore[arg-type]
 
 
 async def test_an_agent_that_is_gone_is_no_green_page(browser: Browser, face: Face) -> None:
@@ -102,7 +102,7 @@ async def test_a_remediation_that_asks_is_the_next_step(browser: Browser) -> Non
 
 
 async def test_the_worst_group_comes_first(page: Page, face: Face) -> None:
-    bad = judged(replace(document().groups[0], name="zz", writes=GONE), "pg1")
+    bad = with_verdict(replace(document().groups[0], name="zz", writes=GONE), "pg1")
     face.document = replace(document(), groups=(group(), bad))
     await page.says("h1", "zz: WRITE OUTAGE for 42 s")
     assert str(await page.run("return document.title")) == "✖ zz: WRITE OUTAGE for 42 s"

@@ -20,8 +20,8 @@ from actions.postgres.archive_history import History, coverage
 from actions.postgres.files import waiting_for_archive
 from actions.postgres.pgbackrest import Stanza
 from actions.postgres.pgbackrest_config import read_config
-from actions.postgres.process import leftovers
-from agent.demo.throwaway_postgres import _as_os_user, own
+from actions.postgres.process import find_leftovers
+from agent.demo.throwaway_postgres import _as_os_user, chown_to_os_user
 from tests.plugins.left_out import left_out
 from tests.polling import PATIENCE_S, eventually_async
 from tests.servers.pgbackrest import Repositories
@@ -46,7 +46,7 @@ async def test_a_backup_is_listed_and_each_failure_names_its_cause(monkeypatch):
 
             name = "main-archive.lock" if repositories.version < (2, 53) else "main-archive-1.lock"
             with (config.with_suffix(".lock") / name).open("w") as lock:  # as by the archiver, which fails without a stanza
-                own(Path(lock.name))
+                chown_to_os_user(Path(lock.name))
                 fcntl.flock(lock, fcntl.LOCK_EX)
                 creation = asyncio.create_task(stanza.create())
                 assert not (await asyncio.wait({creation}, timeout=2))[0]
@@ -151,7 +151,7 @@ async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
         server.start()
 
         def runs() -> set[int]:
-            return set(leftovers("pgbackrest", "archive-push:async")) & set(leftovers("pgbackrest", server.data_dir / "pg_wal"))
+            return set(find_leftovers("pgbackrest", "archive-push:async")) & set(find_leftovers("pgbackrest", server.data_dir / "pg_wal"))
 
         def failures() -> int:
             return int(server.psql("SELECT failed_count FROM pg_stat_archiver"))
@@ -166,7 +166,7 @@ async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
                 path = server.data_dir / "pg_wal" / name
                 options = await stanza.read_config()
                 sender = asyncio.create_task(archive_relay.send(stanza, options, 1, path))
-                await eventually_async(lambda: leftovers("pgbackrest", path), what="the sender waits for repository 1")
+                await eventually_async(lambda: find_leftovers("pgbackrest", path), what="the sender waits for repository 1")
                 before = failures()
                 server.psql("SELECT pg_reload_conf()")  # it wakes the archiver
                 await eventually_async(lambda: failures() > before, what="the archiver has tried again")

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from actions.postgres.instance import parse_lsn, slot_name, stream_name
-from actions.postgres.lifecycle import LAST_WORDS_S, Start, Stop
+from actions.postgres.lifecycle import EXIT_GRACE_S, Start, Stop
 from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.replication import Follow, StopReceiving
-from actions.postgres.slots import keep_slots
+from actions.postgres.slots import maintain_kept_slots
 from agent.decision.view import ServiceState
 from agent.engines.postgres.adapter import PostgresAdapter
 from tests.polling import eventually_async
@@ -91,7 +91,7 @@ async def test_a_standby_starts_with_at_least_what_its_primary_had(pair: Pair) -
 
     async def must_restart() -> str:
         seen = await service.read(5.0)
-        return seen.must_restart if seen.state is ServiceState.STANDBY and "max_connections" in seen.must_restart else ""
+        return seen.restart_reason if seen.state is ServiceState.STANDBY and "max_connections" in seen.restart_reason else ""
 
     b.server.psql("SELECT 1")
     assert "max_connections is" in await eventually_async(must_restart, 30, "its replay is paused, and it is known why")
@@ -111,7 +111,7 @@ async def test_a_clean_end_does_not_wait_for_the_archive(pair: Pair, tmp_path: P
     a.server.psql("CREATE TABLE t AS SELECT 1")
     a.server.psql("SELECT pg_switch_wal()")
     await eventually_async(lambda: int(a.server.psql("SELECT count(*) FROM pg_ls_archive_statusdir()")) > 0)
-    patient = a.with_settings(stop_timeout_s=100 * LAST_WORDS_S)
+    patient = a.with_settings(stop_timeout_s=100 * EXIT_GRACE_S)
     stopped = await patient.do(Stop(patient.instance, patient.session))
     assert stopped.clean
     assert not a.server.processes()
@@ -143,17 +143,17 @@ def _commands_of(server: PostgresServer) -> list[str]:
 async def test_a_slot_of_a_server_outside_is_kept_and_moved_on(pair: Pair) -> None:
     a, b = (one.with_settings(kept_slots=("dr_site",)) for one in (pair.a, pair.b))
     where = "SELECT restart_lsn FROM pg_replication_slots WHERE slot_name = 'dr_site'"
-    await keep_slots(a.instance, a.session, None)
-    await keep_slots(b.instance, b.session, a.upstream)
+    await maintain_kept_slots(a.instance, a.session, None)
+    await maintain_kept_slots(b.instance, b.session, a.upstream)
     assert parse_lsn(b.server.psql(where)) > 0
     a.server.psql("CREATE TABLE t AS SELECT generate_series(1, 10000)")
     a.server.psql("SELECT pg_replication_slot_advance('dr_site', pg_current_wal_lsn())")
     moved = parse_lsn(a.server.psql(where))
     await eventually_async(lambda: parse_lsn(b.server.psql("SELECT pg_last_wal_replay_lsn()")) >= moved)
-    await keep_slots(b.instance, b.session, a.upstream)
+    await maintain_kept_slots(b.instance, b.session, a.upstream)
     assert parse_lsn(b.server.psql(where)) == moved
     for one in (a, b):
-        await one.session.drop()
+        await one.session.disconnect()
 
 
 async def test_the_slot_of_a_node_that_left_the_group_is_dropped(pair: Pair) -> None:

@@ -41,4 +41,4 @@ async def test_agents_that_are_installed_one_by_one_leave_the_running_primary_al
         assert first.psql("SELECT pg_postmaster_start_time()") == life, "it leads as it runs"
         assert cluster.servers[leader].psql("SELECT count(*) FROM quorate_demo") == written
     finally:
-        await cluster.take_down()
+        await cluster.close_uninterruptibly()

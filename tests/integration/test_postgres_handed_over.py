@@ -10,7 +10,7 @@ import pytest
 from actions.postgres.instance import slot_name
 from agent.configuration.loader import load
 from agent.engines.postgres.leave import hand_back
-from agent.engines.postgres.preflight import judge
+from agent.engines.postgres.preflight import validate
 from tests.servers.postgres import PASSWORDS, PostgresServer, oldest_and_newest
 from tests.servers.postgres_member import new_server, standby_of
 
@@ -52,12 +52,12 @@ def write_file(folder: Path, pair: tuple[PostgresServer, PostgresServer], more: 
 async def test_a_slot_that_a_failover_would_lose_is_told_before(pair: tuple[PostgresServer, PostgresServer], tmp_path: Path) -> None:
     for name in ("archive", slot_name("b")):
         pair[0].psql(f"SELECT pg_create_physical_replication_slot('{name}')")
-    found = await judge(load(write_file(tmp_path, pair), {}), "main", "a")
-    (told,) = [line for line in found.cautions if "slot" in line]
+    found = await validate(load(write_file(tmp_path, pair), {}), "main", "a")
+    (told,) = [line for line in found.warnings if "slot" in line]
     assert told.startswith("group main: replication slot archive ")
     assert "`keep_slots`" in told
-    kept = await judge(load(write_file(tmp_path, pair, KEPT), {}), "main", "a")
-    assert not [line for line in kept.cautions if "slot" in line]
+    kept = await validate(load(write_file(tmp_path, pair, KEPT), {}), "main", "a")
+    assert not [line for line in kept.warnings if "slot" in line]
 
 
 async def test_a_standby_that_was_handed_back_waits_for_nobody_once_it_is_promoted(

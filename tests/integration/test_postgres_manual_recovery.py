@@ -13,7 +13,7 @@ import pytest
 from actions.base import ActionError, Guard
 from actions.instance import Login
 from actions.postgres import files, rejoin
-from actions.postgres.lifecycle import GroupHistory, Start, why_restart
+from actions.postgres.lifecycle import GroupHistory, Start, restart_reason
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Promotion
 from agent.decision.view import ServiceState
@@ -21,7 +21,7 @@ from agent.engines.postgres.adapter import PostgresAdapter
 from tests.integration.test_action_postgres_recovery import large_transaction
 from tests.integration.test_member_starts import caught_up
 from tests.polling import eventually_async
-from tests.servers.postgres import PostgresFailed, major_version, oldest_and_newest, own, server_folder
+from tests.servers.postgres import PostgresFailed, chown_to_os_user, major_version, oldest_and_newest, server_folder
 from tests.servers.postgres_member import Crash, Member, crash_at, member, new_server, standby_of
 
 VERSIONS = oldest_and_newest()
@@ -128,7 +128,7 @@ async def test_a_diverged_primary_keeps_its_rows_until_it_is_rewound(pair: Pair,
     assert old.pid() == pid
     seen = await service.read(5.0)
     final = await service.stop_receiving(GUARD)
-    assert (seen.state, seen.upstream, seen.must_restart, seen.sealed, seen.position) == (ServiceState.STANDBY, None, "", True, final)
+    assert (seen.state, seen.upstream, seen.restart_reason, seen.sealed, seen.position) == (ServiceState.STANDBY, None, "", True, final)
     assert final.timeline == 1
     assert final.lsn > files.read_history(pair.b.server.data_dir, 2)[0][1]
     assert "FROM stdin;\n1\n2\n\\." in old.run("pg_dump", "-t", "t", old.socket_dsn())
@@ -163,7 +163,7 @@ async def test_a_standby_that_waits_for_wal_comes_up_only_by_finishing_its_recov
         a.server.kill()
     with pytest.raises(ActionError, match="does not accept connections yet"):
         await service.start_isolated(GUARD, finish_recovery=False)
-    assert await why_restart(b.instance, GroupHistory(leader=a.upstream)) == ""
+    assert await restart_reason(b.instance, GroupHistory(leader=a.upstream)) == ""
     await service.start_isolated(GUARD, finish_recovery=True)
     assert (await service.read(5.0)).state is ServiceState.STANDBY
     await service.promote((), (), GUARD)
@@ -197,7 +197,7 @@ async def test_a_restore_stays_at_its_target_and_archives_beside_a_timeline_of_i
     b.server.kill()
     for number in (3, 5):  # one that the group knows of, and a test restore beyond a gap
         shutil.copy(pair.archive / "00000002.history", pair.archive / f"{number:08X}.history")
-        own(pair.archive / f"{number:08X}.history")
+        chown_to_os_user(pair.archive / f"{number:08X}.history")
     assert (await service.read(5.0)).position.timeline == 1
     shutil.rmtree(a.server.data_dir)
     restore.data_dir.rename(a.server.data_dir)
@@ -303,7 +303,7 @@ async def test_storage_predicts_a_refusal_and_the_rebuild_reports_progress(pair:
     leader = pair.service(pair.a)
     service = pair.service(pair.b.with_settings(group="main"))
     pair.b.server.stop()
-    needed = int(pair.a.server.psql(rejoin.SIZE)) + rejoin.SPARE_BYTES
+    needed = int(pair.a.server.psql(rejoin.SIZE_QUERY)) + rejoin.SPARE_BYTES
     real_usage = shutil.disk_usage
 
     def usage(path: Path) -> object:

@@ -54,7 +54,7 @@ async def backup_check(group: RedisGroup, expected: str, labels: list[str]) -> N
     """Wait for this status, with these snapshots that the group can use in repository 1."""
 
     async def is_reported() -> bool:
-        status = await client.ask_status(group.api["r1"])
+        status = await client.fetch_status(group.api["r1"])
         found = [] if status is None else [(each.status, repository) for each in status.backups for repository in each.repositories[:1]]
         return [(state, [b.label for b in repository.backups if b.is_usable]) for state, repository in found] == [(expected, labels)]
 
@@ -62,7 +62,7 @@ async def backup_check(group: RedisGroup, expected: str, labels: list[str]) -> N
 
 
 async def accepts_jobs(group: RedisGroup) -> bool:
-    documents = [await client.ask_status(address) for address in group.api.values()]
+    documents = [await client.fetch_status(address) for address in group.api.values()]
     return all(each is not None and any(map(has_primary, each.groups)) for each in documents)
 
 
@@ -84,15 +84,15 @@ async def test_append_only(tmp_path: Path) -> None:
         job = await document(group, "restore", "cache", "--to", format_time(wanted["wall_s"]), "--stage-only")
         staged = Address("", 0, socket=group.data_dir(leader) / f"quorate-job-{job['identity']}" / "redis.sock")
         async with connected(staged) as session:
-            assert (await session.do("GET", "a"), (await session.info())["tcp_port"]) == ("wanted", "0")
+            assert (await session.execute("GET", "a"), (await session.info())["tcp_port"]) == ("wanted", "0")
             with pytest.raises(RedisRefused):
-                await session.do("SET", "a", "changed")
+                await session.execute("SET", "a", "changed")
         await everybody_has(group, "regretted")
 
         group.end_agent(leader)  # the job continues with a new staged server
         await eventually_async(lambda: group.supervisor.programs[f"agent {leader}"].pid is None, what="the agent has ended")
         group.start_agent(leader)
-        await eventually_async(lambda: client.ask_status(group.api[leader]), what="the agent responds")
+        await eventually_async(lambda: client.fetch_status(group.api[leader]), what="the agent responds")
         await quorate(group, "job", "confirm", job["identity"], *CONFIRMED)
         await everybody_has(group, "wanted")
         await leaves_nothing(group)

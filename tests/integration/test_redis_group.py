@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from actions.redis.aof_position import DATES_FILE
-from actions.redis.files import UNLOADABLE
-from agent.engines.redis.rules import UNDATED
-from agent.watchdog.process import members_of
+from actions.redis.aof_position import POSITIONS_FILE
+from actions.redis.files import UNLOADABLE_DIRECTORY
+from agent.engines.redis.rules import UNKNOWN_POSITION
+from agent.watchdog.process import service_pids
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async, holds_async
 from tests.servers.redis_group import RedisGroup, running_redis_group
@@ -84,7 +84,7 @@ async def test_hosts_that_shut_down_one_after_another_hand_over_and_keep_the_dat
             group.end_agent(leader, signal.SIGUSR1)
             agent = group.supervisor.programs[f"agent {leader}"]
             await eventually_async(lambda agent=agent: agent.pid is None, 60, "the agent has exited")
-            assert not members_of(str(group.data_dir(leader)), os.geteuid())
+            assert not service_pids(str(group.data_dir(leader)), os.geteuid())
             if remaining:
                 leader = await group.leader(but=leader)
                 assert "one" in group.said(leader, "GET", "a")
@@ -133,7 +133,7 @@ async def test_without_its_agent_the_watchdog_ends_the_master_wherever_it_saves(
         group.end_agent(first)
         second = await group.leader(but=first)
         assert group.said(first, "PING") == "", "its watchdog has ended it"
-        assert not members_of(str(group.data_dir(first)), os.geteuid())
+        assert not service_pids(str(group.data_dir(first)), os.geteuid())
         assert "one" in group.said(second, "GET", "a")
 
 
@@ -178,9 +178,9 @@ async def test_the_last_member_that_is_left_is_not_killed_while_it_saves(tmp_pat
                 group.kill(name)
         await says(group, "status", "no failover candidate")
         await group.fill(last, keys=2000, save_s=8.0)
-        (pid, *_) = members_of(str(group.data_dir(last)), os.geteuid())
+        (pid, *_) = service_pids(str(group.data_dir(last)), os.geteuid())
         os.kill(pid, signal.SIGTERM)
-        await eventually_async(lambda: pid not in members_of(str(group.data_dir(last)), os.geteuid()), 30, "it ends")
+        await eventually_async(lambda: pid not in service_pids(str(group.data_dir(last)), os.geteuid()), 30, "it ends")
         assert await group.leader() == last
         assert ":2000" in group.said(last, "DBSIZE")
 
@@ -211,7 +211,7 @@ async def test_a_replica_whose_files_do_not_load_copies_the_leader(tmp_path: Pat
         group.start_agent(broken)
         assert await group.whole() == leader
         assert "one" in group.said(broken, "GET", "a")
-        assert (group.data_dir(broken) / UNLOADABLE).exists()
+        assert (group.data_dir(broken) / UNLOADABLE_DIRECTORY).exists()
 
 
 async def test_after_a_power_cut_whose_append_only_file_loads_leads(tmp_path: Path) -> None:
@@ -220,7 +220,9 @@ async def test_after_a_power_cut_whose_append_only_file_loads_leads(tmp_path: Pa
         await group.whole()
         await replicated(group, "a", "one")
         await on_disk(group)
-        await eventually_async(lambda: all((group.data_dir(name) / DATES_FILE).exists() for name in group.ports), 10, "all have noted it")
+        await eventually_async(
+            lambda: all((group.data_dir(name) / POSITIONS_FILE).exists() for name in group.ports), 10, "all have noted it"
+        )
         first = await group.power_cut()
         for file in (group.data_dir(first) / "appendonlydir").glob("*.incr.aof"):
             file.write_bytes(b"\xff" * 100 + file.read_bytes())
@@ -240,9 +242,9 @@ async def test_a_replica_with_an_append_only_file_is_recovered_alone(tmp_path: P
         await on_disk(group)
         first = await group.power_cut()
         left = next(name for name in group.ports if name != first)
-        (group.data_dir(left) / DATES_FILE).unlink(missing_ok=True)
+        (group.data_dir(left) / POSITIONS_FILE).unlink(missing_ok=True)
         group.start_agent(left)
-        await says(group, "explain", UNDATED)
+        await says(group, "explain", UNKNOWN_POSITION)
         assert group.masters() == ()
         down = ",".join(sorted(name for name in group.ports if name != left))
         await says(group, "status", f"quorate recover cache --to {left} --assume-down {down}")

@@ -14,16 +14,16 @@ import pytest
 from actions.base import ActionError
 from actions.instance import Login
 from actions.redis import lifecycle as redis_lifecycle
-from actions.redis.files import ASIDE, UNLOADABLE, read_history
+from actions.redis.files import SET_ASIDE_SUFFIX, UNLOADABLE_DIRECTORY, read_history
 from actions.redis.instance import LOOPBACK, Address
 from actions.redis.lifecycle import Start, Stop
 from actions.redis.process import find_server
-from actions.redis.replication import Copy, Promote, published
+from actions.redis.replication import Copy, Promote, read_published_timeline
 from actions.redis.session import RedisSession, connected
 from agent.decision.command import RejoinMode
 from agent.decision.lease import Position
 from agent.engines.redis.adapter import RedisAdapter
-from agent.engines.redis.rules import NOTHING
+from agent.engines.redis.rules import EMPTY_POSITION
 from tests.polling import eventually_async
 from tests.servers.redis_member import ON_BOTH, RedisMember
 
@@ -54,7 +54,7 @@ async def test_a_replica_that_came_back_empty_is_on_none_of_the_groups_timelines
     (two.instance.data_dir / "dump.rdb").unlink(missing_ok=True)
     before = read_history(two.instance.data_dir)
     await replica.start(two.guard)
-    assert await position(replica) == NOTHING
+    assert await position(replica) == EMPTY_POSITION
     assert read_history(two.instance.data_dir) == before, "no false id is remembered"
     await leader.close()
     await replica.close()
@@ -92,7 +92,7 @@ async def test_a_copy_that_never_ends_is_told_with_the_setting_that_is_too_small
 
         async def told() -> bool:
             await one.ask("SET", "b", "x" * 200_000)
-            return "client-output-buffer-limit" in (await replica.read(2.0)).unwell
+            return "client-output-buffer-limit" in (await replica.read(2.0)).unhealthy_reason
 
         await eventually_async(told, 60, "it is unwell")
         await leader.close()
@@ -118,7 +118,7 @@ async def test_a_server_that_could_not_be_made_leader_says_so_before(
     with RedisMember(redis_binary, "n1", settings) as one:
         member = service(one, two)
         await member.start(one.guard)
-        assert why in (await member.read(2.0)).unwell
+        assert why in (await member.read(2.0)).unhealthy_reason
         await member.close()
 
 
@@ -146,10 +146,10 @@ async def test_why_it_does_not_start_is_known_until_it_does(redis_binary: Path, 
         written.write_bytes(data[:2000] + b"\xff" * 100 + data[2100:])
         with pytest.raises(ActionError, match="failed to start: Bad file format reading the append only file"):
             await member.start(one.guard)
-        assert "Bad file format" in (await member.read(2.0)).unwell
+        assert "Bad file format" in (await member.read(2.0)).unhealthy_reason
         written.write_bytes(data)
         await member.start(one.guard)
-        assert not (await member.read(2.0)).unwell
+        assert not (await member.read(2.0)).unhealthy_reason
         await member.close()
 
 
@@ -191,7 +191,7 @@ async def test_what_was_saved_for_a_stop_is_not_taken_for_the_data_of_a_later_cr
     one.kill()
     await one.do(Start(one.instance))
     assert await one.ask("DBSIZE") == 0
-    assert (one.instance.data_dir / f"dump.rdb{ASIDE}").exists(), "a person may want it"
+    assert (one.instance.data_dir / f"dump.rdb{SET_ASIDE_SUFFIX}").exists(), "a person may want it"
 
 
 async def test_a_master_whose_replica_is_behind_is_saved_before_it_is_stopped(redis_binary: Path, two: RedisMember) -> None:
@@ -283,11 +283,11 @@ async def test_a_master_without_a_free_connection_goes_on(one: RedisMember) -> N
     one.start_by_hand()
     await one.becomes(role="master")
     async with connected(one.instance.local) as client:
-        await client.do("SET", "a", "1")
-        await client.do("CONFIG", "SET", "maxclients", 1)
+        await client.execute("SET", "a", "1")
+        await client.execute("CONFIG", "SET", "maxclients", 1)
         with pytest.raises(ActionError, match="cannot connect to run SAVE"):
             await Stop(one.instance).apply(one.guard)
-        assert await client.do("SET", "a", "2") == "OK"
+        assert await client.execute("SET", "a", "2") == "OK"
 
 
 async def test_a_master_that_hangs_while_it_is_asked_goes_on(one: RedisMember, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -299,9 +299,9 @@ async def test_a_master_that_hangs_while_it_is_asked_goes_on(one: RedisMember, m
 
     async def hang(session: RedisSession) -> object:
         os.kill(server.pid, signal.SIGSTOP)
-        return await published(session)
+        return await read_published_timeline(session)
 
-    monkeypatch.setattr(redis_lifecycle, "published", hang)
+    monkeypatch.setattr(redis_lifecycle, "read_published_timeline", hang)
     with pytest.raises(ActionError, match="may hold the only copy"):
         await Stop(one.instance).apply(one.guard)
     os.kill(server.pid, signal.SIGCONT)
@@ -378,9 +378,9 @@ async def test_a_copy_reports_its_progress_and_keeps_the_old_data_until_it_is_co
         return rebuild is not None and rebuild.phase == "copying" and rebuild.done_bytes > 0
 
     await eventually_async(is_copying)
-    assert (two.instance.data_dir / UNLOADABLE / "dump.rdb").is_file()
+    assert (two.instance.data_dir / UNLOADABLE_DIRECTORY / "dump.rdb").is_file()
     await copy
-    assert not (two.instance.data_dir / UNLOADABLE).exists()
+    assert not (two.instance.data_dir / UNLOADABLE_DIRECTORY).exists()
     await leader.close()
     await replica.close()
 

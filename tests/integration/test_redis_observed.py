@@ -72,9 +72,9 @@ async def test_one_that_cannot_save_refuses_writes(master: RedisMember) -> None:
     await eventually_async(cannot_save, 10, "MISCONF")
     text = TEXT.format(port=master.port, folder=Path(master.folder))
     told = await redis_service(parse(text, "f", {}), "cache", "r1").read(2.0)
-    assert "cannot save its data to disk" in told.refuses_writes, "its own agent tells it, too"
+    assert "cannot save its data to disk" in told.write_refusal, "its own agent tells it, too"
     await master.ask("CONFIG", "SET", "stop-writes-on-bgsave-error", "no")
-    assert (await redis_service(parse(text, "f", {}), "cache", "r1").read(2.0)).refuses_writes == ""
+    assert (await redis_service(parse(text, "f", {}), "cache", "r1").read(2.0)).write_refusal == ""
 
 
 TEXT = """\
@@ -112,7 +112,7 @@ async def test_who_copies_it_and_is_no_member_is_told_and_not_counted(master: Re
 
         async def is_told() -> bool:
             seen = await service.read(2.0)
-            return ([r.name for r in seen.replicas], seen.strangers) == (["r2"], (f"127.0.0.1:{copy.port}",))
+            return ([r.name for r in seen.replicas], seen.unknown_replicas) == (["r2"], (f"127.0.0.1:{copy.port}",))
 
         await eventually_async(is_told, 10, "the member is counted, the copy is named")
         await service.close()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from actions.redis.diverged_files import KEPT_SETS, PREFIX, keep_files
+from actions.redis.diverged_files import MAX_KEPT_SETS, PREFIX, keep_files
 from tests.integration.test_redis_group import command, on_disk, replicated, says
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
@@ -111,4 +111,4 @@ def test_each_set_of_files_is_kept_once_and_only_the_newest_remain(one: RedisMem
         (data_dir / "new.rdb").write_bytes(bytes(size))
         (data_dir / "new.rdb").replace(data_dir / "dump.rdb")
         assert keep_files(one.instance) == keep_files(one.instance) == data_dir / f"{PREFIX}{size}"
-    assert sorted(file.stat().st_size for file in data_dir.glob(f"{PREFIX}*/dump.rdb")) == list(range(12 - KEPT_SETS, 12))
+    assert sorted(file.stat().st_size for file in data_dir.glob(f"{PREFIX}*/dump.rdb")) == list(range(12 - MAX_KEPT_SETS, 12))

@@ -8,7 +8,7 @@ import pytest
 
 from actions.base import ActionError
 from agent.configuration.remediations import Restart, Step
-from agent.remediation.steps import take_step
+from agent.remediation.steps import execute_step
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async
 from tests.servers.docker import DockerServer
@@ -28,15 +28,15 @@ async def test_a_container_that_hangs_runs_again_and_a_paused_one_is_left_alone(
         step = Step(restart=Restart(container="Shop.1", host=docker.host))
         docker.tell("start", "Shop.1")
         began = docker.tell("inspect", "--format={{.State.StartedAt}}", "Shop.1")
-        assert await take_step(step, "n1", nobody) == "restarted container Shop.1"
+        assert await execute_step(step, "n1", nobody) == "restarted container Shop.1"
         assert docker.tell("inspect", "--format={{.State.Running}}", "Shop.1") == "true"
         assert docker.tell("inspect", "--format={{.State.StartedAt}}", "Shop.1") != began
         docker.tell("pause", "Shop.1")
         with pytest.raises(ActionError, match="not restarted because it is paused"):
-            await take_step(step, "n1", nobody)
+            await execute_step(step, "n1", nobody)
         docker.remove("Shop.1")
         with pytest.raises(ActionError, match="not restarted because it is missing"):
-            await take_step(step, "n1", nobody)
+            await execute_step(step, "n1", nobody)
 
 
 async def test_a_unit_that_failed_runs_again_and_one_that_cannot_says_why(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -48,7 +48,7 @@ async def test_a_unit_that_failed_runs_again_and_one_that_cannot_says_why(monkey
         host.tell("start", "job.service")
         host.tell("kill", "--signal=KILL", "job.service")
         await eventually_async(lambda: host.tell("is-active", "job.service") == "failed", 20)
-        assert await take_step(Step(restart=Restart(unit="job.service")), "n1", nobody) == "restarted job.service"
+        assert await execute_step(Step(restart=Restart(unit="job.service")), "n1", nobody) == "restarted job.service"
         assert host.tell("is-active", "job.service") == "active"
         with pytest.raises(ActionError, match=r"systemctl exited with code 5: .*none\.service not found"):
-            await take_step(Step(restart=Restart(unit="none.service")), "n1", nobody)
+            await execute_step(Step(restart=Restart(unit="none.service")), "n1", nobody)

@@ -10,7 +10,7 @@ from tests.servers.group import ClusterOptions, TestGroup, running_group
 
 
 def postmaster(group: TestGroup, name: str) -> str:
-    return (group.cluster.folder / name / "data" / "postmaster.pid").read_text().split()[0]
+    return (group.cluster.directory / name / "data" / "postmaster.pid").read_text().split()[0]
 
 
 async def test_a_restart_of_the_leader_continues_without_its_command(postgres_bin: Path) -> None:

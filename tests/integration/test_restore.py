@@ -17,9 +17,9 @@ import pytest
 
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import MemberValue, decode
-from agent.decision.order import SILENCE_S
+from agent.decision.order import ASSUME_DOWN_AFTER_S
 from agent.demo.cluster import MEMBERS
-from agent.jobs.record import Job, Place, Step
+from agent.jobs.record import Job, Placement, Step
 from agent.jobs.store import JobStore
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.time_text import parse_time
@@ -95,7 +95,7 @@ def kept_rows(ready: BackedUpGroup, kept: str, statement: str = ROWS) -> str:
 
 
 def leftovers(ready: BackedUpGroup) -> list[Path]:
-    return [path for pattern in ("quorate-job-*", "data.quorate-*") for path in ready.group.cluster.folder.glob(f"pg?/{pattern}")]
+    return [path for pattern in ("quorate-job-*", "data.quorate-*") for path in ready.group.cluster.directory.glob(f"pg?/{pattern}")]
 
 
 async def test_a_dropped_table_is_copied_out_and_then_restored(postgres_bin: Path) -> None:
@@ -222,7 +222,7 @@ async def test_restores_without_a_member_leave_it_its_data(postgres_bin: Path) -
             async def is_accepted() -> bool:
                 return (await quorate(ready.group, *restore, "--assume-down", absent, "--dry-run"))[0] == 0
 
-            await eventually_async(is_accepted, SILENCE_S + PATIENCE_S)
+            await eventually_async(is_accepted, ASSUME_DOWN_AFTER_S + PATIENCE_S)
             ended = await job(ready, *restore, "--assume-down", absent, *CONFIRMED)
             assert [await sql(ready, name, ROWS) for name in (leader, standby)] == ["1,2", "1,2"]
 
@@ -305,7 +305,7 @@ async def test_a_restore_that_cannot_succeed_leaves_the_group_untouched(postgres
             assert before is not None
             assert after is not None
             assert (after.epoch, after.paused, await all_have(ready, "1,2")) == (before.epoch, False, leader)
-            assert list(ready.group.cluster.folder.glob("pg?/data.before-*")) == []
+            assert list(ready.group.cluster.directory.glob("pg?/data.before-*")) == []
 
 
 @pytest.mark.parametrize("lost", ["hosts and coordinator", "hosts"])
@@ -328,9 +328,9 @@ async def test_a_group_is_created_again_from_s3(postgres_bin: Path, lost: str) -
                 await cluster.supervisor.stop(f"watchdog {name}", signal.SIGKILL)
             for name in MEMBERS:
                 await asyncio.to_thread(ready.server(name).close)
-            shutil.rmtree(cluster.folder / "state")
+            shutil.rmtree(cluster.directory / "state")
             shutil.rmtree(repositories.path(1))
-            for path in cluster.folder.glob("coordination.sqlite*") if "coordinator" in lost else ():
+            for path in cluster.directory.glob("coordination.sqlite*") if "coordinator" in lost else ():
                 path.unlink()
             cluster.start()
 
@@ -374,7 +374,7 @@ async def test_the_drill_ignores_the_query_and_the_directory_of_a_stored_job(pos
             marker = ready.server(standby).data_dir.with_name("executed")
             forged = configured | {"directory": str(repositories.directory), "sql": f"COPY (SELECT) TO PROGRAM 'touch {marker}'"}
             results = {"rto_objective_s": 900, "rpo_objective_s": 300, "node": standby, "epoch": 1, **forged}
-            steps = (Step("mark", "mark", Place.LEADER, 600), Step("restore", "restore", standby, 600))
+            steps = (Step("mark", "mark", Placement.LEADER, 600), Step("restore", "restore", standby, 600))
             record = Job("0a1b2c3d", "main", "restore-drill", "somebody", "", 0.0, steps=steps, results=results)
             coordinator = await LocalCoordinator.open(ready.group.cluster.coordination, SystemClock())
             try:

@@ -113,7 +113,7 @@ async def test_sticky_clients_are_named_as_the_obstacle_and_the_advice_works(kin
         _, job = await shop.rollout("--detach")
 
         async def gives_advice():
-            document = await client.ask_status(shop.api["ops"])
+            document = await client.fetch_status(shop.api["ops"])
             return document is not None and any("--steps 100" in each.sentence for each in document.jobs.open)
 
         await eventually_async(gives_advice)

@@ -22,11 +22,11 @@ from agent.decision.command import HookRole, IntentOutcome
 from agent.decision.event_kind import EventKind
 from agent.decision.situation import SentinelSituation
 from agent.decision.view import IntentKind
-from agent.engines.parts import follow_sentinel
+from agent.engines.parts import build_sentinel_loop
 from agent.engines.sentinel import watch
 from agent.engines.sentinel.loop import SentinelLoop
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateFolder, Writer
+from agent.group.disk.state_folder import StateDirectory, Writer
 from agent.reporting.events import EventLog
 from agent.routing.hooks import HookSpec
 from agent.toolkit.clock import SystemClock
@@ -70,13 +70,13 @@ class Pointer:
     name: str = "wire"
     address: str | None = None
 
-    async def points_here(self) -> bool:
+    async def is_present(self) -> bool:
         return self.node in self.wire.holders
 
-    async def rival(self) -> str | None:
+    async def probe_conflict(self) -> str | None:
         return next((node for node in self.wire.holders if node != self.node), None)
 
-    async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
+    async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
         guard.permit()
         self.wire.raised.append((self.node, time.monotonic()))
         await self.renew(lifetime)
@@ -87,7 +87,7 @@ class Pointer:
         self.wire.until_s[self.node] = time.monotonic() + left_s
         return True
 
-    async def drop(self) -> None:
+    async def remove(self) -> None:
         self.wire.until_s.pop(self.node, None)
 
     async def announce(self) -> None:
@@ -146,12 +146,12 @@ async def played(
         scene = Scene(redis, wire, {}, {})
         async with AsyncExitStack() as stack:
             for node in configuration.nodes:
-                states = StateFolder.open(folder / node, Writer("boot", "machine", "life"))
+                states = StateDirectory.open(folder / node, Writer("boot", "machine", "life"))
                 stack.callback(states.close)
                 audit = scene.audits[node] = EventLog(clock, structlog.get_logger())
                 routes = (Pointer(wire, node),) if node != "eye" else ()
                 memory = PersistentGroupState(states, "cache")
-                loop = scene.loops[node] = follow_sentinel(configuration, "cache", node, clock, audit, memory, hooks, routes)
+                loop = scene.loops[node] = build_sentinel_loop(configuration, "cache", node, clock, audit, memory, hooks, routes)
                 await loop.start()
                 stack.push_async_callback(loop.stop)
             await eventually_async(lambda: wire.holders == ["n0"], 20, "the wire points to the master")

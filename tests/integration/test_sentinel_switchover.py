@@ -32,7 +32,7 @@ MANUAL = Path(__file__).parents[2] / "docs" / "redis.md"
 @pytest.fixture
 async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Scene]:
     monkeypatch.setattr(watch, "TIMEOUT_S", PATIENCE_S)
-    monkeypatch.setattr(servers, "SURVEY_S", 0.5)
+    monkeypatch.setattr(servers, "SURVEY_INTERVAL_S", 0.5)
     (rules,) = re.findall(r"^user (quorate .*)$", MANUAL.read_text(), re.MULTILINE)
     file = FILE.replace("hold: 5s", "hold: 5s, redis: {{user: quorate, password: PASSWORD}}")
     async with played(require_part("Redis"), tmp_path, file=file) as scene:
@@ -48,7 +48,7 @@ async def switch_over(scene: Scene, node: str = "eye") -> StoredIntent:
     loop = scene.loops[node]
     with contextlib.suppress(CoordinationRefused):
         await loop.submit(IntentKind.SWITCHOVER, None, "anna", "")
-    await eventually_async(lambda: loop._switching is None)
+    await eventually_async(lambda: loop._switchover_task is None)
     return list(loop._requests.values())[-1]
 
 
@@ -105,7 +105,7 @@ async def test_the_pause_ends_without_the_agent(scene: Scene, monkeypatch: pytes
         raise asyncio.CancelledError
 
     monkeypatch.setattr(switchover, "PAUSE_S", 1.0)
-    monkeypatch.setattr(switchover, "ask_for_failover", die)
+    monkeypatch.setattr(switchover, "request_failover", die)
     await switch_over(scene)
     master = scene.redis.servers[0]
     await eventually_async(lambda: master.said("SET", "a", "1") == "+OK\r\n")
@@ -114,12 +114,12 @@ async def test_the_pause_ends_without_the_agent(scene: Scene, monkeypatch: pytes
 
 @pytest.mark.parametrize(("accident", "cause"), [("unpaused", "may be lost"), ("unwritable", "NOREPLICAS"), ("ignored", "still")])
 async def test_a_bad_outcome_is_not_reported_as_done(scene: Scene, monkeypatch: pytest.MonkeyPatch, accident: str, cause: str) -> None:
-    ask = switchover.ask_for_failover
+    ask = switchover.request_failover
     master, *replicas = scene.redis.servers
 
     async def interfere(*arguments: object) -> None:
         if accident == "ignored":
-            monkeypatch.setattr(switchover, "SWITCHOVER_S", 0.1)
+            monkeypatch.setattr(switchover, "SWITCHOVER_TIMEOUT_S", 0.1)
             return
         if accident == "unpaused":
             master.do("CLIENT", "UNPAUSE")
@@ -129,8 +129,8 @@ async def test_a_bad_outcome_is_not_reported_as_done(scene: Scene, monkeypatch: 
                 replica.do("CONFIG", "SET", "min-replicas-to-write", "5")
         await ask(*arguments)
 
-    monkeypatch.setattr(switchover, "SETTLE_S", 2.0)
-    monkeypatch.setattr(switchover, "ask_for_failover", interfere)
+    monkeypatch.setattr(switchover, "STEP_TIMEOUT_S", 2.0)
+    monkeypatch.setattr(switchover, "request_failover", interfere)
     ended = await switch_over(scene)
     assert (ended.outcome, cause in ended.sentence) == (IntentOutcome.EXPIRED, True), ended
 

@@ -19,9 +19,9 @@ from agent.configuration.instances import Service as Section
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.service.adapter import ServiceAdapter
 from agent.engines.service.container import container_of
-from agent.engines.service.rules import NOWHERE
+from agent.engines.service.rules import FIXED_POSITION
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 from agent.watchdog.places import pids_of
 from agent.watchdog.protocol import Acknowledged, Done, Register
 from tests.guards import GUARD
@@ -48,7 +48,7 @@ def make(docker: DockerServer, tmp_path: Path) -> Iterator[Make]:
         section = Section.model_validate({"runs": runs, "container": "job", "docker_host": docker.host, **keys})
         container = container_of(section, tmp_path / "g.cgroup", 0.5)
         assert container is not None
-        return ServiceAdapter(section, container.place, tmp_path / "g.leads", SystemClock(), container)
+        return ServiceAdapter(section, container.target, tmp_path / "g.leads", SystemClock(), container)
 
     yield new
     docker.thaw()
@@ -64,7 +64,7 @@ async def is_in(service: ServiceAdapter, state: ServiceState) -> bool:
 
 
 async def is_unwell(service: ServiceAdapter, said: str) -> bool:
-    return said in (await read(service)).unwell
+    return said in (await read(service)).unhealthy_reason
 
 
 async def is_fenced(service: ServiceAdapter) -> bool:
@@ -87,9 +87,9 @@ async def test_it_leads_is_stopped_by_its_signal_and_killed_after_its_grace(dock
     assert (await read(service)).state is ServiceState.STANDBY
     await service.promote(None, (), GUARD)
     assert (await read(service)).state is ServiceState.PRIMARY
-    assert (service.guarded_as, state_of(docker)) == (Kind.CGROUP, "running 0")
+    assert (service.guarded_as, state_of(docker)) == (TargetKind.CGROUP, "running 0")
     await eventually_async(lambda: len(service._pids()) == 2, what="its trap is set")
-    assert await service.stop(GUARD) == NOWHERE
+    assert await service.stop(GUARD) == FIXED_POSITION
     assert state_of(docker) == "exited 0"
     docker.create("job", PATIENT)
     service = make(stop_timeout="500ms")
@@ -128,9 +128,9 @@ async def test_while_docker_has_not_heard_of_its_end_it_is_down_and_can_lead_aga
         await service.fence(GUARD)
         await eventually_async(lambda: not first.exists())
         assert state_of(docker) == "running 0"
-        await service._container.ask()  # type: ignore[union-attr]  # a look would not wait for the answer
+        await service._container.refresh()  # type: ignore[union-attr]  # a look would not wait for the answer
         seen = await read(service)
-        assert (seen.state, seen.unwell) == (ServiceState.DOWN, "")
+        assert (seen.state, seen.unhealthy_reason) == (ServiceState.DOWN, "")
         asyncio.get_running_loop().call_later(0.3, os.kill, containerd, signal.SIGCONT)
         await service.promote(None, (), GUARD)
     finally:
@@ -145,12 +145,12 @@ async def test_a_daemon_that_hangs_or_is_away_proves_nothing(docker: DockerServe
     docker.freeze()
     began_s = time.monotonic()
     seen = await read(leader)
-    assert (seen.state, seen.unwell) == (ServiceState.PRIMARY, ""), "it runs, whatever its daemon does"
+    assert (seen.state, seen.unhealthy_reason) == (ServiceState.PRIMARY, ""), "it runs, whatever its daemon does"
     assert time.monotonic() - began_s < PATIENCE_S, "nobody waits for it"
     stranger = make(docker_host="unix:///nowhere/docker.sock")
     stranger._container._link.unlink()  # type: ignore[union-attr]  # an agent that never heard of this container
     seen = await read(stranger)
-    assert (seen.state, seen.unwell) == (ServiceState.UNKNOWN, "Docker is unreachable: No such file or directory")
+    assert (seen.state, seen.unhealthy_reason) == (ServiceState.UNKNOWN, "Docker is unreachable: No such file or directory")
     with pytest.raises(ActionError, match="Docker is unreachable"):
         await stranger.start(GUARD)
     with pytest.raises(ActionError, match="Docker is unreachable"):
@@ -180,7 +180,7 @@ async def test_what_a_fence_would_not_end_for_good_never_stands_by(
     with pytest.raises(ActionError, match=said):
         await service.promote(None, (), GUARD)
     seen = await read(service)
-    assert (seen.state, said in seen.unwell) == (ServiceState.DOWN, True)
+    assert (seen.state, said in seen.unhealthy_reason) == (ServiceState.DOWN, True)
 
 
 async def test_a_stray_that_docker_would_start_again_stays_down(docker: DockerServer, make: Make) -> None:
@@ -214,7 +214,7 @@ async def test_what_runs_everywhere_is_started_and_lives_on(docker: DockerServer
     await service.promote(None, (), GUARD)
     await service.fence(GUARD)
     assert state_of(docker) == "running 0"
-    assert service.guarded_as is Kind.ADDRESSES
+    assert service.guarded_as is TargetKind.ADDRESSES
 
 
 async def test_the_watchdog_ends_it_when_the_agent_is_dead_and_docker_hangs(docker: DockerServer, make: Make, tmp_path: Path) -> None:
@@ -228,7 +228,7 @@ async def test_the_watchdog_ends_it_when_the_agent_is_dead_and_docker_hangs(dock
         assert isinstance(watchdog.ask(register), Done)
         assert isinstance(watchdog.arm(3.0), Acknowledged)
         await service.promote(None, (), GUARD)
-        place = service._place
+        place = service._target
         assert place is not None
         eventually(lambda: len(pids_of(place)) == 3, what="its shell has begun both children")
         docker.freeze()

@@ -42,7 +42,7 @@ def booted() -> Iterator[SystemdServer]:
 @pytest.fixture(autouse=True)
 def systemctl(booted: SystemdServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(booted.folder), prepend=os.pathsep)
-    monkeypatch.setattr("agent.engines.service.place.SYSTEMCTL_S", 60.0)
+    monkeypatch.setattr("agent.engines.service.place.SYSTEMCTL_TIMEOUT_S", 60.0)
 
 
 def configuration(unit: str, runs: str, directory: Path) -> str:
@@ -85,4 +85,4 @@ async def test_the_agent_warns_once_and_the_member_stays_eligible(tmp_path: Path
         await service.start(GUARD)
     assert [(line["log_level"], "systemctl disable enabled.service" in line["reason"]) for line in lines] == [("warning", True)]
     view = await service.read(1.0)
-    assert (view.state, view.unwell) == (ServiceState.STANDBY, "")
+    assert (view.state, view.unhealthy_reason) == (ServiceState.STANDBY, "")

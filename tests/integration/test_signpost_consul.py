@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from actions.endpoint import Leader, LeaderEndpoint, Overtaken
+from actions.endpoint import Leader, LeaderEndpoint, Superseded
 from actions.proxies.consul_service import ConsulServiceEndpoint, ConsulServiceOptions
 from actions.proxies.traefik import TraefikConsulEndpoint, TraefikConsulOptions
 from tests.guards import GUARD
@@ -44,7 +44,7 @@ def token_file(consul: ConsulCluster, tmp_path: Path) -> Iterator[Path]:
         consul.servers[0].ask("/v1/catalog/deregister", "PUT", json.dumps({"Node": node}))
 
 
-def signpost(kind: str, consul: ConsulCluster, token_file: Path | None) -> LeaderEndpoint:
+def endpoint(kind: str, consul: ConsulCluster, token_file: Path | None) -> LeaderEndpoint:
     place = {"url": consul.urls[0], "timeout": "10s", "token_file": token_file and str(token_file)}
     if kind == "consul_service":
         return ConsulServiceEndpoint(ConsulServiceOptions.model_validate({**place, "name": "pg-main"}))
@@ -53,13 +53,13 @@ def signpost(kind: str, consul: ConsulCluster, token_file: Path | None) -> Leade
 
 @KINDS
 async def test_the_rights_of_the_policy_are_enough_and_needed(kind: str, consul: ConsulCluster, token_file: Path) -> None:
-    one = signpost(kind, consul, token_file)
-    assert not (await one.read_state(leader(1))).here
+    one = endpoint(kind, consul, token_file)
+    assert not (await one.read_state(leader(1))).is_current
     await one.update(leader(1), GUARD)
-    assert (await one.read_state(leader(1))).here
+    assert (await one.read_state(leader(1))).is_current
     with pytest.raises(ActionError, match="denied access"):
-        await signpost(kind, consul, None).update(leader(2), GUARD)
-    assert (await one.read_state(leader(1))).here
+        await endpoint(kind, consul, None).update(leader(2), GUARD)
+    assert (await one.read_state(leader(1))).is_current
 
 
 @KINDS
@@ -67,39 +67,39 @@ async def test_of_two_leaders_at_once_the_newer_one_stays(kind: str, consul: Con
     overtaken = 0
     for epoch in range(1, 60, 2):
         both = [leader(epoch + 1), leader(epoch)]
-        outcomes = await asyncio.gather(*(signpost(kind, consul, token_file).update(each, GUARD) for each in both), return_exceptions=True)
+        outcomes = await asyncio.gather(*(endpoint(kind, consul, token_file).update(each, GUARD) for each in both), return_exceptions=True)
         assert outcomes[0] is None
-        assert outcomes[1] is None or isinstance(outcomes[1], Overtaken), outcomes
-        assert (await signpost(kind, consul, token_file).read_state(both[0])).here
+        assert outcomes[1] is None or isinstance(outcomes[1], Superseded), outcomes
+        assert (await endpoint(kind, consul, token_file).read_state(both[0])).is_current
         overtaken += outcomes[1] is not None
     assert overtaken, "they never met"
 
 
 @KINDS
 async def test_another_groups_signpost_is_left_alone(kind: str, consul: ConsulCluster, token_file: Path) -> None:
-    await signpost(kind, consul, token_file).update(leader(1), GUARD)
+    await endpoint(kind, consul, token_file).update(leader(1), GUARD)
     with pytest.raises(ActionError, match="belongs to group pg-main"):
-        await signpost(kind, consul, token_file).update(leader(9, "other"), GUARD)
-    assert (await signpost(kind, consul, token_file).read_state(leader(1))).here
+        await endpoint(kind, consul, token_file).update(leader(9, "other"), GUARD)
+    assert (await endpoint(kind, consul, token_file).read_state(leader(1))).is_current
 
 
 async def test_instances_of_somebody_else_are_told_of_and_stay(consul: ConsulCluster, token_file: Path) -> None:
     """An agent would register its own again and again; clients get both until a person decides."""
     strange = {"Node": "strange", "Address": "192.0.2.99", "Service": {"Service": "pg-main", "Port": 5432}}
     consul.servers[0].ask("/v1/catalog/register", "PUT", json.dumps(strange))
-    one = signpost("consul_service", consul, token_file)
+    one = endpoint("consul_service", consul, token_file)
     with pytest.raises(ActionError, match="did not register, on strange"):
         await one.update(leader(1), GUARD)
     direction = await one.read_state(leader(1))
-    assert (direction.here, direction.epoch) == (False, 1)
+    assert (direction.is_current, direction.epoch) == (False, 1)
     consul.servers[0].ask("/v1/catalog/deregister", "PUT", json.dumps({"Node": "strange"}))
-    assert (await one.read_state(leader(1))).here
+    assert (await one.read_state(leader(1))).is_current
 
 
 async def test_what_traefik_was_told_else_stays(consul: ConsulCluster, token_file: Path) -> None:
     kept = "traefik/tcp/services/db/loadbalancer/healthcheck/interval"
     consul.servers[0].ask(f"/v1/kv/{kept}", "PUT", "1s")
     consul.servers[0].ask("/v1/kv/traefik/tcp/services/db/loadBalancer/servers/3/address", "PUT", "192.0.2.3:1")
-    await signpost("traefik_consul", consul, token_file).update(leader(1), GUARD)
+    await endpoint("traefik_consul", consul, token_file).update(leader(1), GUARD)
     keys = set(json.loads(consul.servers[0].ask("/v1/kv/traefik?keys=1")))
     assert keys == {kept, "traefik/tcp/services/db/loadbalancer/servers/0/address"}

@@ -34,7 +34,7 @@ def haproxy(ports: Mapping[str, int]) -> Iterator[HAProxyServer]:
         yield server
 
 
-def signpost(*servers: HAProxyServer, **more: object) -> HAProxyEndpoint:
+def endpoint(*servers: HAProxyServer, **more: object) -> HAProxyEndpoint:
     sockets = [server.socket for server in servers]
     return HAProxyEndpoint(HAProxyOptions.model_validate({"sockets": sockets, "backend": BACKEND, "timeout": "10s", **more}))
 
@@ -42,7 +42,7 @@ def signpost(*servers: HAProxyServer, **more: object) -> HAProxyEndpoint:
 async def test_one_that_is_away_holds_up_no_other(ports: Mapping[str, int], haproxy: HAProxyServer) -> None:
     with HAProxyServer(require_part("HAProxy"), ports) as other:
         other.start()
-        both = signpost(haproxy, other)
+        both = endpoint(haproxy, other)
         await both.update(PG1, GUARD)
         other.kill()
         with pytest.raises(ActionError) as caught:
@@ -50,27 +50,27 @@ async def test_one_that_is_away_holds_up_no_other(ports: Mapping[str, int], hapr
         assert str(caught.value) == f"HAProxy at {other.socket} is unreachable: Connection refused"
         assert name_behind("127.0.0.1", haproxy.port) == "pg2"
         direction = await both.read_state(PG2)
-        assert (direction.here, direction.sentence) == (False, str(caught.value))
+        assert (direction.is_current, direction.sentence) == (False, str(caught.value))
         other.start()
         assert "routes clients to pg1, pg2" in (await both.read_state(PG2)).sentence
         await both.update(PG2, GUARD)
-        assert (await both.read_state(PG2)).here
+        assert (await both.read_state(PG2)).is_current
 
 
 async def test_a_server_whose_name_was_changed_by_the_socket_is_ready_or_out_as_any_other(ports: Mapping[str, int]) -> None:
     with HAProxyServer(require_part("HAProxy"), ports, "resolvers names init-addr 127.0.0.1") as haproxy:
         haproxy.start()
         haproxy.said(f"set server {BACKEND}/pg1 fqdn localhost")
-        one = signpost(haproxy)
+        one = endpoint(haproxy)
         for leader in (PG1, PG2, PG1):
             await one.update(leader, GUARD)
             assert {name_behind("127.0.0.1", haproxy.port) for _ in range(4)} == {leader.node}
-            assert (await one.read_state(leader)).here
+            assert (await one.read_state(leader)).is_current
 
 
 @pytest.mark.parametrize("close_sessions", [True, False])
 async def test_clients_of_the_old_leader_are_cut_off_unless_they_may_stay(haproxy: HAProxyServer, close_sessions: bool) -> None:
-    one = signpost(haproxy, close_sessions=close_sessions)
+    one = endpoint(haproxy, close_sessions=close_sessions)
     await one.update(PG1, GUARD)
     client = http.client.HTTPConnection("127.0.0.1", haproxy.port, timeout=PATIENCE_S)
     client.request("GET", "/")
@@ -86,7 +86,7 @@ async def test_clients_of_the_old_leader_are_cut_off_unless_they_may_stay(haprox
 
 
 async def test_new_clients_are_served_at_every_moment(haproxy: HAProxyServer) -> None:
-    one = signpost(haproxy, close_sessions=False)
+    one = endpoint(haproxy, close_sessions=False)
 
     def ask() -> list[str | None]:
         return [name_behind("127.0.0.1", haproxy.port) for _ in range(500)]
@@ -101,7 +101,7 @@ async def test_new_clients_are_served_at_every_moment(haproxy: HAProxyServer) ->
 
 
 async def test_a_drained_server_keeps_its_checks(haproxy: HAProxyServer) -> None:
-    one = signpost(haproxy, others="drain", weight=7)
+    one = endpoint(haproxy, others="drain", weight=7)
     await one.update(PG1, GUARD)
     assert {name_behind("127.0.0.1", haproxy.port) for _ in range(4)} == {"pg1"}
     states = {
@@ -113,22 +113,22 @@ async def test_a_drained_server_keeps_its_checks(haproxy: HAProxyServer) -> None
 
 
 async def test_a_weight_of_nothing_is_mended(haproxy: HAProxyServer) -> None:
-    await signpost(haproxy).update(PG1, GUARD)
+    await endpoint(haproxy).update(PG1, GUARD)
     haproxy.said(f"set server {BACKEND}/pg1 weight 0")
-    direction = await signpost(haproxy).read_state(PG1)
-    assert (direction.here, direction.sentence) == (False, f"HAProxy at {haproxy.socket} routes clients to no server")
-    await signpost(haproxy).update(PG1, GUARD)
+    direction = await endpoint(haproxy).read_state(PG1)
+    assert (direction.is_current, direction.sentence) == (False, f"HAProxy at {haproxy.socket} routes clients to no server")
+    await endpoint(haproxy).update(PG1, GUARD)
     assert name_behind("127.0.0.1", haproxy.port) == "pg1"
 
 
 async def test_a_leader_that_haproxy_calls_down_is_said(ports: Mapping[str, int]) -> None:
     with HAProxyServer(require_part("HAProxy"), {**ports, "pg2": 1}, "check inter 100ms fall 1") as haproxy:
         haproxy.start()
-        await signpost(haproxy).update(PG2, GUARD)
+        await endpoint(haproxy).update(PG2, GUARD)
 
         async def said() -> bool:
-            direction = await signpost(haproxy).read_state(PG2)
-            assert direction.here, "it points there, and another turn would change nothing"
+            direction = await endpoint(haproxy).read_state(PG2)
+            assert direction.is_current, "it points there, and another turn would change nothing"
             return direction.sentence.endswith("has pg2 ready, but its health check reports DOWN")
 
         await eventually_async(said, what="HAProxy calls it down")
@@ -142,6 +142,6 @@ async def test_what_haproxy_refuses_is_one_sentence(haproxy: HAProxyServer) -> N
         ({"servers": {"pg1": "db-1"}}, "has no server db-1"),
     ):
         with pytest.raises(ActionError) as caught:
-            await signpost(haproxy, **more).update(PG1, GUARD)
+            await endpoint(haproxy, **more).update(PG1, GUARD)
         assert words in str(caught.value)
     eventually(lambda: name_behind("127.0.0.1", haproxy.port), what="clients are served as before")

@@ -52,7 +52,7 @@ def leader(nodes: Mapping[str, PostgresServer], node: str, address: str = "127.0
     return Leader("pg-main", 1, node, address, nodes[node].port)
 
 
-def signpost(server: PgBouncerServer, **more: object) -> PgBouncerEndpoint:
+def endpoint(server: PgBouncerServer, **more: object) -> PgBouncerEndpoint:
     password_file = server.directory / "password"
     password_file.write_text(PASSWORDS["quorate"], encoding="utf-8")
     raw = {"consoles": [server.socket], "databases": [DATABASE], "prepared": server.prepared, "password_file": str(password_file)}
@@ -63,21 +63,21 @@ async def test_a_connected_client_moves_without_noticing(make: Make, nodes: Mapp
     server = make("transaction")
     with server.connect() as client:
         for node in ("pg1", "pg2", "pg1"):
-            await signpost(server).update(leader(nodes, node), GUARD)
+            await endpoint(server).update(leader(nodes, node), GUARD)
             assert port_behind(client) == nodes[node].port
 
 
 async def test_a_console_without_tls_is_refused_if_tls_is_required(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
     server = make("transaction")
     with pytest.raises(ActionError, match="SSL was required"):
-        await signpost(server, consoles=[f"127.0.0.1:{server.port}"], tls={"mode": "require"}).update(leader(nodes, "pg2"), GUARD)
+        await endpoint(server, consoles=[f"127.0.0.1:{server.port}"], tls={"mode": "require"}).update(leader(nodes, "pg2"), GUARD)
 
 
 async def test_clients_that_all_wait_are_let_on(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
     """PAUSE without a name: each database says that it is not paused."""
     server = make("transaction")
     server.console("PAUSE")
-    await signpost(server).update(leader(nodes, "pg2"), GUARD)
+    await endpoint(server).update(leader(nodes, "pg2"), GUARD)
     with server.connect() as client:
         client.execute("SET statement_timeout = '5s'")
         assert port_behind(client) == nodes["pg2"].port
@@ -89,11 +89,11 @@ async def test_a_running_transaction_is_waited_for(make: Make, nodes: Mapping[st
     with server.connect() as client, server.connect() as other:
         client.execute("BEGIN")
         assert port_behind(client) == nodes["pg1"].port
-        turning = asyncio.ensure_future(signpost(server, patience="5s").update(to, GUARD))
+        turning = asyncio.ensure_future(endpoint(server, patience="5s").update(to, GUARD))
         said = f"PgBouncer at {server.socket} still has clients of {DATABASE} on the old leader"
 
         async def is_turned() -> bool:
-            return (await signpost(server).read_state(to)).sentence == said
+            return (await endpoint(server).read_state(to)).sentence == said
 
         await eventually_async(is_turned, what="only the transaction is left")
         assert port_behind(other) == nodes["pg2"].port, "nobody else waits"
@@ -116,12 +116,12 @@ async def test_clients_of_a_host_that_is_gone_without_a_word_are_cut_off(
         nodes["pg1"].signal_all(signal.SIGSTOP)
         waiting = asyncio.ensure_future(asyncio.to_thread(port_behind, client))
         try:
-            await signpost(server, patience="300ms").update(to, GUARD)
+            await endpoint(server, patience="300ms").update(to, GUARD)
             assert await asyncio.wait_for(asyncio.shield(waiting), PATIENCE_S) is None
         finally:
             nodes["pg1"].kill()  # whoever still waited for it would wait for ever
             await waiting
-    assert (await signpost(server).read_state(to)).here
+    assert (await endpoint(server).read_state(to)).is_current
     with server.connect() as client:
         assert port_behind(client) == nodes["pg2"].port
 
@@ -133,7 +133,7 @@ async def test_after_a_crash_clients_have_the_new_leader_within_seconds(make: Ma
         nodes["pg1"].kill()
         waiting = asyncio.ensure_future(asyncio.to_thread(port_behind, client))
         began_s = time.monotonic()
-        await signpost(server).update(leader(nodes, "pg2"), GUARD)
+        await endpoint(server).update(leader(nodes, "pg2"), GUARD)
         assert await waiting in {nodes["pg2"].port, None}
     with server.connect() as client:
         assert port_behind(client) == nodes["pg2"].port
@@ -146,7 +146,7 @@ async def test_connections_that_were_renewed_by_hand_are_none_with_an_old_leader
     with server.connect() as client:
         assert port_behind(client) == nodes["pg1"].port
         server.console("RECONNECT")
-        assert (await signpost(server).read_state(leader(nodes, "pg1"))).here
+        assert (await endpoint(server).read_state(leader(nodes, "pg1"))).is_current
 
 
 async def test_a_host_may_have_a_name(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
@@ -155,20 +155,20 @@ async def test_a_host_may_have_a_name(make: Make, nodes: Mapping[str, PostgresSe
     for node, each in nodes.items():
         text = f"%include {server.directory}/base.ini\n[databases]\n{DATABASE} = host=localhost port={each.port} dbname=postgres\n"
         Path(server.prepared.replace("{node}", node)).write_text(text, encoding="utf-8")
-    await signpost(server).update(to, GUARD)
+    await endpoint(server).update(to, GUARD)
     with server.connect() as client:
         assert port_behind(client) == nodes["pg2"].port
-    assert (await signpost(server).read_state(to)).here
+    assert (await endpoint(server).read_state(to)).is_current
 
 
 async def test_a_file_that_was_not_prepared_is_named(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
     server = make("transaction")
     missing = server.prepared.replace("leader", "missing")
     with pytest.raises(ActionError) as caught:
-        await signpost(server, prepared=missing).update(leader(nodes, "pg2"), GUARD)
+        await endpoint(server, prepared=missing).update(leader(nodes, "pg2"), GUARD)
     assert f"routes {DATABASE} to 127.0.0.1:{nodes['pg1'].port} even after the update" in str(caught.value)
     assert str(caught.value).endswith(missing.replace("{node}", "pg2"))
-    await signpost(server).update(leader(nodes, "pg2"), GUARD)
+    await endpoint(server).update(leader(nodes, "pg2"), GUARD)
     with server.connect() as client:
         assert port_behind(client) == nodes["pg2"].port
 
@@ -176,5 +176,5 @@ async def test_a_file_that_was_not_prepared_is_named(make: Make, nodes: Mapping[
 async def test_who_may_not_is_told_so(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
     server = make("transaction")
     with pytest.raises(ActionError, match=r"cannot connect to .* as postgres") as caught:
-        await signpost(server, user="postgres").read_state(leader(nodes, "pg1"))
+        await endpoint(server, user="postgres").read_state(leader(nodes, "pg1"))
     assert PASSWORDS["quorate"] not in str(caught.value)

@@ -49,7 +49,7 @@ async def told(server: BindServer) -> set[str]:
 
 def events(group: TestGroup, node: str) -> list[str]:
     """What its agent told of signposts."""
-    lines = (group.cluster.folder / f"{node}.agent.log").read_text(encoding="utf-8").splitlines()
+    lines = (group.cluster.directory / f"{node}.agent.log").read_text(encoding="utf-8").splitlines()
     found = [json.loads(line) for line in lines if line.startswith("{") and ('"signpost.' in line or '"circuit.' in line)]
     return [f"{each['event']} {each['sentence']}" for each in found]
 

@@ -77,7 +77,7 @@ async def test_a_schedule_runs_only_in_the_active_site(postgres_bin: Path) -> No
 
         async def knows_both_sites(node: str) -> bool:
             listing = await ask(sites, node, "jobs?limit=50")
-            document = await client.ask_status(sites.cluster.api[node])
+            document = await client.fetch_status(sites.cluster.api[node])
             is_listed = {in_east, in_west} <= {job["identity"] for job in listing.get("reports", ())}
             return is_listed and document is not None and [each.node for each in document.backups] == ["pg3"]
 
@@ -99,7 +99,7 @@ async def stage_a_restore(sites: TwoSites) -> str:
 
 
 def copies(sites: TwoSites) -> list[Path]:
-    return list(sites.cluster.folder.glob("pg?/quorate-job-*"))
+    return list(sites.cluster.directory.glob("pg?/quorate-job-*"))
 
 
 async def test_a_move_aborts_the_open_job(postgres_bin: Path) -> None:
@@ -126,7 +126,7 @@ async def test_a_job_in_a_lost_site_does_not_block_the_other(postgres_bin: Path)
             return (await sites.quorate("pg3", "backup", "run", GROUP))[0] == 0
 
         async def shows_no_job() -> bool:
-            document = await client.ask_status(sites.cluster.api["pg3"])
+            document = await client.fetch_status(sites.cluster.api["pg3"])
             return document is not None and not document.jobs.open
 
         await eventually_async(backs_up, 3 * PATIENCE_S)

@@ -25,7 +25,7 @@ from actions.postgres.restore_target import Target
 from actions.postgres.stage import Stage, Supervision
 from tests.polling import eventually
 from tests.servers.pgbackrest import Repositories
-from tests.servers.postgres import PostgresServer, copy_new_cluster, own, processes_in
+from tests.servers.postgres import PostgresServer, chown_to_os_user, copy_new_cluster, processes_in
 from tests.servers.postgres_member import Crash, Member, member
 
 
@@ -60,7 +60,7 @@ class Scene:
         try:
             return (await session.rows(statement))[0][0]
         finally:
-            await session.drop()
+            await session.disconnect()
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ async def scene() -> AsyncIterator[Scene]:
 def elsewhere() -> Iterator[Path]:
     """On another file system than the servers, where those are in memory."""
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
-        own(Path(name))
+        chown_to_os_user(Path(name))
         yield Path(name)
 
 
@@ -128,7 +128,7 @@ async def test_a_restore_has_the_newest_rows_despite_a_skipped_and_a_foreign_tim
 async def test_a_stage_stays_in_its_directory(scene: Scene, elsewhere: Path) -> None:
     for name in ("old", "new"):
         (elsewhere / name).mkdir()
-        own(elsewhere / name)
+        chown_to_os_user(elsewhere / name)
     scene.sql(f"CREATE TABLESPACE old LOCATION '{elsewhere / 'old'}'")
     scene.sql("ALTER TABLE t SET TABLESPACE old")
     await scene.back_up()
@@ -177,9 +177,9 @@ async def test_an_installation_keeps_the_replaced_data_on_any_file_system(scene:
     server.run("/bin/mv", str(server.directory / linked), str(elsewhere / "disk"))
     (server.directory / linked).symlink_to(elsewhere / "disk")
 
-    install.require_room(node.instance, source.backup.size_bytes, is_staging_here=True)
+    install.require_disk_space(node.instance, source.backup.size_bytes, is_staging_here=True)
     with pytest.raises(OutOfSpace):
-        install.require_room(node.instance, 1 << 60, is_staging_here=False)
+        install.require_disk_space(node.instance, 1 << 60, is_staging_here=False)
     replaced_data.protect(server.data_dir, "1")
     interrupted: set[tuple[Path, Path]] = set()
 

@@ -10,7 +10,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.instance import Login
-from actions.postgres.passwords import is_stored_as
+from actions.postgres.passwords import matches_stored_hash
 from actions.postgres.restore_attempts import restore_best
 from actions.postgres.restore_source import Search, find_source
 from actions.postgres.restore_target import Target, parse_target
@@ -141,7 +141,7 @@ async def test_roles_get_their_present_passwords(scene: Scene) -> None:
     assert await set_logins(scene.stage, logins) == ["rotated", "expired"]
     assert await set_logins(scene.stage, logins) == []
     ((verifier,),) = await scene.stage.rows("SELECT rolpassword FROM pg_authid WHERE rolname = 'rotated'")
-    assert is_stored_as(logins[1], verifier)
+    assert matches_stored_hash(logins[1], verifier)
 
 
 @pytest.mark.parametrize(("relation", "program"), [(None, None), ("t", "pg_amcheck"), ("t_hash", "pg_checksums")])

@@ -30,8 +30,8 @@ async def stop_everything(ready: BackedUpGroup) -> None:
         await cluster.supervisor.stop(f"watchdog {name}", signal.SIGKILL)
     for name in MEMBERS:
         await asyncio.to_thread(ready.server(name).close)
-    shutil.rmtree(cluster.folder / "state")
-    for path in cluster.folder.glob("coordination.sqlite*"):
+    shutil.rmtree(cluster.directory / "state")
+    for path in cluster.directory.glob("coordination.sqlite*"):
         path.unlink()
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agent.cli.main import run
-from agent.demo.client import ask_status
+from agent.demo.client import fetch_status
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
 from tests.polling import eventually_async
@@ -33,7 +33,7 @@ async def test_the_smallest_file_starts_and_reloads(tmp_path: Path) -> None:
         return await asyncio.to_thread(run, ["config", "reload", "--config", str(file)])
 
     async def checks_at(api: str) -> list[str]:
-        return [check.name for check in (await eventually_async(lambda: ask_status(api))).checks]
+        return [check.name for check in (await eventually_async(lambda: fetch_status(api))).checks]
 
     assert await reload(text) == 1
     supervisor = Supervisor()

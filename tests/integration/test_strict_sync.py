@@ -63,7 +63,9 @@ async def test_commits_need_a_standby_until_the_setting_is_changed(postgres_bin:
                 10,
                 "the commit waits",
             )
-            assert '"synchronous_standby_names" changed to ""' not in (group.cluster.folder / group.leader / "data.quorate.log").read_text()
+            assert (
+                '"synchronous_standby_names" changed to ""' not in (group.cluster.directory / group.leader / "data.quorate.log").read_text()
+            )
 
             file = group.cluster.config_file
             file.write_text(file.read_text().replace("sync_timeout: never", "sync_timeout: 2s"))

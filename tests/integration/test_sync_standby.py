@@ -52,11 +52,13 @@ async def streaming(version: str, sender_timeout_s: float | None) -> AsyncIterat
         servers = zip((primary, *standbys), ("a", "b", "c"), strict=True)
         a, b, c = [await stack.enter_async_context(member(server, node)) for server, node in servers]
         b = b.with_settings(sender_timeout_s=sender_timeout_s)
-        await b.do(Follow(b.instance, b.session, replace(a.upstream, knows_streams=False)))  # no agent started it: it streams as its node
+        await b.do(
+            Follow(b.instance, b.session, replace(a.upstream, supports_stream_names=False))
+        )  # no agent started it: it streams as its node
         try:
             yield Group(a, b, c)
         finally:
-            await b.session.drop()
+            await b.session.disconnect()
 
 
 def receiver_of(server: PostgresServer) -> int:
@@ -99,7 +101,7 @@ class Eyes:
         seen = await self._service.read(2.0)
         assert seen.state is ServiceState.PRIMARY, seen.sentence
         now = self._clock.now()
-        self._before = replace(with_signs_of_life(self._before, seen, now), seen=now)
+        self._before = replace(with_signs_of_life(self._before, seen, now), polled_at=now)
         return {r.name: r for r in self._before.replicas}
 
     async def wait_alive(self, *names: str, write: bool) -> None:
@@ -107,7 +109,7 @@ class Eyes:
 
         async def alive() -> bool:
             seen = await self.look(write=write)
-            return all(name in seen and seen[name].heard == self._before.seen for name in names)
+            return all(name in seen and seen[name].last_alive_at == self._before.polled_at for name in names)
 
         await eventually_async(alive, 10, f"{names} answer")
 
@@ -125,11 +127,11 @@ async def test_a_silent_standby_is_seen_while_postgres_still_calls_it_streaming(
             receiver = receiver_of(group.b.server)
             freeze(receiver)
             try:
-                silent_since = (await eyes.look(write=True))["b"].heard
+                silent_since = (await eyes.look(write=True))["b"].last_alive_at
                 for write in (False, True, False, True):
                     await eyes.wait_alive("c", write=write)
                     b = (await eyes.look(write=write))["b"]
-                    assert (b.streaming, b.heard) == (True, silent_since)
+                    assert (b.streaming, b.last_alive_at) == (True, silent_since)
             finally:
                 os.kill(receiver, signal.SIGCONT)
             await eyes.wait_alive("b", "c", write=True)

@@ -15,10 +15,10 @@ from actions.base import ActionError, Guard
 from actions.endpoint import Leader
 from agent.configuration.check_kinds import build_check
 from agent.configuration.loader import parse
-from agent.notifications.transports import way_of
-from agent.remediation.alertmanagers import ask_open_alerts
-from agent.remediation.steps import take_step
-from agent.routing.endpoints_of_groups import signposts_of
+from agent.notifications.transports import build_transport
+from agent.remediation.alertmanagers import fetch_open_alerts
+from agent.remediation.steps import execute_step
+from agent.routing.endpoints_of_groups import build_endpoints
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.tls import server_context
 from agent.wiring import build_remote_fencer, open_coordinator
@@ -84,14 +84,14 @@ async def test_every_http_client(keys: dict[str, str], tmp_path: Path, monkeypat
     await web.TCPSite(runner, "127.0.0.1", 0, ssl_context=context).start()
     text = HTTP.replace("AT", f"127.0.0.1:{runner.addresses[0][1]}").replace("KEYS", json.dumps(keys)[1:-1])
     configuration = parse(text.replace("HEADERS", f"{tmp_path}/headers"), "f", {})
-    endpoints = signposts_of("a", configuration.groups["a"])
+    endpoints = build_endpoints("a", configuration.groups["a"])
     requests = [
         *(build_check(entry).probe(30, RunLog()) for entry in configuration.checks.values()),
         *(build_remote_fencer(configuration, group.remote_fence).fence("n1", 1) for group in configuration.groups.values()),
         *(endpoint.update(LEADER, Guard()) for endpoint in endpoints),
-        ask_open_alerts(configuration.alerts, [[]]),
-        take_step(configuration.remediations["r"].steps[0], "n1", None),
-        way_of(configuration.notifications["n"], "n1").post({}),
+        fetch_open_alerts(configuration.alerts, [[]]),
+        execute_step(configuration.remediations["r"].steps[0], "n1", None),
+        build_transport(configuration.notifications["n"], "n1").post({}),
     ]
     for request in requests:
         with contextlib.suppress(ActionError):
@@ -125,9 +125,9 @@ async def test_everything_reaches_consul_with_the_coordinators_settings(keys: di
         assert (await coordinator.read("a/", 30)).entries == {}
         await coordinator.close()
         assert (await build_check(configuration.checks["consul"]).probe(30, RunLog())).status is Status.HEALTHY
-        for endpoint in signposts_of("a", configuration.groups["a"]):
+        for endpoint in build_endpoints("a", configuration.groups["a"]):
             with pytest.raises(ActionError, match="Connection refused"):
                 await endpoint.read_state(LEADER)
             await endpoint.update(LEADER, Guard())
-            assert (await endpoint.read_state(LEADER)).here
+            assert (await endpoint.read_state(LEADER)).is_current
             await endpoint.close()

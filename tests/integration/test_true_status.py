@@ -120,9 +120,9 @@ async def test_config_check_tests_the_consul_token() -> None:
 
         policy = POLICY.read_text(encoding="utf-8")
         assert await check(cluster.token_for(policy)) == Findings()
-        (read_only,) = (await check(cluster.token_for(policy.replace('"write"', '"read"')))).faults
+        (read_only,) = (await check(cluster.token_for(policy.replace('"write"', '"read"')))).errors
         assert "Permission denied" in read_only
-        (expired,) = (await check("aaaaaaaa-aaaa-4aaa-8aaa-aaaaaaaaaaaa")).faults
+        (expired,) = (await check("aaaaaaaa-aaaa-4aaa-8aaa-aaaaaaaaaaaa")).errors
         assert "ACL not found" in expired
 
 
@@ -138,10 +138,10 @@ async def test_redis_reports_refused_writes_and_stays_eligible(redis_binary: Pat
         await service.start(one.guard)
         await service.promote(None, (), one.guard)
         await one.ask("CONFIG", "SET", setting, value)
-        seen = await seen_when(service, lambda seen: seen.refuses_writes)
-        assert (seen.state, seen.refusal_cause, seen.unwell) == (ServiceState.PRIMARY, cause, "")
+        seen = await seen_when(service, lambda seen: seen.write_refusal)
+        assert (seen.state, seen.refusal_cause, seen.unhealthy_reason) == (ServiceState.PRIMARY, cause, "")
         await one.ask("CONFIG", "SET", setting, 0)
-        assert (await service.read(PATIENCE_S)).refuses_writes == ""
+        assert (await service.read(PATIENCE_S)).write_refusal == ""
         await service.close()
 
 
@@ -149,14 +149,14 @@ async def test_only_a_server_wide_read_only_default_refuses_writes(pair: Pair) -
     server = pair.a.server
     server.psql("ALTER SYSTEM SET default_transaction_read_only = on")
     server.psql("SELECT pg_reload_conf()")
-    seen = await seen_when(pair.primary, lambda seen: seen.refuses_writes)
-    assert (seen.state, seen.refusal_cause, seen.unwell) == (ServiceState.PRIMARY, "read_only", "")
+    seen = await seen_when(pair.primary, lambda seen: seen.write_refusal)
+    assert (seen.state, seen.refusal_cause, seen.unhealthy_reason) == (ServiceState.PRIMARY, "read_only", "")
     server.psql("ALTER SYSTEM RESET default_transaction_read_only")
     server.psql("SELECT pg_reload_conf()")
     await eventually_async(lambda: server.psql("SHOW default_transaction_read_only") == "off")
     server.psql("ALTER ROLE postgres SET default_transaction_read_only = on")
     await pair.primary.close()  # a role's setting applies to new sessions
-    assert (await pair.primary.read(PATIENCE_S)).refuses_writes == ""
+    assert (await pair.primary.read(PATIENCE_S)).write_refusal == ""
 
 
 async def test_blocked_replay_is_reported_as_lag_and_as_the_cause_of_hanging_commits(pair: Pair) -> None:
@@ -168,13 +168,13 @@ async def test_blocked_replay_is_reported_as_lag_and_as_the_cause_of_hanging_com
     standby.psql("SELECT pg_wal_replay_pause()")
     primary.psql("SELECT pg_logical_emit_message(true, 'test', repeat('x', 1000000))")
     await seen_when(pair.standby, lambda seen: (seen.replay_lag_bytes or 0) > 1_000_000)
-    assert (await pair.primary.read(PATIENCE_S)).refuses_writes == ""
+    assert (await pair.primary.read(PATIENCE_S)).write_refusal == ""
     commit = asyncio.create_task(asyncio.to_thread(primary.psql, "SET synchronous_commit = remote_apply; CREATE TABLE t ()"))
     seen = await seen_when(pair.primary, lambda seen: seen.refusal_cause == "standby_replay")
-    assert (seen.state, seen.unwell, commit.done()) == (ServiceState.PRIMARY, "", False)
+    assert (seen.state, seen.unhealthy_reason, commit.done()) == (ServiceState.PRIMARY, "", False)
     standby.psql("SELECT pg_wal_replay_resume()")
     await commit
-    assert (await pair.primary.read(PATIENCE_S)).refuses_writes == ""
+    assert (await pair.primary.read(PATIENCE_S)).write_refusal == ""
     await seen_when(pair.standby, lambda seen: seen.replay_lag_bytes == 0)
 
 

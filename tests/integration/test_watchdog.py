@@ -24,7 +24,7 @@ from agent.watchdog.evidence import is_writable
 from tests.plugins.left_out import left_out
 from tests.polling import eventually_async, holds_async
 from tests.servers.asked_watchdog import fence_now, reports_of
-from tests.servers.postgres import OS_USER, PostgresServer, copy_new_cluster, own
+from tests.servers.postgres import OS_USER, PostgresServer, chown_to_os_user, copy_new_cluster
 
 CLOCK = SystemClock()
 PR_SET_CHILD_SUBREAPER = 36
@@ -66,7 +66,7 @@ def state() -> Iterator[Path]:
 
 def kill_watchdog(state: Path) -> None:
     with contextlib.suppress(OSError, ValueError):
-        pid = int((state / protocol.LOCK).read_text())
+        pid = int((state / protocol.LOCK_FILE).read_text())
         if str(state).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
             os.kill(pid, signal.SIGKILL)
 
@@ -113,7 +113,7 @@ async def arm(client: WatchdogClient, epoch: int = 1, ahead_s: float = LEASE_S, 
 def seal(server: PostgresServer) -> None:
     signal_file = server.data_dir / "standby.signal"
     signal_file.touch()
-    own(signal_file)
+    chown_to_os_user(signal_file)
 
 
 async def start_armed(client: WatchdogClient, server: PostgresServer, epoch: int = 1, ahead_s: float = LEASE_S, group: str = "pg") -> None:

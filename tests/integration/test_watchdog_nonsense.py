@@ -13,8 +13,8 @@ import pytest
 
 from agent.watchdog import protocol
 from agent.watchdog.deadline import NANOSECONDS
-from agent.watchdog.host import moment
-from agent.watchdog.protocol import Adopt, GroupReport, HandOver, Register, Request, Suspend, UseDevice, decode_answer, encode
+from agent.watchdog.host import read_clocks
+from agent.watchdog.protocol import Adopt, GroupReport, HandOver, Register, Request, Suspend, UseDevice, decode_reply, encode
 from tests.polling import limit_s
 from tests.servers.watchdog_process import BUDGET_S, OWN_DELAY_S, UID, Running, in_production, sleeper
 
@@ -87,9 +87,9 @@ def test_nonsense_neither_moves_nor_ends_a_deadline(tmp_path: Path) -> None:
         in_production(data, service.pid)
         said = 0
         while said < MOST and time.clock_gettime(time.CLOCK_BOOTTIME) < deadline - 1:
-            message = nonsense(draw, moment().boot_ns)
+            message = nonsense(draw, read_clocks().boot_ns)
             running.client.send(message)
-            answer = decode_answer(running.client.recv(protocol.LARGEST_ANSWER))
+            answer = decode_reply(running.client.recv(protocol.MAX_REPLY_BYTES))
             assert not isinstance(answer, protocol.Acknowledged), message
             said += 1
         assert said > MOST / 10

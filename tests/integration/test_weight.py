@@ -18,7 +18,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.demo import client
 from agent.demo.cluster import GROUP, MEMBERS, Cluster
-from agent.web.api import METRICS_KEPT_S
+from agent.web.api import METRICS_CACHE_S
 from tests.lab.servers.consul.consul import loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S, eventually_async
@@ -49,13 +49,13 @@ async def cluster(postgres_bin: Path) -> AsyncIterator[Cluster]:
             await client.wait_for_group(cluster.api, PATIENCE_S)
             yield cluster
         finally:
-            await cluster.take_down()
+            await cluster.close_uninterruptibly()
 
 
 def add_consul_and_checks(cluster: Cluster, urls: tuple[str, ...], count: int) -> None:
     """Consul, more checks, the line between the agents; the packet filter of this machine is none of a test's business."""
     tree = cast("Tree", yaml.safe_load(cluster.config_file.read_text(encoding="utf-8")))
-    key = cluster.folder / "secrets" / "peer"
+    key = cluster.directory / "secrets" / "peer"
     key.write_text("00112233445566778899aabbccddeeff", encoding="ascii")
     key.chmod(0o600)
     tree |= {"coordination": {"consul": {"url": list(urls)}}, "api": {"peer_key_file": str(key)}}
@@ -89,7 +89,7 @@ async def asked(address: str) -> dict[str, float]:
 
 async def request_rates(address: str) -> dict[str, float]:
     """An agent's requests per renew period, over at least PERIODS of its writes. The time includes both scrapes, which can be slow."""
-    await asyncio.sleep(METRICS_KEPT_S)  # so that the first counts do not come from the agent's cache
+    await asyncio.sleep(METRICS_CACHE_S)  # so that the first counts do not come from the agent's cache
     began_s = time.monotonic()
     before = await asked(address)
     await asyncio.sleep(PERIODS * RENEW_S)
@@ -136,7 +136,7 @@ async def test_an_agent_is_light(cluster: Cluster) -> None:
     pids = {name: program.pid for name, program in cluster.supervisor.programs.items()}
 
     async def every_check_ran() -> bool:
-        seen = [await client.ask_status(address) for address in cluster.api.values()]
+        seen = [await client.fetch_status(address) for address in cluster.api.values()]
         return all(one is not None and len(one.checks) > CHECKS and all(c.status == "healthy" for c in one.checks) for one in seen)
 
     await eventually_async(every_check_ran, 30, "every check has found its server well")

@@ -226,12 +226,12 @@ def _consul_up(lab: Lab, step: Step) -> str:
 
 
 def _dns_down(lab: Lab, step: Step) -> str:
-    lab.signposts.stop(stay_dead=step.stay == "dead")
+    lab.endpoints.stop(stay_dead=step.stay == "dead")
     return "name server killed" if step.stay == "dead" else "name server frozen"
 
 
 def _dns_up(lab: Lab, _step: Step) -> str:
-    lab.signposts.go_on()
+    lab.endpoints.go_on()
     return "name server goes on"
 
 
@@ -240,7 +240,7 @@ def _heal(lab: Lab, _step: Step) -> str:
     lab.healed_ns = now_ns()
     for host in lab.hosts.values():
         host.heal()
-    lab.signposts.go_on()
+    lab.endpoints.go_on()
     return "healed"
 
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from agent.demo.throwaway_postgres import processes_in
-from agent.watchdog.protocol import SOCKET, GroupReport, Report, Status, decode_answer, encode
+from agent.watchdog.protocol import SOCKET_FILE, GroupReport, Report, Status, decode_reply, encode
 from tests.lab.host import LabHost
 from tests.lab.lab import Lab, Say
 from tests.lab.network import LabFailed
@@ -137,9 +137,9 @@ def _report(host: LabHost) -> GroupReport:
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as connection:
             connection.settimeout(LATEST_S)
-            connection.connect(f"/proc/self/fd/{folder}/{SOCKET}")
+            connection.connect(f"/proc/self/fd/{folder}/{SOCKET_FILE}")
             connection.send(encode(Status()))
-            answer = decode_answer(connection.recv(LARGEST_ANSWER))
+            answer = decode_reply(connection.recv(LARGEST_ANSWER))
     finally:
         os.close(folder)
     if not isinstance(answer, Report) or len(answer.groups) != 1:

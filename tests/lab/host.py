@@ -18,7 +18,7 @@ from pathlib import Path
 
 from pydantic import JsonValue
 
-from agent.group.crash_points import FROM_FILE, VARIABLE
+from agent.group.crash_points import ENVIRONMENT_VARIABLE, FILE_PREFIX
 from agent.group.disk.state_folder import GroupState
 from agent.toolkit.codec import CodecError, loads
 from tests.lab import disks, misery
@@ -154,7 +154,12 @@ class LabHost:
     def _environment(self) -> dict[str, str]:
         """As in the units: nobody but the supervisor starts a watchdog. A version that a script has put in `installed` comes first."""
         code = f"{self.folder / 'installed'}:{ROOT}"
-        fixed = {"PYTHONPATH": code, "QUORATE_NODE": self.name, "QUORATE_WATCHDOG": "unit", VARIABLE: f"{FROM_FILE}{self.crash_point}"}
+        fixed = {
+            "PYTHONPATH": code,
+            "QUORATE_NODE": self.name,
+            "QUORATE_WATCHDOG": "unit",
+            ENVIRONMENT_VARIABLE: f"{FILE_PREFIX}{self.crash_point}",
+        }
         return fixed | (self.clock.environment if self.clock is not None else {})
 
     def watch_address(self, address: str) -> None:

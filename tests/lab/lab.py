@@ -107,7 +107,7 @@ class Lab:
         self.hosts: dict[str, LabHost] = {}
         self.other_groups: list[RunningGroup] = []
         self.client: Client
-        self.signposts: Signposts
+        self.endpoints: Signposts
         self.observer: Observer
         self.telling: Telling | None = None
         self.alerting: Alerting | None = None
@@ -126,7 +126,7 @@ class Lab:
             host.start_consul()
         self.progress("services")
         self._prepare_services()
-        self.signposts.start()
+        self.endpoints.start()
         self._write_configuration()
         for script in self.scenario.before:
             for name in self.select(script.host):
@@ -161,7 +161,7 @@ class Lab:
         if self.engine.named_by is not LeaderIsNamedBy.SENTINEL:
             voters = [self.hosts[name] for name in self.scenario.consul_cluster_of(self.leader())]
             self._wait(lambda: all(host.is_trusted for host in voters), PATIENCE_S, "every voter gives promises")
-        self._wait(lambda: self.signposts.point_to(self.leader()), PATIENCE_S, "the names point to the leader")
+        self._wait(lambda: self.endpoints.point_to(self.leader()), PATIENCE_S, "the names point to the leader")
 
     def start_client(self) -> None:
         """Returns when its first rows are acknowledged; from then on it is noted who has the address, where a scenario asks for that."""
@@ -221,7 +221,7 @@ class Lab:
             targets = [f"{address}:{API_PORT}" for address in addresses.values()]
             self.alerting = Alerting(eye, self.folder / "prometheus", self.observer, targets)
         members = {name: addresses[name] for name in self.scenario.members}
-        self.signposts = Signposts(self.scenario.followers, self.folder / "signposts", self.client.host, eye, members, addresses)
+        self.endpoints = Signposts(self.scenario.followers, self.folder / "signposts", self.client.host, eye, members, addresses)
 
     def _make_folder(self, folder: Path) -> None:
         """With its small file systems: a host sees what is mounted before it is there."""
@@ -237,7 +237,7 @@ class Lab:
         channels = self._start_pager() if self.scenario.expect.notified_after_s_max is not None else {}
         for name, host in self.hosts.items():
             places = {"state": host.state_dir, "secrets": secrets}
-            tree = configuration(self.scenario, addresses, name, places, keys, self.signposts.dns, other_keys=other_keys) | channels
+            tree = configuration(self.scenario, addresses, name, places, keys, self.endpoints.dns, other_keys=other_keys) | channels
             host.config_file.write_text(yaml.safe_dump(tree, sort_keys=False), encoding="utf-8")
         self._check_configuration(next(iter(self.hosts.values())).config_file)
 

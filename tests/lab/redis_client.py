@@ -82,12 +82,12 @@ class Client:
             await asyncio.sleep(max(0.0, self._plan.every_s - (now_ns() - began_ns) / 1e9))
 
     async def _add(self, session: RedisSession, identity: int) -> None:
-        await session.do("SADD", LEDGER, identity)
+        await session.execute("SADD", LEDGER, identity)
         if not self._plan.wait_for:
             return
         try:
             async with asyncio.timeout(WAIT_S):
-                having = int(str(await session.do("WAIT", self._plan.wait_for, 0)))  # its own time-outs come up to 100 ms late
+                having = int(str(await session.execute("WAIT", self._plan.wait_for, 0)))  # its own time-outs come up to 100 ms late
         except TimeoutError:
             having = 0
         if having < self._plan.wait_for:
@@ -110,7 +110,7 @@ class Client:
                 session = await line.session()
                 sent_ns = now_ns()
                 async with asyncio.timeout(LIMIT_S):
-                    await session.do("INCR", SAMPLE)
+                    await session.execute("INCR", SAMPLE)
                 takes = True
                 self._files["samples"].write(f"took {name} {sent_ns} {now_ns()}\n")
             except (ActionError, TimeoutError):

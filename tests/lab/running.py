@@ -227,7 +227,7 @@ def _read_back(lab: Lab, outcome: Outcome, zero_ns: int, first_ns: int, missed: 
         outcome.vip_overlap_s = round(measures.overlap_s(_samples_in(lab, "vip.samples")), 3)
     if lab.scenario.through == "vip":
         outcome.vip_lag_s = measures.vip_lag_s(lab.observer.holders, ledger, first_ns)
-    outcome.dns_lag_s = lab.signposts.lag_s(samples, first_ns)
+    outcome.dns_lag_s = lab.endpoints.lag_s(samples, first_ns)
     if lab.suspect is not None:
         outcome.fenced_after_s = measures.fenced_after_s(samples, *lab.suspect, end_ns)
         outcome.new_primary_after_s = measures.new_primary_after_s(samples, *lab.suspect)
@@ -303,7 +303,7 @@ def _samples_in(lab: Lab, name: str) -> Samples:
 
 def timeline_of(lab: Lab, samples: Samples, zero_ns: int) -> list[dict[str, Any]]:
     """Everything that was seen from `zero_ns` on, in order."""
-    said = [*lab.said, *lab.observer.said, *lab.client.notes(), *lab.signposts.said()]
+    said = [*lab.said, *lab.observer.said, *lab.client.notes(), *lab.endpoints.said()]
     said += [Said(each.at_ns, f"notification from {each.node}: {each.text}") for each in lab.notifications()]
     others = {f"{member} ({group.name})": spans for group in lab.other_groups for member, spans in group.samples().spans.items()}
     for member, spans in {**samples.spans, **others}.items():

@@ -13,7 +13,7 @@ from typing import Annotated, Literal
 
 from pydantic import Field, JsonValue
 
-from agent.configuration.document import Problem, UnreadableDocument, dotted, read_document
+from agent.configuration.document import Problem, UnreadableDocument, dotted_path, read_document
 from agent.configuration.section import Name
 from agent.configuration.validation import Section as Place
 from agent.configuration.validation import validate
@@ -239,14 +239,14 @@ def parse(text: str, source: str) -> Scenario:
         document = read_document(text, {})
     except UnreadableDocument as error:
         raise BadScenario((f"{source}:{error.line}: {error.sentence}",)) from None
-    valid = validate(Scenario, document.values, Place(document.spots))
+    valid = validate(Scenario, document.values, Place(document.locations))
     problems: list[Problem] = [*document.problems, *valid.problems]
     if valid.model is not None and isinstance(short := valid.model.group.get(FOLLOWERS), dict):
-        problems += validate(Followers, short, Place(document.spots, ("group", FOLLOWERS))).problems
+        problems += validate(Followers, short, Place(document.locations, ("group", FOLLOWERS))).problems
     if valid.model is not None and not problems:
         problems = _judge(valid.model)
     if valid.model is None or problems:
-        lines = tuple(f"{source}:{p.line or document.line(p.path)}: {dotted(p.path)}: {p.sentence}" for p in problems)
+        lines = tuple(f"{source}:{p.line or document.line(p.path)}: {dotted_path(p.path)}: {p.sentence}" for p in problems)
         raise BadScenario(lines or (f"{source}: holds no scenario",))
     return valid.model
 

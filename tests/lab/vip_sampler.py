@@ -11,7 +11,7 @@ import sys
 import time
 from pathlib import Path
 
-from agent.watchdog.address import stands_here
+from agent.watchdog.address import is_assigned
 from tests.lab.wire import now_ns
 
 EVERY_S = 0.01
@@ -23,7 +23,7 @@ def main() -> int:
     with Path(file).open("a", encoding="utf-8", buffering=1) as samples:
         while True:
             asked_ns = now_ns()
-            stands = stands_here(address)
+            stands = is_assigned(address)
             if stands:
                 samples.write(f"took {name} {asked_ns} {now_ns()}\n")
             elif stood:

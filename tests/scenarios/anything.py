@@ -44,7 +44,7 @@ COMMANDS = [
 ]
 REPLICAS = st.lists(
     some(
-        streaming=st.booleans(), flushed=st.sampled_from([3500, 5000]), sync=st.booleans(), heard=st.one_of(AGO, st.just("never"))
+        streaming=st.booleans(), flushed_lsn=st.sampled_from([3500, 5000]), sync=st.booleans(), heard=st.one_of(AGO, st.just("never"))
     ).flatmap(lambda r: st.sampled_from(NODES).map(lambda n: {"name": n, **r})),
     max_size=2,
 )
@@ -192,10 +192,10 @@ MEMORY = some(
     situation_since=AGO,
     sync_missing_since=AGO,
     unwritable_since=AGO,
-    vacancy_since=AGO,
-    called_since=AGO,
-    debts_seen=AGO,
-    owed_since=AGO,
+    lease_free_since=AGO,
+    voted_out_since=AGO,
+    debts_seen_at=AGO,
+    confirmation_due_since=AGO,
     vetoed_since=AGO,
     situation=st.sampled_from(["leading", "crashed", "promoting", "vacant"]),
 )

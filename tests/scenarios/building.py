@@ -18,17 +18,17 @@ from agent.decision.lease import (
     Acknowledged,
     Attempt,
     Debt,
+    HeldLease,
     LeaseRecord,
     LeaseState,
     ObservedLease,
     Position,
     Promotion,
-    Tenure,
     Terms,
     encode_record,
 )
 from agent.decision.memory import Memory
-from agent.decision.order import Divergence, Recollection
+from agent.decision.order import Divergence, NodeEpochState
 from agent.decision.quorum import votes_needed
 from agent.decision.situation import Situation
 from agent.decision.transaction import Entry
@@ -57,6 +57,7 @@ from agent.engines.rules import ENGINES
 from agent.toolkit.instant import Instant
 from tests.scenarios.pieces import (
     changed,
+    endpoints,
     forced,
     instant,
     orders,
@@ -65,7 +66,6 @@ from tests.scenarios.pieces import (
     receipts,
     replica,
     routes,
-    signposts,
     sites,
     word_views,
 )
@@ -178,7 +178,7 @@ class Builder:
             wrote_to=None if wrote_to is None else Position(*wrote_to),
             debts=tuple(Debt(*debt) for debt in words.take("debts", [])),
             forced_epochs=tuple(words.take("forced_epochs", [])),
-            shared=words.take("shared", self.group.shared),
+            shared=words.take("shared", self.group.shared_settings),
             system_identifier=words.take("system_identifier", SYSTEM),
             cause=words.take("cause", "the last failover"),
             overrides=tuple(override(said) for said in words.take("overrides", [])),
@@ -197,10 +197,12 @@ class Builder:
         if self.key == "unreadable":
             return LeaseView(exists=True, entry=replace(entry, value=b"?"))
         wait_s = self.record.terms.takeover_wait_s
-        sight = ObservedLease(self.record.epoch, self.record.sequence, self.index, self.moved, wait_s, max(wait_s, self.wait_s or 0.0))
-        return LeaseView(exists=True, record=self.record, entry=entry, sight=sight)
+        observed_lease = ObservedLease(
+            self.record.epoch, self.record.sequence, self.index, self.moved, wait_s, max(wait_s, self.wait_s or 0.0)
+        )
+        return LeaseView(exists=True, record=self.record, entry=entry, observed_lease=observed_lease)
 
-    def _tenure(self, raw: Any) -> Tenure | None:
+    def _tenure(self, raw: Any) -> HeldLease | None:
         holds = self.record.holder == self.node and self.record.state is LeaseState.HELD and not self.never_formed
         if raw == "none" or (raw is None and not holds):
             return None
@@ -209,20 +211,20 @@ class Builder:
         sent = words.take("sent")
         confirmed = Words("tenure.record", words.take("record", {}))
         record = changed(self.record, confirmed)
-        tenure = Tenure(
+        held_lease = HeldLease(
             record=record,
             index=words.take("index", self.index),
             session=words.take("session", f"s-{self.node}"),
-            dated=None if sent == "unknown" else self._when(sent, 0.3),
+            confirmed_sent_at=None if sent == "unknown" else self._when(sent, 0.3),
             adopted_deadline=self._maybe(adopted),
             attempts=tuple(self._attempt(record, n, a) for n, a in enumerate(words.take("attempts", []), start=1)),
-            began=self._when(words.take("began"), 100.0),
+            acquired_at=self._when(words.take("began"), 100.0),
             promises=tuple((name, instant(asked)) for name, asked in words.take("promises", {}).items()),
-            promised=self._maybe(words.take("promised")),
-            asked=self._maybe(words.take("asked")),
+            extended_at=self._maybe(words.take("promised")),
+            last_round_at=self._maybe(words.take("asked")),
         )
         words.close()
-        return tenure
+        return held_lease
 
     def _promise(self, raw: Mapping[str, Any] | None) -> Promise | None:
         if raw is None:
@@ -255,7 +257,7 @@ class Builder:
         seen = self._when(words.take("seen"), 0.05)
         view = ServiceView(
             state=state,
-            seen=seen,
+            polled_at=seen,
             since=self._when(words.take("since"), 100.0),
             sentence=words.take("sentence", ""),
             initialised=words.take("initialised", member),
@@ -264,20 +266,20 @@ class Builder:
             system_identifier=words.take("system_identifier", SYSTEM if member else None),
             upstream=None if upstream == "none" else upstream,
             receiving=words.take("receiving", alive and follows and upstream not in (None, "none")),
-            is_stranded=words.take("is_stranded", default=False),
+            needs_removed_wal=words.take("is_stranded", default=False),
             stopped_for_epoch=words.take("stopped_for_epoch"),
             sealed=words.take("sealed", member),
             sync_names=tuple(words.take("sync_names", set_ if state is ServiceState.PRIMARY else [])),
             sync_effective_lsn=words.take("sync_effective_lsn", 4000 if state is ServiceState.PRIMARY and set_ else None),
             replicas=tuple(replica(r, seen) for r in replicas),
-            own_timelines=tuple((e, t) for e, t in words.take("own_timelines", [])),
-            unwell=words.take("unwell", ""),
-            must_restart=words.take("must_restart", ""),
+            promoted_timelines=tuple((e, t) for e, t in words.take("own_timelines", [])),
+            unhealthy_reason=words.take("unwell", ""),
+            restart_reason=words.take("must_restart", ""),
             replication_id=words.take("replication_id", ""),
             is_reloaded=words.take("is_reloaded", default=False),
             is_append_only=words.take("is_append_only", default=False),
             is_position_final=words.take("is_position_final", default=False),
-            took_writes=words.take("took_writes", default=False),
+            was_primary_before_bootstrap=words.take("took_writes", default=False),
             archived_timeline=words.take("archived_timeline", 0),
             is_busy=words.take("is_busy", default=False),
             pending_restore=words.take("pending_restore", ""),
@@ -288,21 +290,21 @@ class Builder:
     def _replicas(self, set_: list[str]) -> list[dict[str, Any]]:
         return [{"name": n, "sync": n in set_} for n in self.group.members if n != self.node]
 
-    def _fences(self, words: Words, tenure: Tenure | None) -> FenceView:
+    def _fences(self, words: Words, held_lease: HeldLease | None) -> FenceView:
         armed = words.take("armed", "default")
-        epoch = None if tenure is None or armed == "none" else tenure.epoch
-        deadline = None if tenure is None or epoch is None else tenure.deadline
+        epoch = None if held_lease is None or armed == "none" else held_lease.epoch
+        deadline = None if held_lease is None or epoch is None else held_lease.deadline
         if isinstance(armed, Mapping):
             epoch = armed["epoch"]
             deadline = instant(armed["deadline"])
         standing = frozenset(FenceLayer(f) for f in words.take("standing", [f.value for f in self.group.required_fences]))
         fences = FenceView(
-            standing=standing,
+            available=standing,
             watchdog_alive=words.take("watchdog_alive", default=True),
             armed_epoch=epoch,
             armed_deadline=deadline,
-            refused=words.take("refused", ""),
-            suspended=words.take("suspended", self.record.paused and tenure is not None),
+            watchdog_refusal=words.take("refused", ""),
+            suspended=words.take("suspended", self.record.paused and held_lease is not None),
             kernel_epoch=words.take("kernel_epoch", epoch if FenceLayer.KERNEL in standing else None),
             kernel_problem=words.take("kernel_problem", ""),
         )
@@ -318,7 +320,7 @@ class Builder:
             node=words.take("node", self.record.holder),
             epoch=words.take("epoch", self.record.epoch),
             writable=None if writable == "unknown" else writable,
-            asked=self._when(words.take("asked"), 0.1),
+            probed_at=self._when(words.take("asked"), 0.1),
             since=self._when(words.take("since"), 60.0),
             sentence=words.take("sentence", "it answers"),
         )
@@ -348,7 +350,7 @@ class Builder:
         told = words.take("leader_wrote_to")
         member = MemberView(
             name=name,
-            moved=self._when(words.take("heard"), 0.2),
+            heartbeat_at=self._when(words.take("heard"), 0.2),
             incarnation=f"boot-{name}",
             state=state,
             position=None if position in (None, "none") else Position(*position),
@@ -359,20 +361,20 @@ class Builder:
             system_identifier=words.take("system_identifier", SYSTEM if runs else None),
             problem=words.take("problem", ""),
             paused_epoch=self.record.epoch if self.record.paused else None,
-            witnessed=tuple(PrimarySighting(*seen) for seen in words.take("witnessed", [])),
-            shared=tuple(words.take("shared", [self.group.shared])),
+            sightings=tuple(PrimarySighting(*seen) for seen in words.take("witnessed", [])),
+            shared_settings=tuple(words.take("shared", [self.group.shared_settings])),
             promised_epoch=words.take("promised_epoch"),
             leader_wrote_to=None if told is None else Position(*told),
             highest_epoch=words.take("highest_epoch", 0),
             is_reloaded=words.take("is_reloaded", default=False),
             is_append_only=words.take("is_append_only", default=False),
-            replays_late=words.take("replays_late", default=False),
+            is_delayed=words.take("replays_late", default=False),
             pending_restore=words.take("pending_restore", ""),
-            signposts=tuple(EndpointView("dns db", self.record.epoch, here) for here in words.take("points_here", [])),
-            is_double=words.take("is_double", default=False),
+            endpoints=tuple(EndpointView("dns db", self.record.epoch, here) for here in words.take("points_here", [])),
+            has_duplicate_name=words.take("is_double", default=False),
             is_shutting_down=words.take("is_shutting_down", default=False),
             replay_lag_bytes=words.take("replay_lag_bytes"),
-            recollection=None if words.take("is_old", default=False) else self._recollection(name, words),
+            epoch_state=None if words.take("is_old", default=False) else self._recollection(name, words),
             consent=words.take("consent", ""),
             diverged=Divergence("it has more") if words.take("diverged", default=False) else None,
             storage=Storage(*words.take("storage")) if words.has("storage") else None,
@@ -393,11 +395,11 @@ class Builder:
         ).view
         return StandbySite(site, there.coordination, there.lease, there.members, contact)
 
-    def _recollection(self, name: str, words: Words) -> Recollection:
+    def _recollection(self, name: str, words: Words) -> NodeEpochState:
         epoch = words.take("knows_epoch", self.record.epoch)
         is_holder = name == self.record.holder
         leads = words.take("leads", is_holder and not self.record.paused)
-        return Recollection(epoch, HERE[0], self.group.voters, self.record.wrote_to, was_primary=is_holder, leads=leads)
+        return NodeEpochState(epoch, HERE[0], self.group.voters, self.record.wrote_to, was_primary=is_holder, leads=leads)
 
     def _votes(self, raw: Mapping[str, Any]) -> dict[str, VoteView]:
         votes = {}
@@ -422,7 +424,7 @@ class Builder:
                     epoch=words.take("epoch", self.record.epoch),
                     who="ada",
                     why="maintenance",
-                    seen=self._when(words.take("seen"), 0.1),
+                    seen_at=self._when(words.take("seen"), 0.1),
                 )
             )
             words.close()
@@ -489,7 +491,7 @@ class Builder:
             outcomes[name] = Outcome(
                 command=self.command(name, words.take("command", {})),
                 ok=ok,
-                ended=self._when(words.take("ended"), 0.1),
+                ended_at=self._when(words.take("ended"), 0.1),
                 sentence="",
                 failures=words.take("failures", 0 if ok else 1),
             )
@@ -502,8 +504,8 @@ class Builder:
         """The view, and the moment of it."""
         take = self.given.take
         self._session = take("session", f"s-{self.node}")
-        tenure = self._tenure(take("tenure"))
-        leads = tenure is not None
+        held_lease = self._tenure(take("tenure"))
+        leads = held_lease is not None
         service = self._service(Words("service", take("service", {})), leads)
         answered = take("answered")
         told = take("told")
@@ -513,22 +515,22 @@ class Builder:
             incarnation=f"boot-{self.node}",
             group=self.group,
             coordination=CoordinationView(
-                answered=None if answered == "never" else self._when(answered, 0.1),
+                last_read_at=None if answered == "never" else self._when(answered, 0.1),
                 session=self.session,
-                lags=take("lags", default=False),
+                is_read_stale=take("lags", default=False),
                 went_back=take("went_back", default=False),
-                since=self._when(take("reads_since"), 3600.0),
-                heard_epoch=take("heard_epoch", 0),
-                heard_sequence=take("heard_sequence", 0),
+                connected_since=self._when(take("reads_since"), 3600.0),
+                highest_reported_epoch=take("heard_epoch", 0),
+                highest_reported_sequence=take("heard_sequence", 0),
             ),
             lease=self._lease(),
-            tenure=tenure,
+            held_lease=held_lease,
             service=service,
-            fences=self._fences(Words("fences", take("fences", {})), tenure),
+            fences=self._fences(Words("fences", take("fences", {})), held_lease),
             observation=self._observation(take("observation"), leads),
             members=self._members(take("members", {}), service, words),
             votes=self._votes(take("votes", {})),
-            words=words,
+            confirmations=words,
             orders=orders(take("orders", []), self._when),
             joined_epoch=take("joined_epoch", 1),
             intents=self._intents(take("intents", [])),
@@ -539,11 +541,11 @@ class Builder:
             promise=self._promise(take("promise")),
             vote_is_uncertain=take("vote_is_uncertain", default=False),
             shutdown_since=self._maybe(take("shutdown")),
-            routes=routes(take("routes", []), self._maybe),
-            signposts=signposts(take("signposts", [])),
-            told=None if told is None else LastHookRun(told["epoch"], HookRole(told["role"])),
+            vips=routes(take("routes", []), self._maybe),
+            endpoints=endpoints(take("signposts", [])),
+            last_hook_run=None if told is None else LastHookRun(told["epoch"], HookRole(told["role"])),
             receipts=receipts(take("receipts", {})),
-            forced=forced(self.record, take("forced", {}), self.at_s),
+            forced_epochs=forced(self.record, take("forced", {}), self.at_s),
             standby_site=self._standby_site(take("standby_site", {})),
             active_at=self._maybe(take("active_at")),
             move_epoch=take("move_epoch", 0),
@@ -572,7 +574,7 @@ def memory(said: Mapping[str, Any]) -> Memory:
     return made
 
 
-def context(given: Mapping[str, Any] | None = None, at_s: float = 0.0, **remembered: float) -> Context:
+def context(given: Mapping[str, Any] | None = None, at_s: float = 0.0, **persistent_state: float) -> Context:
     """The context of a test: `given` as it would stand in a scenario, and what the memory holds, as seconds since the start."""
     made = build(resolve(given or {}, at_s), at_s)
-    return Context(made.view, memory(remembered), ENGINES[made.view.group.engine], made.now)
+    return Context(made.view, memory(persistent_state), ENGINES[made.view.group.engine], made.now)

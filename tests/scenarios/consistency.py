@@ -20,7 +20,7 @@ def objections(view: View, now: Instant) -> list[str]:
 def _lease(view: View, _: Instant) -> Iterator[str]:
     lease = view.lease
     record = view.lease.record
-    if record is not None and (not lease.exists or lease.entry is None or lease.sight is None):
+    if record is not None and (not lease.exists or lease.entry is None or lease.observed_lease is None):
         yield "a record that was read has an entry and a sight"
     if not lease.exists and lease.entry is not None:
         yield "an absent key has no entry"
@@ -41,21 +41,25 @@ def _lease(view: View, _: Instant) -> Iterator[str]:
 
 
 def _tenure(view: View, now: Instant) -> Iterator[str]:
-    tenure = view.tenure
+    held_lease = view.held_lease
     record = view.lease.record
-    if tenure is None:
+    if held_lease is None:
         return
-    if tenure.record.holder != view.node:
+    if held_lease.record.holder != view.node:
         yield "the own tenure names this node"
-    if view.highest_epoch < tenure.epoch:
+    if view.highest_epoch < held_lease.epoch:
         yield "the own tenure is of an epoch that this node's disk knows"
     if not view.lease.exists and view.highest_epoch == 0:
         yield "a tenure without any record: the group was never formed"
-    if record is not None and (record.holder, record.epoch) != (tenure.record.holder, tenure.epoch) and not view.coordination.went_back:
+    if (
+        record is not None
+        and (record.holder, record.epoch) != (held_lease.record.holder, held_lease.epoch)
+        and not view.coordination.went_back
+    ):
         yield "a tenure ends when another holder or epoch is read"
     if record is not None and record.state is LeaseState.VACATED:
         yield "a tenure ends when its give-up is read"
-    if tenure.dated is None and any(a.sent.boot_ns > now.boot_ns for a in tenure.attempts):
+    if held_lease.confirmed_sent_at is None and any(a.sent_at.boot_ns > now.boot_ns for a in held_lease.attempts):
         yield "an attempt was sent in the future"
     if view.node not in view.group.members:
         yield "a witness holds no lease"
@@ -91,19 +95,19 @@ def _fences(view: View, _: Instant) -> Iterator[str]:
 
 def _times(view: View, now: Instant) -> Iterator[str]:
     past: dict[str, Instant | None] = {
-        "the last reading": view.coordination.answered,
-        "the sight of the lease": None if view.lease.sight is None else view.lease.sight.since,
-        "the look at the service": view.service.seen,
+        "the last reading": view.coordination.last_read_at,
+        "the sight of the lease": None if view.lease.observed_lease is None else view.lease.observed_lease.since,
+        "the look at the service": view.service.polled_at,
         "the state of the service": view.service.since,
-        "the renewal": None if view.tenure is None else view.tenure.dated,
-        "the observation": None if view.observation is None else view.observation.asked,
+        "the renewal": None if view.held_lease is None else view.held_lease.confirmed_sent_at,
+        "the observation": None if view.observation is None else view.observation.probed_at,
     }
-    past["the promises"] = None if view.tenure is None else view.tenure.promised
-    past["the last round of questions"] = None if view.tenure is None else view.tenure.asked
+    past["the promises"] = None if view.held_lease is None else view.held_lease.extended_at
+    past["the last round of questions"] = None if view.held_lease is None else view.held_lease.last_round_at
     past["the promise given"] = None if view.promise is None else view.promise.since
-    past |= {f"the heartbeat of {name}": member.moved for name, member in view.members.items()}
-    past |= {f"the end of {name}": outcome.ended for name, outcome in view.outcomes.items()}
-    past |= {f"the sight of intent {intent.identity}": intent.seen for intent in view.intents}
+    past |= {f"the heartbeat of {name}": member.heartbeat_at for name, member in view.members.items()}
+    past |= {f"the end of {name}": outcome.ended_at for name, outcome in view.outcomes.items()}
+    past |= {f"the sight of intent {intent.identity}": intent.seen_at for intent in view.intents}
     past |= {f"the start of {f.command.stored_as}": f.since for f in view.in_flight}
     for what, moment in past.items():
         if moment is not None and (moment.boot_ns > now.boot_ns or moment.raw_ns > now.raw_ns):

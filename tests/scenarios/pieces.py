@@ -10,7 +10,7 @@ from agent.decision.command import RejoinMode
 from agent.decision.group import Sites, SyncStandby
 from agent.decision.lease import Debt, LeaseRecord, LeaseState, Override, Position, Receipt
 from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
-from agent.decision.view import Branch, EndpointView, FormationConsent, MemberView, ReceiptView, Replica, ServiceView, VipView
+from agent.decision.view import BootstrapConfirmation, Branch, EndpointView, MemberView, ReceiptView, Replica, ServiceView, VipView
 from agent.toolkit.instant import Instant
 from tests.scenarios.words import Words
 
@@ -90,7 +90,7 @@ def forced(record: LeaseRecord, raw: Mapping[int, float], at_s: float) -> tuple[
     return tuple((epoch, instant(raw.get(epoch, at_s - 7200))) for epoch in record.forced_epochs)
 
 
-def word_views(raw: Mapping[str, Any], here: list[int], system: str, history: list[list[int]]) -> dict[str, FormationConsent]:
+def word_views(raw: Mapping[str, Any], here: list[int], system: str, history: list[list[int]]) -> dict[str, BootstrapConfirmation]:
     """The words of before the first lease, by node."""
     words = {}
     for number, (node, said) in enumerate(raw.items()):
@@ -100,11 +100,13 @@ def word_views(raw: Mapping[str, Any], here: list[int], system: str, history: li
         life = said.get("incarnation", f"boot-{node}")
         stream = said.get("replication_id", "")
         took_writes = said.get("took_writes", False)
-        words[node] = FormationConsent(node, 600 + number, life, place, cluster, tuple(Branch(*b) for b in history), stream, took_writes)
+        words[node] = BootstrapConfirmation(
+            node, 600 + number, life, place, cluster, tuple(Branch(*b) for b in history), stream, took_writes
+        )
     return words
 
 
-def signposts(epochs: list[int | str]) -> tuple[EndpointView, ...]:
+def endpoints(epochs: list[int | str]) -> tuple[EndpointView, ...]:
     """One for each epoch that this node turns it for; `none`: it leaves it alone."""
     return tuple(EndpointView("dns db", None if epoch == "none" else int(epoch)) for epoch in epochs)
 
@@ -113,7 +115,7 @@ def own_member(node: str, service: ServiceView, at_s: float, said: MemberView | 
     """The own member is shown as the service is, not as it was published."""
     same = ("state", "position", "history", "stopped_for_epoch", "upstream", "receiving", "system_identifier", "pending_restore")
     alike = {name: getattr(service, name) for name in (*same, "is_reloaded", "is_append_only")}
-    own = MemberView(node, moved=instant(at_s), incarnation=f"boot-{node}", **alike)
+    own = MemberView(node, heartbeat_at=instant(at_s), incarnation=f"boot-{node}", **alike)
     if said is None:
         return own
     published = (

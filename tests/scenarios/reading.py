@@ -109,9 +109,9 @@ def differences(step: Step, decision: Decision) -> list[str]:
         "situation": decision.situation.value,
         "rules": [r.name for r in decision.rules],
         "reason": decision.reason,
-        "possible": decision.outlook.possible,
-        "heirs": list(decision.outlook.heirs),
-        "blocking": list(decision.outlook.blocking),
+        "possible": decision.forecast.is_possible,
+        "heirs": list(decision.forecast.candidates),
+        "blocking": list(decision.forecast.blocking),
     }
     for word, actual in plain.items():
         if words.has(word) and words.take(word) != actual:
@@ -121,7 +121,7 @@ def differences(step: Step, decision: Decision) -> list[str]:
     unwanted = [c for c in words.take("never", []) if c in {o.stored_as for o in decision.commands}]
     found += [f"{name} must not be ordered" for name in unwanted]
     within_s = words.take("wakes_within")
-    left_s = remaining_s(decision.wake_up, step.scene.now)
+    left_s = remaining_s(decision.wake_at, step.scene.now)
     if within_s is not None and left_s > within_s + 1e-6:
         found.append(f"wakes up after {left_s} s instead of within {within_s} s")
     words.close()

@@ -47,7 +47,7 @@ def crash_service(_: World, node: Node) -> None:
 def kill_agent(world: World, node: Node) -> None:
     """Its supervisor starts it again after a while."""
     world.kill_agent(node)
-    world.after(world.rng.uniform(0.2, 4.0), lambda: world.start_agent(node) if node.knowledge is None else None)
+    world.after(world.rng.uniform(0.2, 4.0), lambda: world.start_agent(node) if node.runtime_state is None else None)
 
 
 def freeze_agent(world: World, node: Node) -> None:
@@ -77,10 +77,10 @@ def hide_service(world: World, node: Node) -> None:
 
 def end_session(world: World, node: Node) -> None:
     """The agent opens a new one as soon as it is told."""
-    if node.knowledge is not None and node.knowledge.session is not None:
-        world.store.end_session(node.knowledge.session)
-        node.knowledge.session = f"{node.knowledge.session}+"
-        world.store.sessions.add(node.knowledge.session)
+    if node.runtime_state is not None and node.runtime_state.session is not None:
+        world.store.end_session(node.runtime_state.session)
+        node.runtime_state.session = f"{node.runtime_state.session}+"
+        world.store.sessions.add(node.runtime_state.session)
 
 
 def stop_store(world: World, _: Node) -> None:
@@ -168,7 +168,7 @@ def forced_out(spec: GroupSpec = FORCING) -> tuple[World, Node]:
     old.hidden_until_s = 60.0
     while world.now_s < 20.0:
         world.run(world.now_s + 0.05)
-        taker = next((n for n in world.nodes.values() if n is not old and n.knowledge and n.knowledge.tenure), None)
+        taker = next((n for n in world.nodes.values() if n is not old and n.runtime_state and n.runtime_state.held_lease), None)
         if taker is not None:
             return world, taker
     raise AssertionError("nobody took the lease by force: " + "\n".join(world.trace[-20:]))
@@ -258,7 +258,7 @@ def test_without_the_watchdog_the_model_finds_two_that_take_writes(monkeypatch: 
 
 
 def test_with_a_candidate_from_outside_the_set_the_model_finds_a_lost_write(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(candidate, "_durable_enough", lambda *_: True)
+    monkeypatch.setattr(candidate, "_satisfies_durability", lambda *_: True)
     assert finds("acknowledged")
 
 

@@ -9,7 +9,7 @@ import pytest
 from agent.decision.rules import TABLE
 from agent.decision.situation import Situation
 from agent.group.disk.decision_record import DecisionRecord, load_record
-from agent.group.disk.decision_recorder import record_of
+from agent.group.disk.decision_recorder import build_record
 from agent.group.disk.replay import replay
 from agent.toolkit.codec import dumps, loads
 from tests.scenarios.building import scene
@@ -42,7 +42,7 @@ def test_what_an_agent_records_of_a_scenario_is_decided_again(path: Path) -> Non
     scenario = load(path)
     kept = scenario.memory
     for step, decision in play(scenario):
-        record = loads(DecisionRecord, dumps(record_of(kept, step.scene.view, step.scene.now, decision, 0.0)))
+        record = loads(DecisionRecord, dumps(build_record(kept, step.scene.view, step.scene.now, decision, 0.0)))
         kept = decision.memory
         assert not replay(record).differences, "\n".join(map(str, replay(record).differences))
 

@@ -29,12 +29,14 @@ def status_of(step: Step, decision: Decision) -> GroupStatus:
     """As the agent says it."""
     view = step.scene.view
     now = step.scene.now
-    outlook = decision.outlook
+    outlook = decision.forecast
     status = build_group_status(view, decision.situation.value, decision.reason, "", outlook.blocking, now)
     blockers = tuple(reason.blocker.value for reason in outlook.reasons)
     watch = GroupWatch()
-    watch.look(view, decision.sync_wait, now, 0.0)
-    return watch.judge(replace(status, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, now)), view, outlook.heirs, now)
+    watch.observe(view, decision.sync_wait, now, 0.0)
+    return watch.complete_status(
+        replace(status, blockers=blockers, sync_wait=sync_wait_status(decision.sync_wait, now)), view, outlook.candidates, now
+    )
 
 
 def moments() -> Iterator[tuple[str, Step, Decision, GroupStatus]]:
@@ -66,9 +68,9 @@ def test_the_status_names_the_cause_and_what_to_do(without_writes: Moments) -> N
         assert verdict.step.words, name
         if decision.context.view.orders:
             assert decision.context.view.orders[0].order.request.command_line("pg-main") in verdict.step.words, name
-        elif decision.outlook.blocking and status.sync_wait is None:
+        elif decision.forecast.blocking and status.sync_wait is None:
             assert verdict.step.command.startswith(("quorate ", "systemctl ")), name
-            assert decision.outlook.blocking[0] in verdict.why, name
+            assert decision.forecast.blocking[0] in verdict.why, name
         else:
             assert verdict.step in (WAIT_FOR_FAILOVER, WAIT_FOR_SYNC_SET), name
 

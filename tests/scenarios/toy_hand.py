@@ -10,7 +10,7 @@ from agent.coordination.values import ConsentValue, VoteValue, encode
 from agent.decision import command as c
 from agent.decision import lease
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import Attempt, LeaseRecord, Tenure
+from agent.decision.lease import Attempt, HeldLease, LeaseRecord
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import Branch, InFlight, ServiceState
 from agent.toolkit.instant import Instant, has_passed
@@ -25,11 +25,11 @@ class Hand:
     """Runs one command, as group/commands/ does: the attempt is noted before it leaves, the lease guards what is irreversible."""
 
     def __init__(self, world: World, node: Node, command: c.Command) -> None:
-        assert node.knowledge is not None
+        assert node.runtime_state is not None
         self.world = world
         self.node = node
         self.command = command
-        self.known = node.knowledge
+        self.known = node.runtime_state
         world.count += 1
         self.number = world.count
 
@@ -43,14 +43,14 @@ class Hand:
         if not isinstance(self.command, c.RenewLease | c.CastVote):
             self.world.say(self.node, f"{self.command!r}"[:150])
         match self.command:
-            case c.FormGroup() | c.RenewLease() | c.VacateLease() | c.TakeLease():
+            case c.BootstrapGroup() | c.RenewLease() | c.VacateLease() | c.TakeLease():
                 self.write_lease(self.command)
-            case c.CastVote(epoch=epoch, down=down, over_index=index):
+            case c.CastVote(epoch=epoch, down=down, expected_index=index):
                 self.write(Operation(Verb.CAS, lease.vote_key(GROUP, self.node.name), index, value=encode(VoteValue(epoch, down))))
-            case c.AgreeToForm():
+            case c.ConfirmBootstrap():
                 word = ConsentValue(self.known.incarnation, self.known.service.position, "1")
-                self.write(Operation(Verb.SET, lease.formation_key(GROUP, self.node.name), value=encode(word)))
-            case c.WriteReceipt(debts=debts, over_index=index):
+                self.write(Operation(Verb.SET, lease.bootstrap_key(GROUP, self.node.name), value=encode(word)))
+            case c.WriteReceipt(debts=debts, expected_index=index):
                 receipt = lease.Receipt(max(d.epoch for d in debts), self.known.incarnation, tuple(d.nonce for d in debts))
                 self.write(Operation(Verb.CAS, lease.receipt_key(GROUP, self.node.name), index, value=encode(receipt)))
             case c.FinishIntent(identity=identity, index=index):
@@ -75,62 +75,66 @@ class Hand:
     def write(self, operation: Operation) -> None:
         self.world.request(self.node, (operation,), lambda result: self.end(isinstance(result, Committed)))
 
-    def write_lease(self, order: c.FormGroup | c.RenewLease | c.VacateLease | c.TakeLease) -> None:
+    def write_lease(self, order: c.BootstrapGroup | c.RenewLease | c.VacateLease | c.TakeLease) -> None:
         record = replace(order.record, nonce=f"n{self.number}")
         known = self.known
         sent = self.now
         session = self.known.session or ""
-        if known.tenure is not None and not isinstance(order, c.TakeLease):
-            known.tenure = lease.with_attempt(known.tenure, Attempt(record, sent))
-        index = 0 if known.tenure is None else known.tenure.index
+        if known.held_lease is not None and not isinstance(order, c.TakeLease):
+            known.held_lease = lease.with_attempt(known.held_lease, Attempt(record, sent))
+        index = 0 if known.held_lease is None else known.held_lease.index
         match order:
-            case c.FormGroup(words=words):
-                transaction = lease.formation(record, session, words)
-            case c.RenewLease(relock_over=entry) if entry is not None and entry.index == index:
-                transaction = lease.relock(record, session, entry)
+            case c.BootstrapGroup(confirmations=words):
+                transaction = lease.bootstrap_transaction(record, session, words)
+            case c.RenewLease(relock_entry=entry) if entry is not None and entry.index == index:
+                transaction = lease.relock_transaction(record, session, entry)
             case c.RenewLease():
-                transaction = lease.renewal(record, session, index)
+                transaction = lease.renewal_transaction(record, session, index)
             case c.VacateLease():
-                transaction = lease.vacating(record, session, index)
-            case c.TakeLease(over=entry, votes=votes):
-                transaction = lease.takeover(record, session, entry, votes)
+                transaction = lease.release_transaction(record, session, index)
+            case c.TakeLease(replaced_entry=entry, votes=votes):
+                transaction = lease.takeover_transaction(record, session, entry, votes)
         self.world.request(self.node, transaction, lambda result: self.judge(order, record, sent, result))
 
     def judge(self, order: c.Command, record: LeaseRecord, sent: Instant, result: Committed | Refused | None) -> None:
         known = self.known
-        if isinstance(result, Refused) and known.tenure is not None:
-            known.tenure = lease.without_attempt(known.tenure, record.nonce)
+        if isinstance(result, Refused) and known.held_lease is not None:
+            known.held_lease = lease.without_attempt(known.held_lease, record.nonce)
         if isinstance(result, Committed):
             known.committed_index = max(known.committed_index, result.index)
             if isinstance(order, c.VacateLease):
-                known.tenure = None
+                known.held_lease = None
             else:
                 self.hold(record, result.index, sent)
         self.end(isinstance(result, Committed))
 
     def hold(self, record: LeaseRecord, index: int, sent: Instant) -> None:
         known = self.known
-        if known.tenure is not None and known.tenure.epoch == record.epoch:
-            known.tenure = lease.settle(known.tenure, record, index)
-        elif known.high <= HighWaterMark(record.epoch, record.sequence):
-            known.tenure = Tenure(record, index, known.session or "", dated=sent, began=self.now)
-        known.high = max(known.high, HighWaterMark(record.epoch, record.sequence))
+        if known.held_lease is not None and known.held_lease.epoch == record.epoch:
+            known.held_lease = lease.reconcile(known.held_lease, record, index)
+        elif known.highest_seen <= HighWaterMark(record.epoch, record.sequence):
+            known.held_lease = HeldLease(record, index, known.session or "", confirmed_sent_at=sent, acquired_at=self.now)
+        known.highest_seen = max(known.highest_seen, HighWaterMark(record.epoch, record.sequence))
         self.hand_over()
 
     def hand_over(self) -> None:
-        tenure = self.known.tenure
+        held_lease = self.known.held_lease
         node = self.node
-        if tenure is None or tenure.deadline is None:
+        if held_lease is None or held_lease.deadline is None:
             return
-        new = watch.Deadline(tenure.epoch, watch.Moment(tenure.deadline.boot_ns, tenure.deadline.raw_ns), tenure.record.nonce)
+        new = watch.Deadline(
+            held_lease.epoch, watch.Moment(held_lease.deadline.boot_ns, held_lease.deadline.raw_ns), held_lease.record.nonce
+        )
         proven = node.service.state in (ServiceState.DOWN, ServiceState.STANDBY) and not self.is_promoting()
         now = watch.Moment(self.now.boot_ns, self.now.raw_ns)
         state = watch.hand_over(node.guard, new, now, proven_not_writable=proven)
         if isinstance(state, watch.Refusal):
-            self.known.fences = replace(self.known.fences, refused=state.value)
+            self.known.fences = replace(self.known.fences, watchdog_refusal=state.value)
             return
         node.guard = state
-        self.known.fences = replace(self.known.fences, armed_epoch=tenure.epoch, armed_deadline=tenure.deadline, refused="")
+        self.known.fences = replace(
+            self.known.fences, armed_epoch=held_lease.epoch, armed_deadline=held_lease.deadline, watchdog_refusal=""
+        )
 
     def is_promoting(self) -> bool:
         return any(isinstance(f.command, c.PromoteService) for f in self.known.in_flight.values())
@@ -140,18 +144,23 @@ class Hand:
     def permits(self) -> bool:
         known = self.known
         fences = self.known.fences
-        tenure = known.tenure
-        if tenure is None or tenure.epoch != self.command.epoch or known.high.epoch > self.command.epoch or tenure.deadline is None:
+        held_lease = known.held_lease
+        if (
+            held_lease is None
+            or held_lease.epoch != self.command.epoch
+            or known.highest_seen.epoch > self.command.epoch
+            or held_lease.deadline is None
+        ):
             return False
-        if fences.armed_epoch != tenure.epoch or fences.armed_deadline is None:
+        if fences.armed_epoch != held_lease.epoch or fences.armed_deadline is None:
             return False
-        return not has_passed(tenure.deadline.earlier(fences.armed_deadline), self.now)
+        return not has_passed(held_lease.deadline.earlier(fences.armed_deadline), self.now)
 
     def work(self) -> None:
         """The effect comes whatever has become of the agent; whether it is told of it is another matter."""
         if self.number not in self.known.in_flight:
             return  # a fence went first
-        alive = self.node.knowledge is self.known
+        alive = self.node.runtime_state is self.known
         ok = (alive or isinstance(self.command, c.StartService | c.StopService)) and self.effect(self.node.service)
         if alive:
             self.world.agent_after(self.node, 0.0, lambda: self.end(ok))

@@ -104,7 +104,7 @@ class Node:
     disk: HighWaterMark = field(default_factory=HighWaterMark)
     own_timelines: tuple[tuple[int, int], ...] = ()
     life: int = 0
-    knowledge: GroupRuntimeState | None = None
+    runtime_state: GroupRuntimeState | None = None
     memory: Memory = field(default_factory=Memory)
     frozen_until_s: float = 0.0
     cut_until_s: float = 0.0

@@ -15,7 +15,7 @@ from agent.coordination.coordinator import Committed, Refused, Snapshot
 from agent.coordination.values import encode
 from agent.decision import lease
 from agent.decision.group import FenceLayer, GroupSpec
-from agent.decision.lease import LeaseState, Position, Tenure
+from agent.decision.lease import HeldLease, LeaseState, Position
 from agent.decision.memory import Memory
 from agent.decision.transaction import Operation, Transaction, Verb
 from agent.decision.view import FenceView, Observation, Replica, ServiceState, ServiceView
@@ -66,7 +66,7 @@ class World:
         life = node.life
 
         def arrive() -> None:
-            if node.life != life or node.knowledge is None:
+            if node.life != life or node.runtime_state is None:
                 return
             if self.now_s < node.frozen_until_s:
                 self.agent_after(node, node.frozen_until_s - self.now_s + 0.001, event)
@@ -122,7 +122,7 @@ class World:
         high = node.disk
         known = GroupRuntimeState(node.name, f"{node.name}-{node.life}", self.group, high, session=session)
         known.own_timelines = node.own_timelines
-        node.knowledge = known
+        node.runtime_state = known
         at = None if node.guard.deadline is None else Instant(*node.guard.deadline.at)
         armed = None if node.guard.deadline is None else node.guard.deadline.epoch
         known.fences = FenceView(
@@ -132,25 +132,25 @@ class World:
         self.beat(node)
 
     def kill_agent(self, node: Node) -> None:
-        if node.knowledge is not None:
-            node.disk = node.knowledge.high
-            node.knowledge = None
+        if node.runtime_state is not None:
+            node.disk = node.runtime_state.highest_seen
+            node.runtime_state = None
 
     def poll(self, node: Node) -> None:
         """Read the group's folder every 100 ms."""
-        assert node.knowledge is not None
-        floor = node.knowledge.committed_index
+        assert node.runtime_state is not None
+        floor = node.runtime_state.committed_index
         if self.store.is_up and self.now_s >= node.cut_until_s:
             snapshot = self.store.snapshot()
             self.agent_after(node, self.delay_s(), lambda: self.take_reading(node, snapshot, floor))
         self.agent_after(node, 0.1, lambda: self.poll(node))
 
     def take_reading(self, node: Node, snapshot: Snapshot, floor: int) -> None:
-        known = node.knowledge
+        known = node.runtime_state
         assert known is not None
-        known.take_snapshot(snapshot, floor, self.instant(node))
+        known.apply_snapshot(snapshot, floor, self.instant(node))
         read = None if known.reading is None else known.reading.lease
-        if known.tenure is not None or read is None or read.record is None or read.entry is None or known.went_back:
+        if known.held_lease is not None or read is None or read.record is None or read.entry is None or known.went_back:
             return
         record = read.record
         fences = known.fences
@@ -161,22 +161,22 @@ class World:
             and fences.armed_deadline
             and not has_passed(fences.armed_deadline, self.instant(node))
         ):
-            known.tenure = Tenure(
-                record, read.entry.index, known.session or "", None, adopted_deadline=fences.armed_deadline, began=self.instant(node)
+            known.held_lease = HeldLease(
+                record, read.entry.index, known.session or "", None, adopted_deadline=fences.armed_deadline, acquired_at=self.instant(node)
             )
 
     def beat(self, node: Node) -> None:
-        known = node.knowledge
+        known = node.runtime_state
         assert known is not None
         self.look(node)
         known.beat += 1
-        value = encode(known.member_value(self.instant(node)))
+        value = encode(known.build_heartbeat(self.instant(node)))
         self.request(node, (Operation(Verb.SET, lease.member_key(GROUP, node.name), value=value),), lambda _: None)
         self.agent_after(node, self.group.renew_s, lambda: self.beat(node))
 
     def look(self, node: Node) -> bool:
         """Facts of the own service and of the leader's; True when the others should hear of it."""
-        known = node.knowledge
+        known = node.runtime_state
         service = node.service
         assert known is not None
         record = None if known.reading is None else known.reading.lease.record
@@ -187,8 +187,8 @@ class World:
                 node.seen_since_s = ((record.epoch, writable), self.now_s)
             ago_s = self.now_s - node.seen_since_s[1]
             known.observation = Observation(record.holder, record.epoch, writable, self.instant(node), self.instant(node).after(-ago_s), "")
-        for debtor in known.debtors():
-            known.note_debtor(debtor, self.sees_writes(node, self.nodes[debtor]), "", self.instant(node))
+        for debtor in known.awaited_former_leaders():
+            known.note_former_leader_probe(debtor, self.sees_writes(node, self.nodes[debtor]), "", self.instant(node))
         facts = ServiceView(
             state=service.state,
             initialised=True,
@@ -202,7 +202,7 @@ class World:
             sync_effective_lsn=service.effective_lsn,
             replicas=tuple(self.replicas_of(node)),
         )
-        return known.take_service(facts, self.instant(node))
+        return known.apply_service_poll(facts, self.instant(node))
 
     def sees_writes(self, node: Node, other: Node) -> bool:
         return other.service.state is ServiceState.PRIMARY and self.is_linked(node, other) and self.now_s >= other.hidden_until_s
@@ -212,23 +212,25 @@ class World:
             if other.service.receiving and other.service.upstream == node.name:
                 is_sync = other.name in node.service.sync_names
                 answer = str(self.now_s)
-                yield Replica(other.name, streaming=True, flushed_lsn=len(other.service.log), is_sync=is_sync, sender=1, reply=answer)
+                yield Replica(
+                    other.name, streaming=True, flushed_lsn=len(other.service.log), is_sync=is_sync, sender_pid=1, reply_stamp=answer
+                )
 
     def turns(self) -> None:
         for node in self.nodes.values():
-            if node.knowledge is not None and self.now_s >= node.wake_at_s and self.now_s >= node.frozen_until_s:
+            if node.runtime_state is not None and self.now_s >= node.wake_at_s and self.now_s >= node.frozen_until_s:
                 self.turn(node)
 
     def turn(self, node: Node) -> None:
-        known = node.knowledge
+        known = node.runtime_state
         now = self.instant(node)
         assert known is not None
         if self.look(node):
-            value = encode(known.member_value(now))
+            value = encode(known.build_heartbeat(now))
             self.request(node, (Operation(Verb.SET, lease.member_key(GROUP, node.name), value=value),), lambda _: None)
         decision = decide(node.memory, known.view(now), now)
         node.memory = decision.memory
-        node.wake_at_s = self.now_s + max(0.001, remaining_s(decision.wake_up, now))
+        node.wake_at_s = self.now_s + max(0.001, remaining_s(decision.wake_at, now))
         for command in decision.commands:
             Hand(self, node, command).start()
 
@@ -251,7 +253,7 @@ class World:
         writable = node.service.state is ServiceState.PRIMARY
         if (watch.must_hold(node.guard, now) and writable) or node.guard.latched:
             node.service.kill()
-            node.guard = watch.prove_fenced(node.guard)
+            node.guard = watch.mark_fenced(node.guard)
             self.say(node, "watchdog fenced")
             self.agent_after(node, 0.005, lambda: None)
 
@@ -304,5 +306,5 @@ def _lets_in(source: Service, service: Service) -> bool:
 
 def leads(world: World) -> Node | None:
     """The node that takes writes and whose agent holds the lease; None: there is none."""
-    found = [n for n in world.nodes.values() if n.service.state is ServiceState.PRIMARY and n.knowledge and n.knowledge.tenure]
+    found = [n for n in world.nodes.values() if n.service.state is ServiceState.PRIMARY and n.runtime_state and n.runtime_state.held_lease]
     return found[0] if found else None

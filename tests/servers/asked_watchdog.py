@@ -10,9 +10,9 @@ TIMEOUT_S = 2.0
 
 async def reports_of(client: WatchdogClient) -> tuple[protocol.GroupReport, ...]:
     """Everything that it guards."""
-    return (await client._ask(protocol.Status(), protocol.Report, TIMEOUT_S)).groups
+    return (await client._request(protocol.Status(), protocol.Report, TIMEOUT_S)).groups
 
 
 async def fence_now(client: WatchdogClient, group: str) -> protocol.Fenced:
     """Kill the service now; answered when it is proven dead, or after its fence_budget."""
-    return await client._ask(protocol.FenceNow(group), protocol.Fenced, TIMEOUT_S)
+    return await client._request(protocol.FenceNow(group), protocol.Fenced, TIMEOUT_S)

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from actions.postgres.process import signal_member, title_of
+from actions.postgres.process import process_title, signal_server_process
 from agent.demo import client
 from agent.demo.throwaway_postgres import PostgresServer as DemoServer
 from agent.reporting.backup_status import BackupStatus
@@ -47,15 +47,15 @@ class BackedUpGroup:
     async def stop_archiver(self, name: str) -> None:
         server = self.server(name)
         await eventually_async(lambda: not list(server.data_dir.glob("pg_wal/archive_status/*.ready")), what="the archiver is idle")
-        (archiver,) = [pid for pid in server.processes() if "archiver" in title_of(pid)]
-        assert signal_member(archiver, server.data_dir, signal.SIGSTOP)
+        (archiver,) = [pid for pid in server.processes() if "archiver" in process_title(pid)]
+        assert signal_server_process(archiver, server.data_dir, signal.SIGSTOP)
 
     async def check(self, name: str, condition: Callable[[BackupStatus], object]) -> BackupStatus:
         """Wait until this node's backup check meets the condition."""
         seen: list[BackupStatus] = []
 
         async def is_met() -> bool:
-            document = await client.ask_status(self.group.cluster.api[name])
+            document = await client.fetch_status(self.group.cluster.api[name])
             seen[:] = () if document is None else document.backups
             return bool(seen and condition(seen[0]))
 

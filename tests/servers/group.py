@@ -50,9 +50,9 @@ class Cluster(demo_cluster.Cluster):
         self.options = options
         self.environment = options.environment
 
-    def _make_data(self, server: PostgresServer) -> None:
+    def _initialise_data(self, server: PostgresServer) -> None:
         if self.options.has_templates:
-            super()._make_data(server)
+            super()._initialise_data(server)
         else:
             copy_new_cluster(server)
 
@@ -80,7 +80,7 @@ class TestGroup:
         return tuple(name for name in MEMBERS if name != self.leader)
 
     def state_dir(self, name: str) -> Path:
-        return self.cluster.folder / "state" / name
+        return self.cluster.directory / "state" / name
 
     def signal_agent(self, name: str, number: signal.Signals) -> None:
         assert self.cluster.supervisor.send_signal(f"agent {name}", number), f"the agent of {name} does not run"
@@ -110,7 +110,7 @@ class TestGroup:
         os.kill(int((self.state_dir(name) / "watchdog.lock").read_text().split()[0]), number)
 
     async def status(self, name: str) -> GroupStatus | None:
-        document = await client.ask_status(self.cluster.api[name])
+        document = await client.fetch_status(self.cluster.api[name])
         return document.groups[0] if document is not None and document.groups else None
 
     async def leads(self, *, but: str) -> str | None:
@@ -144,7 +144,7 @@ class TestGroup:
 
     def logs(self) -> str:
         """The end of every log, for whoever reads a failure."""
-        folder = self.cluster.folder
+        folder = self.cluster.directory
         files = [file for name in MEMBERS for file in (folder / f"{name}.agent.log", folder / name / "data.quorate.log") if file.exists()]
         return "\n".join(f"---- {f.parent.name}/{f.name}\n" + "\n".join(f.read_text(errors="replace").splitlines()[-40:]) for f in files)
 
@@ -177,7 +177,7 @@ async def running_group(options: ClusterOptions, *, cuttable: bool = False) -> A
     finally:
         if sampler is not None:
             await sampler.stop()
-        await cluster.take_down()
+        await cluster.close_uninterruptibly()
         for relay in relays.values():
             await relay.close()
 

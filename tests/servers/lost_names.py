@@ -15,7 +15,7 @@ class NameService:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.is_away = False
         monkeypatch.setattr(LAST_KNOWN, "_lookup", self._look_up)
-        monkeypatch.setattr(LAST_KNOWN, "_known", {})
+        monkeypatch.setattr(LAST_KNOWN, "_last_addresses", {})
 
     def _look_up(self, _: str) -> list[str]:
         if self.is_away:

@@ -19,8 +19,8 @@ from typing import Self
 
 import trustme
 
-from actions.postgres.process import leftovers
-from agent.demo.throwaway_postgres import PostgresServer, _as_os_user, free_port, own
+from actions.postgres.process import find_leftovers
+from agent.demo.throwaway_postgres import PostgresServer, _as_os_user, chown_to_os_user, free_port
 from tests.install import debian
 from tests.plugins.left_out import require_part
 from tests.polling import PATIENCE_S
@@ -68,7 +68,7 @@ class Repositories:
         lines = ["[global]", *(f"{key}={value}" for key, value in shared.items())]
         lines += [f"[{self.stanza}]", *(f"{key}={value}" for key, value in stanza.items())]
         path.write_text("\n".join(lines) + "\n", encoding="utf-8")
-        own(path)
+        chown_to_os_user(path)
         return path
 
     def settings(self, config: Path) -> dict[str, str]:
@@ -128,7 +128,7 @@ class Repositories:
             path = files[f"{name}-file"] = self.directory / name
             path.write_bytes(pem.bytes())
             path.chmod(0o600)
-            own(path)
+            chown_to_os_user(path)
         serving = {"address": "127.0.0.1", "port": port, "auth": f"member={self.stanza}", **files}
         command = [str(self.program), f"--config={config}", "server", *(f"--tls-server-{key}={value}" for key, value in serving.items())]
         remote: dict[str, object] = {"host": "localhost", "host-type": "tls", "host-port": port, "host-config": config}
@@ -144,7 +144,7 @@ class Repositories:
     def __exit__(self, *_: object) -> None:
         """pgBackRest outlives a killed agent or server while it waits for a repository."""
         for config in self.directory.glob("*.conf"):
-            for pid in leftovers("pgbackrest", f"--config={config}") + leftovers(
+            for pid in find_leftovers("pgbackrest", f"--config={config}") + find_leftovers(
                 "pgbackrest", f"--lock-path={config.with_suffix('.lock')}"
             ):
                 with contextlib.suppress(ProcessLookupError):

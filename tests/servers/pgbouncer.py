@@ -11,7 +11,7 @@ from pathlib import Path
 
 import psycopg
 
-from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, free_port, own
+from agent.demo.throwaway_postgres import OS_USER, PASSWORDS, chown_to_os_user, free_port
 from tests.install.debian import for_all_users
 from tests.polling import eventually
 from tests.servers.one_process import OneProcess
@@ -44,12 +44,12 @@ class PgBouncerServer(OneProcess):
         self._mode = mode
         self._including = including
         self._write(self.include.name, "")
-        own(self.directory)
+        chown_to_os_user(self.directory)
 
     def _write(self, name: str, text: str) -> Path:
         path = self.directory / name
         path.write_text(text, encoding="utf-8")
-        own(path)
+        chown_to_os_user(path)
         return path
 
     @property

@@ -28,7 +28,7 @@ import trustme
 
 from agent.demo import throwaway_postgres
 from agent.demo.throwaway_postgres import *  # noqa: F403 - the same names, for tests
-from agent.demo.throwaway_postgres import OS_USER, PostgresFailed, find_bin_dir, own, pypi_bin_dir, usable_bin_dir, wait_until
+from agent.demo.throwaway_postgres import OS_USER, PostgresFailed, chown_to_os_user, find_bin_dir, pypi_bin_dir, usable_bin_dir, wait_until
 from tests.polling import PATIENCE_S
 from tests.servers.giving import give_tree
 
@@ -67,7 +67,7 @@ def place_for_servers() -> str:
 def server_folder(prefix: str = "q-pg-") -> Path:
     """A fresh short folder that OS_USER owns and can reach (pytest's own are 0700); the caller removes it."""
     folder = Path(tempfile.mkdtemp(prefix=prefix, dir=place_for_servers()))
-    own(folder)
+    chown_to_os_user(folder)
     return folder
 
 
@@ -155,6 +155,6 @@ def initdb_with_tls(server: PostgresServer, authority: trustme.CA) -> None:
     issued.private_key_pem.write_to_path(str(server.data_dir / "server.key"))
     (server.data_dir / "server.key").chmod(0o600)
     for name in ("server.crt", "server.key"):
-        own(server.data_dir / name)
+        chown_to_os_user(server.data_dir / name)
     server.settings |= {"ssl": "on", "ssl_cert_file": "server.crt", "ssl_key_file": "server.key"}
     server.write_config()

@@ -120,13 +120,13 @@ async def member(server: PostgresServer, node: str, *, config_inside: bool = Fal
     try:
         yield Member(server, instance, session)
     finally:
-        await session.drop()
+        await session.disconnect()
 
 
 def hurry(action: PostgresAction[Any], within_s: float) -> None:
     """From now on it has so much time. A short timeout from its beginning could run out before it gets to what a test is about."""
     action.timeout_s = within_s
-    action.goes_on()
+    action.extend_deadline()
 
 
 class Crash(BaseException):

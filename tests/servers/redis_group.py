@@ -20,11 +20,11 @@ import yaml
 
 from actions.instance import Login
 from actions.redis.instance import LOOPBACK, Address
-from actions.redis.process import noted_process
+from actions.redis.process import recorded_process
 from actions.redis.session import connected
 from agent.demo.supervisor import Program, Supervisor
 from agent.demo.throwaway_postgres import free_port
-from agent.watchdog.process import kill_tree, members_of
+from agent.watchdog.process import kill_tree, service_pids
 from tests.polling import eventually_async
 
 NAMES = ("r1", "r2", "r3")
@@ -122,7 +122,7 @@ class RedisGroup:
     def end_agent(self, name: str, number: signal.Signals = signal.SIGKILL) -> None:
         """Send a signal to this member's agent, which is not restarted."""
         program = self.supervisor.programs[f"agent {name}"]
-        program.wanted = False
+        program.should_run = False
         if program.pid is not None:
             os.kill(program.pid, number)
 
@@ -145,7 +145,7 @@ class RedisGroup:
     async def ask(self, name: str, *words: str | int) -> object:
         """The answer to one command of the administrator's."""
         async with connected(Address(LOOPBACK, self.ports[name], Login("quorate-admin", PASSWORD))) as session:
-            return await session.do(*words)
+            return await session.execute(*words)
 
     async def fill(self, name: str, keys: int, save_s: float) -> None:
         """Write so many keys, and have the server take so long when it saves them."""
@@ -185,12 +185,12 @@ class RedisGroup:
 
     def kill(self, name: str) -> None:
         """SIGKILL to this member's Redis."""
-        for pid in members_of(str(self.data_dir(name)), os.geteuid()):
+        for pid in service_pids(str(self.data_dir(name)), os.geteuid()):
             os.kill(pid, signal.SIGKILL)
 
     async def power_cut(self) -> str:
         """SIGKILL to all agents and servers at once; who led at that moment. On a busy machine it need not be who led at first."""
-        servers = [pid for name in NAMES for pid in members_of(str(self.data_dir(name)), os.geteuid())]
+        servers = [pid for name in NAMES for pid in service_pids(str(self.data_dir(name)), os.geteuid())]
         last = await self.leader()
         for name in NAMES:
             self.end_agent(name)
@@ -209,7 +209,7 @@ class RedisGroup:
     async def close(self) -> None:
         await self.supervisor.close()
         for name in NAMES:
-            await asyncio.to_thread(kill_tree, str(self.data_dir(name)), os.geteuid(), 5.0, noted_process(self.data_dir(name)))
+            await asyncio.to_thread(kill_tree, str(self.data_dir(name)), os.geteuid(), 5.0, recorded_process(self.data_dir(name)))
         self._kill_watchdogs()
 
     def _kill_watchdogs(self) -> None:

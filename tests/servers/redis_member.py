@@ -21,9 +21,9 @@ import pytest
 from actions.base import ActionError, Guard
 from actions.redis import files
 from actions.redis.action import RedisAction
-from actions.redis.instance import LOOPBACK, NOBODY, Address, RedisInstance, Upstream
+from actions.redis.instance import LOOPBACK, NO_UPSTREAM, Address, RedisInstance, Upstream
 from actions.redis.lifecycle import Fence, Seal, Stop
-from actions.redis.process import noted_process, processes_of
+from actions.redis.process import processes_of, recorded_process
 from actions.redis.replication import Copy, Follow, Promote, StopReceiving
 from actions.redis.session import connected
 from agent.demo.throwaway_postgres import free_port
@@ -101,14 +101,14 @@ class RedisMember:
                 is_fed = info["master_link_status"] == "up" or (is_copying and not isinstance(action, Copy))
                 return upstream == action.upstream[1:] and is_fed
             case StopReceiving():
-                return upstream == NOBODY
+                return upstream == NO_UPSTREAM
             case Promote():
                 return info["role"] == "master" and is_sealed
         return info["role"] == "slave" and info["loading"] == "0"
 
     async def ask(self, *words: str | int) -> object:
         async with connected(self.instance.local) as session:
-            return await session.do(*words)
+            return await session.execute(*words)
 
     async def info(self) -> dict[str, str]:
         async with connected(self.instance.local) as session:
@@ -130,4 +130,4 @@ class RedisMember:
         subprocess.run(command, check=True, timeout=240, stdout=subprocess.DEVNULL)
 
     def kill(self) -> None:
-        kill_tree(str(self.instance.data_dir), os.geteuid(), 5.0, noted_process(self.instance.data_dir))
+        kill_tree(str(self.instance.data_dir), os.geteuid(), 5.0, recorded_process(self.instance.data_dir))

@@ -93,14 +93,14 @@ class Shop:
         """Wait until the split's status on this node meets the condition."""
 
         async def status():
-            document = await client.ask_status(self.api[node])
+            document = await client.fetch_status(self.api[node])
             return document.traffic[0] if document is not None and document.traffic and condition(document.traffic[0]) else None
 
         return await eventually_async(status, what=f"see {self.folder}")
 
     async def until_step(self, title):
         async def is_there():
-            document = await client.ask_status(self.api["ops"])
+            document = await client.fetch_status(self.api["ops"])
             return document is not None and [job.step for job in document.jobs.open] == [title]
 
         await eventually_async(is_there)

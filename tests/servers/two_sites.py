@@ -32,7 +32,7 @@ class TwoSites:
         """Wait until the group, as this node reports it, meets the condition."""
 
         async def status() -> GroupStatus | None:
-            document = await client.ask_status(self.cluster.api[node])
+            document = await client.fetch_status(self.cluster.api[node])
             return document.groups[0] if document is not None and document.groups and condition(document.groups[0]) else None
 
         return await eventually_async(status)
@@ -68,7 +68,7 @@ async def two_sites(
         cluster = Cluster(postgres_bin, lambda _: None)
         try:
             await cluster.prepare()
-            key = cluster.folder / "secrets" / "peer"
+            key = cluster.directory / "secrets" / "peer"
             key.touch(0o600)
             key.write_text("00112233445566778899aabbccddeeff")
             tree = yaml.safe_load(cluster.config_file.read_text())
@@ -86,7 +86,7 @@ async def two_sites(
             await client.wait_for_group(cluster.api, PATIENCE_S)
             yield TwoSites(cluster, consuls)
         except BaseException:
-            print(cluster.last_words())  # noqa: T201 - the logs are deleted with the cluster
+            print(cluster.log_tails())  # noqa: T201 - the logs are deleted with the cluster
             raise
         finally:
-            await cluster.take_down()
+            await cluster.close_uninterruptibly()

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from agent.watchdog import protocol
 from agent.watchdog.deadline import NANOSECONDS
-from agent.watchdog.host import moment
-from agent.watchdog.protocol import HandOver, Reply, Request, decode_answer, encode
+from agent.watchdog.host import read_clocks
+from agent.watchdog.protocol import HandOver, Reply, Request, decode_reply, encode
 from tests.polling import eventually
 
 ROOT = Path(__file__).parents[2]
@@ -42,14 +42,14 @@ class Running:
 
     def _connected(self) -> bool:
         assert self.process.poll() is None, self.log.read_text()
-        return self.client.connect_ex(str(self.state / protocol.SOCKET)) == 0
+        return self.client.connect_ex(str(self.state / protocol.SOCKET_FILE)) == 0
 
     def ask(self, request: Request) -> Reply:
         self.client.send(encode(request))
-        return decode_answer(self.client.recv(protocol.LARGEST_ANSWER))
+        return decode_reply(self.client.recv(protocol.MAX_REPLY_BYTES))
 
     def arm(self, ahead_s: float) -> Reply:
-        now = moment()
+        now = read_clocks()
         ahead = int(ahead_s * NANOSECONDS)
         return self.ask(HandOver("g", 1, now.boot_ns + ahead, now.raw_ns + ahead, "n"))
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from agent.simulation import run
 from agent.simulation.mutants import catalogue as mutants
 from agent.simulation.mutants import hunting
-from agent.simulation.pool import cores
+from agent.simulation.pool import cpu_count
 from agent.simulation.report import MutantResult
 
 FILE = Path(__file__).with_name("caught.json")
@@ -23,7 +23,7 @@ def main() -> int:
     """Hunt; the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.caught", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("names", nargs="*", metavar="NAME", help="some of them; all if none is given")
-    parser.add_argument("--most", type=int, default=mutants.MOST_RUNS, help="runs for each")
+    parser.add_argument("--most", type=int, default=mutants.MAX_RUNS, help="runs for each")
     arguments = parser.parse_args()
     known: dict[str, int] = json.loads(FILE.read_text(encoding="utf-8")) if FILE.exists() else {}
     survived = []
@@ -37,7 +37,7 @@ def main() -> int:
             survived.append(result.name)
 
     with run.quiet():
-        is_whole = hunting.hunt_all(told, cores(), most=arguments.most, names=arguments.names or None)
+        is_whole = hunting.check_all_mutants(told, cpu_count(), max_runs=arguments.most, names=arguments.names or None)
     kept = {name: known[name] for name in sorted(known) if name in mutants.BY_NAME}
     FILE.write_text(json.dumps(kept, indent=1) + "\n", encoding="utf-8")
     return int(bool(survived) or not is_whole)

@@ -12,13 +12,13 @@ PLANS = Path(__file__).with_name("plans")
 LAST_LINES = 40
 
 
-def complaint(plan: Plan, *, tries: int = shrink.MOST_TRIES) -> str | None:
+def complaint(plan: Plan, *, tries: int = shrink.MAX_TRIES) -> str | None:
     """Why this plan's run is a failure; None: nothing broke. `tries`: to make it smaller. Inside `run.quiet`."""
     ending = run.run(plan)
-    if ending.broken is None:
+    if ending.violation is None:
         return None
     plan = shrink.shrink(plan, ending, tries=tries).plan
     world, ending = run.run_traced(plan)
-    how = f"seed {plan.seed} breaks {ending.broken} at {ending.at_s:.3f} s: {ending.sentence}"
+    how = f"seed {plan.seed} breaks {ending.violation} at {ending.at_s:.3f} s: {ending.sentence}"
     again = f"To see it again: this in a file, and quorate simulate --trace --plan FILE\n{codec.dumps(plan).decode()}"
-    return f"{how}\n\n{trace.page(world, LAST_LINES)}\n\n{again}"
+    return f"{how}\n\n{trace.format_failure(world, LAST_LINES)}\n\n{again}"

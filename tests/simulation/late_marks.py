@@ -7,55 +7,55 @@ from dataclasses import replace
 
 from agent.coordination.values import VoteValue, encode
 from agent.decision.command import CastVote, Command
-from agent.decision.failsafe import PromiseReply, Question, promise_to, why_not_promise
+from agent.decision.failsafe import PromiseReply, PromiseRequest, new_promise, refusal_reason
 from agent.decision.lease import vote_key
 from agent.decision.transaction import Operation, Verb
 from agent.group.commands import executor
 from agent.group.commands import votes as vote_writer
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import SentVote
-from agent.group.failsafe_voter import FailsafeVoter, standing_of
+from agent.group.failsafe_voter import FailsafeVoter, voter_state
 from agent.group.tools import ExecutorContext
-from agent.simulation.mutants.patching import everywhere, member
+from agent.simulation.mutants.patching import patch_everywhere, patch_member
 
 
 def promise_marked_after_its_disk() -> AbstractContextManager[None]:
-    async def answer(desk: FailsafeVoter, question: Question) -> PromiseReply:
-        knowledge = desk._knowledge
+    async def answer(desk: FailsafeVoter, question: PromiseRequest) -> PromiseReply:
+        runtime_state = desk._runtime_state
         now = desk._clock.now()
-        reason = why_not_promise(question, standing_of(knowledge, question.epoch, now), now)
+        reason = refusal_reason(question, voter_state(runtime_state, question.epoch, now), now)
         if reason:
-            return desk._say(question, reason)
-        promise = promise_to(question, knowledge.promise, knowledge.group.terms, None, now)
-        assert promise.kept is not None
-        await desk._remembered.note_promise(promise.kept)
-        knowledge.promise = promise
-        return desk._say(question, "")
+            return desk._reply(question, reason)
+        promise = new_promise(question, runtime_state.promise, runtime_state.group.terms, None, now)
+        assert promise.stored_form is not None
+        await desk._persistent_state.note_promise(promise.stored_form)
+        runtime_state.promise = promise
+        return desk._reply(question, "")
 
-    return member(FailsafeVoter, "answer", answer)
+    return patch_member(FailsafeVoter, "handle_request", answer)
 
 
 def promise_not_on_disk() -> AbstractContextManager[None]:
-    async def note_promise(remembered: PersistentGroupState, promise: object) -> None:
+    async def note_promise(persistent_state: PersistentGroupState, promise: object) -> None:
         """It is in memory alone."""
 
-    return member(PersistentGroupState, "note_promise", note_promise)
+    return patch_member(PersistentGroupState, "note_promise", note_promise)
 
 
 def vote_marked_after_its_disk() -> AbstractContextManager[None]:
     async def cast_vote(tools: ExecutorContext, command: Command) -> str:
         assert isinstance(command, CastVote)
-        knowledge = tools.knowledge
-        vote = SentVote(command.epoch, command.down, command.over_index)
-        seen = (await vote_writer._lease_as_decided(tools, command.epoch),) if command.down else ()
+        runtime_state = tools.runtime_state
+        vote = SentVote(command.epoch, command.down, command.expected_index)
+        seen = (await vote_writer._check_lease_unchanged(tools, command.epoch),) if command.down else ()
         if command.down:
-            tools.refuse_when_bound(command.epoch)
-        await tools.remembered.note_vote(vote)
-        knowledge.own_vote = vote
+            tools.refuse_if_promised(command.epoch)
+        await tools.persistent_state.note_vote(vote)
+        runtime_state.own_vote = vote
         value = encode(VoteValue(command.epoch, command.down, command.evidence))
-        key = vote_key(knowledge.group.name, knowledge.node)
-        await vote_writer.commit(tools, (*seen, Operation(Verb.CAS, key, index=command.over_index, value=value)))
-        knowledge.own_vote = replace(vote, settled=True)
+        key = vote_key(runtime_state.group.name, runtime_state.node)
+        await vote_writer.commit(tools, (*seen, Operation(Verb.CAS, key, index=command.expected_index, value=value)))
+        runtime_state.own_vote = replace(vote, settled=True)
         return "voted"
 
-    return everywhere(executor.EXECUTORS, {**executor.EXECUTORS, CastVote: cast_vote})
+    return patch_everywhere(executor.EXECUTORS, {**executor.EXECUTORS, CastVote: cast_vote})

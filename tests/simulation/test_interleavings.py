@@ -11,7 +11,7 @@ import pytest
 from agent.simulation.mutants import lease as mutants_lease
 from agent.simulation.mutants import promises as mutants_promises
 from agent.simulation.stepped.beginning import BY_NAME
-from agent.simulation.stepped.interleavings import CONFIGURATIONS, Configuration, Explored, explore
+from agent.simulation.stepped.interleavings import CONFIGURATIONS, Configuration, ExplorationResult, explore
 from tests.simulation import late_marks
 
 STATES = 12_000
@@ -21,15 +21,15 @@ STEPS_OF_A_MEMBER = 8
 CAUGHT = (
     (late_marks.promise_marked_after_its_disk, "vote against promise", "vote-or-promise"),
     (late_marks.vote_marked_after_its_disk, "vote against promise", "vote-or-promise"),
-    (mutants_promises.promises_beside_a_vote, "vote against promise", "vote-or-promise"),
-    (mutants_promises.ignored, "vote against promise", "vote-or-promise"),
+    (mutants_promises.acknowledges_despite_vote, "vote against promise", "vote-or-promise"),
+    (mutants_promises.acknowledgement_is_ignored, "vote against promise", "vote-or-promise"),
     (mutants_lease.no_fence_budget, "taking over", "single-writer"),
     (mutants_lease.no_drift_margin, "taking over", "single-writer"),
     (mutants_lease.no_vote_index, "taking over, with a witness", "quorate-action"),
 )
 
 
-def line(found: Explored) -> str:
+def line(found: ExplorationResult) -> str:
     how = "everything" if found.is_complete else f"every schedule of {found.depth} steps"
     return f"{found.configuration}: {how}; {found.states} states, {found.transitions} steps taken, deepest {dict(found.steps)}"
 

@@ -12,7 +12,7 @@ import pytest
 
 from agent.simulation import run, trace
 from agent.simulation.directed import catalogue as directed
-from agent.simulation.directed.schedule import Directed
+from agent.simulation.directed.schedule import DirectedSchedule
 from agent.simulation.mutants import catalogue as mutants
 from agent.simulation.mutants import hunting
 from agent.simulation.mutants.mutant import Mutant
@@ -25,9 +25,9 @@ SMOKE = tuple(mutant for mutant in mutants.MUTANTS if KNOWN.get(mutant.name) == 
 def assert_caught(mutant: Mutant) -> None:
     with run.quiet():
         seed = KNOWN.get(mutant.name)
-        if seed is not None and mutants.try_once(mutant, seed).broken == mutant.invariant:
+        if seed is not None and mutants.run_mutated(mutant, seed).violation == mutant.invariant:
             return
-        result = hunting.hunt_one(mutant.name)
+        result = hunting.check_mutant(mutant.name)
     if not result.caught:
         pytest.fail(f"{mutant.name} survived {result.runs} runs: {mutant.sentence} {mutant.invariant} should have broken", pytrace=False)
 
@@ -46,13 +46,13 @@ def test_every_mutant_is_caught(mutant: Mutant) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("schedule", directed.SCHEDULES, ids=lambda schedule: schedule.name)
-def test_the_whole_agent_passes_each_directed_schedule(schedule: Directed) -> None:
+def test_the_whole_agent_passes_each_directed_schedule(schedule: DirectedSchedule) -> None:
     with run.quiet():
-        world = directed.world_of(schedule, 0, keeps_trace=True)
-        ending = run.perform(world)
-        if ending.broken is not None:
-            told = f"{schedule.name} ({schedule.sentence}): {ending.broken}: {ending.sentence}"
-            pytest.fail(f"{told}\n\n{trace.page(world)}", pytrace=False)
+        world = directed.build_world(schedule, 0, keeps_trace=True)
+        ending = run.run_world(world)
+        if ending.violation is not None:
+            told = f"{schedule.name} ({schedule.sentence}): {ending.violation}: {ending.sentence}"
+            pytest.fail(f"{told}\n\n{trace.format_failure(world)}", pytrace=False)
 
 
 def test_there_are_thirty_and_each_names_its_own_rule() -> None:

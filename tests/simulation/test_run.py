@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import pytest
 
 from agent.simulation import run
-from agent.simulation.pool import spread
+from agent.simulation.pool import parallel_map
 
 SEEDS = (2, 5, 7)
 
@@ -71,4 +71,4 @@ def test_a_trace_is_not_part_of_the_run() -> None:
 
 
 def test_work_is_spread_over_processes_and_all_is_done() -> None:
-    assert sorted(spread(abs, range(-20, 0), 3)) == list(range(1, 21))
+    assert sorted(parallel_map(abs, range(-20, 0), 3)) == list(range(1, 21))

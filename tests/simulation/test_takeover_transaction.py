@@ -48,7 +48,7 @@ def test_an_operation_less_is_noticed(operation: str) -> None:
 def test_one_operation_is_left_out_and_the_others_stay() -> None:
     entry = Entry(b"", 7, "s1")
     votes = (CountedVote("h2", 3), CountedVote("h3", 4))
-    whole = lease.takeover(RECORD, "s2", entry, votes)
+    whole = lease.takeover_transaction(RECORD, "s2", entry, votes)
     for name, is_it in OPERATIONS.items():
         less = without(name)(RECORD, "s2", entry, votes)
         left_out = [each for each in whole if each not in less]

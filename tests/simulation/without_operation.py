@@ -17,7 +17,7 @@ from agent.decision.transaction import Operation, Transaction, Verb
 from agent.simulation import run, trace
 from agent.simulation.directed import catalogue as directed
 from agent.simulation.mutants import patching
-from agent.simulation.pool import cores, spread
+from agent.simulation.pool import cpu_count, parallel_map
 from tests.simulation.failing import LAST_LINES, complaint
 
 VARIANTS = 3
@@ -49,18 +49,22 @@ def main(name: str) -> int:
     tries: list[Try] = [(CAUGHT_BY[name], 0)]
     tries += [(schedule.name, seed) for seed in range(VARIANTS) for schedule in directed.SCHEDULES]
     tries += [(None, seed) for seed in range(SEEDS)]
-    with run.quiet(), patching.everywhere(lease.takeover, without(name)), closing(spread(broken_in, tries, cores())) as found:
+    with (
+        run.quiet(),
+        patching.patch_everywhere(lease.takeover_transaction, without(name)),
+        closing(parallel_map(broken_in, tries, cpu_count())) as found,
+    ):
         failed = next((each for each in found if each is not None), None)
     if failed is None:
         return 0
-    with run.quiet(), patching.everywhere(lease.takeover, without(name)):
+    with run.quiet(), patching.patch_everywhere(lease.takeover_transaction, without(name)):
         sys.stdout.write(f"{told(failed)}\n")
     return 1
 
 
 def without(name: str) -> Callable[..., Transaction]:
     """`lease.takeover` with the first operation of this kind left out."""
-    real = lease.takeover
+    real = lease.takeover_transaction
     is_left_out = OPERATIONS[name]
 
     @functools.wraps(real)
@@ -75,8 +79,8 @@ def without(name: str) -> Callable[..., Transaction]:
 def broken_in(attempt: Try) -> Try | None:
     """The same, if something broke in it."""
     schedule, seed = attempt
-    ending = run.run(run.draw(seed)) if schedule is None else directed.perform(directed.BY_NAME[schedule], seed)
-    return None if ending.broken is None else attempt
+    ending = run.run(run.draw(seed)) if schedule is None else directed.run_schedule(directed.BY_NAME[schedule], seed)
+    return None if ending.violation is None else attempt
 
 
 def told(attempt: Try) -> str:
@@ -84,11 +88,11 @@ def told(attempt: Try) -> str:
     schedule, seed = attempt
     if schedule is None:
         return complaint(run.draw(seed)) or "it does not break again"
-    world = directed.world_of(directed.BY_NAME[schedule], seed, keeps_trace=True)
-    ending = run.perform(world)
+    world = directed.build_world(directed.BY_NAME[schedule], seed, keeps_trace=True)
+    ending = run.run_world(world)
     story = directed.BY_NAME[schedule].sentence
-    how = f"schedule {schedule} ({story}), variant {seed}, breaks {ending.broken} at {ending.at_s:.3f} s: {ending.sentence}"
-    return f"{how}\n\n{trace.page(world, LAST_LINES)}"
+    how = f"schedule {schedule} ({story}), variant {seed}, breaks {ending.violation} at {ending.at_s:.3f} s: {ending.sentence}"
+    return f"{how}\n\n{trace.format_failure(world, LAST_LINES)}"
 
 
 if __name__ == "__main__":

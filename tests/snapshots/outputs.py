@@ -17,15 +17,15 @@ from agent.cli.status_commands import explain_lines
 from agent.cli.status_view import history, render
 from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.decision.command import TakeLease
-from agent.decision.command_builders import take_vacancy
+from agent.decision.command_builders import take_free_lease
 from agent.decision.decide import Decision
 from agent.decision.durability import SyncWait
 from agent.decision.group import Candidacy, Sites
-from agent.decision.lease import KILLED, LeaseState
+from agent.decision.lease import CAUSE_KILLED, LeaseState
 from agent.decision.memory import Memory
-from agent.decision.order import Divergence, Recollection
+from agent.decision.order import Divergence, NodeEpochState
 from agent.decision.order_advice import advice
-from agent.decision.safeguards import CRASHED
+from agent.decision.safeguards import CAUSE_CRASHED
 from agent.decision.view import (
     FenceView,
     LeaseView,
@@ -39,8 +39,8 @@ from agent.decision.view import (
     VoteView,
 )
 from agent.engines.rules import decide
-from agent.notifications.notices import Stage, message_of, text_of, title_of
-from agent.notifications.troubles import standings_of
+from agent.notifications.notices import Stage, build_message, text_of, title_of
+from agent.notifications.troubles import alert_conditions
 from agent.reporting.explanation import build_explanation
 from agent.reporting.group_status import build_group_status, reason_statuses, sync_wait_status
 from agent.reporting.group_watch import GroupWatch
@@ -51,20 +51,20 @@ from tests.unit.agent.reporting.samples import NOW, WALL_S
 
 DIRECTORY = Path(__file__).parent
 COLUMNS = 130
-MEMORY = Memory(led_epoch=3)
+MEMORY = Memory(last_primary_epoch=3)
 
 
 def healthy() -> View:
     """The sample group with a second, asynchronous standby, as its primary sees it."""
     view = samples.leading_view()
     record = replace(samples.record(), voters=("edge1", "pg1", "pg2", "pg3"), votes_needed=3)
-    assert view.tenure is not None
-    streaming = Replica("pg2", streaming=True, flushed_lsn=0x3000148, is_sync=True, heard=view.service.seen)
+    assert view.held_lease is not None
+    streaming = Replica("pg2", streaming=True, flushed_lsn=0x3000148, is_sync=True, last_alive_at=view.service.polled_at)
     return replace(
         view,
         group=replace(view.group, members={**view.group.members, "pg3": Candidacy()}),
         lease=samples.lease(record),
-        tenure=replace(view.tenure, record=record, dated=NOW.after(-0.5)),
+        held_lease=replace(view.held_lease, record=record, confirmed_sent_at=NOW.after(-0.5)),
         service=replace(view.service, sync_names=("pg2",), replicas=(streaming,)),
         members={**view.members, "pg3": samples.member("pg3", ServiceState.STANDBY, 0x20B0000, upstream="pg1")},
     )
@@ -72,41 +72,41 @@ def healthy() -> View:
 
 def paused() -> View:
     view = healthy()
-    assert view.tenure is not None
-    record = replace(view.tenure.record, paused=True)
+    assert view.held_lease is not None
+    record = replace(view.held_lease.record, paused=True)
     fences = replace(view.fences, suspended=True)
     service = replace(view.service, sealed=False)
-    return replace(view, lease=samples.lease(record), tenure=replace(view.tenure, record=record), fences=fences, service=service)
+    return replace(view, lease=samples.lease(record), held_lease=replace(view.held_lease, record=record), fences=fences, service=service)
 
 
 def crashed(view: View) -> View:
     own = replace(view.members["pg1"], state=ServiceState.DOWN, last_error="FATAL: could not write to file: Input/output error")
-    service = ServiceView(ServiceState.DOWN, seen=NOW, since=NOW.after(-2.0), position=view.service.position, sealed=True)
+    service = ServiceView(ServiceState.DOWN, polled_at=NOW, since=NOW.after(-2.0), position=view.service.position, sealed=True)
     return replace(view, service=service, members={**view.members, "pg1": own})
 
 
 def unreachable(view: View, name: str) -> View:
-    return replace(view, members={**view.members, name: replace(view.members[name], moved=NOW.after(-75.0))})
+    return replace(view, members={**view.members, name: replace(view.members[name], heartbeat_at=NOW.after(-75.0))})
 
 
 def stalled() -> View:
     view = unreachable(healthy(), "pg2")
-    silent = replace(view.service.replicas[0], flushed_lsn=0x3000100, owes=True, heard=NOW.after(-1.6))
+    silent = replace(view.service.replicas[0], flushed_lsn=0x3000100, has_unflushed_wal=True, last_alive_at=NOW.after(-1.6))
     return replace(view, service=replace(view.service, replicas=(silent,)))
 
 
 def as_standby(view: View) -> View:
     """The same group as pg2 sees it."""
     own = view.members["pg2"]
-    service = ServiceView(ServiceState.STANDBY, seen=NOW, position=own.position, upstream="pg1", receiving=True, sealed=True)
-    return replace(view, node="pg2", tenure=None, service=service, fences=FenceView(view.fences.standing, watchdog_alive=True))
+    service = ServiceView(ServiceState.STANDBY, polled_at=NOW, position=own.position, upstream="pg1", receiving=True, sealed=True)
+    return replace(view, node="pg2", held_lease=None, service=service, fences=FenceView(view.fences.available, watchdog_alive=True))
 
 
 def without_coordinator() -> View:
     view = as_standby(healthy())
     for name in ("pg1", "pg3", "edge1"):
         view = unreachable(view, name)
-    return replace(view, coordination=replace(view.coordination, answered=NOW.after(-75.0)))
+    return replace(view, coordination=replace(view.coordination, last_read_at=NOW.after(-75.0)))
 
 
 def with_member(view: View, name: str, **changes: Any) -> View:
@@ -118,25 +118,31 @@ def current(view: View) -> View:
     assert view.lease.record is not None
     is_paused = view.lease.record.paused
     for name, member in view.members.items():
-        known = Recollection(3, 2, view.lease.record.voters, was_primary=name == "pg1", leads=name == "pg1" and not is_paused)
-        view = with_member(view, name, recollection=known, receiving=member.receiving and not is_paused, last_write_wall_s=WALL_S - 80)
-    assert view.lease.sight is not None
-    sight = replace(view.lease.sight, since=NOW.after(-75.0)) if is_paused else view.lease.sight
-    return replace(view, coordination=replace(view.coordination, since=NOW.after(-90.0)), lease=replace(view.lease, sight=sight))
+        known = NodeEpochState(3, 2, view.lease.record.voters, was_primary=name == "pg1", leads=name == "pg1" and not is_paused)
+        view = with_member(view, name, epoch_state=known, receiving=member.receiving and not is_paused, last_write_wall_s=WALL_S - 80)
+    assert view.lease.observed_lease is not None
+    observed_lease = replace(view.lease.observed_lease, since=NOW.after(-75.0)) if is_paused else view.lease.observed_lease
+    return replace(
+        view,
+        coordination=replace(view.coordination, connected_since=NOW.after(-90.0)),
+        lease=replace(view.lease, observed_lease=observed_lease),
+    )
 
 
 def lost_primary(sync_set: tuple[str, ...]) -> View:
     """The lease has expired, and every other voter sees the primary down."""
     view = unreachable(as_standby(current(healthy())), "pg1")
     assert view.lease.record is not None
-    assert view.lease.sight is not None
+    assert view.lease.observed_lease is not None
     lease = replace(
-        view.lease, record=replace(view.lease.record, sync_set=sync_set), sight=replace(view.lease.sight, since=NOW.after(-75.0))
+        view.lease,
+        record=replace(view.lease.record, sync_set=sync_set),
+        observed_lease=replace(view.lease.observed_lease, since=NOW.after(-75.0)),
     )
     for name in ("pg2", "pg3"):
         view = with_member(view, name, receiving=False, upstream=None, stopped_for_epoch=3)
     votes = {name: VoteView(name, 8, 3, down=True) for name in ("pg2", "pg3", "edge1")}
-    look = Observation("pg1", 3, writable=False, since=NOW.after(-75.0), asked=NOW, sentence="PostgreSQL refuses connections")
+    look = Observation("pg1", 3, writable=False, since=NOW.after(-75.0), probed_at=NOW, sentence="PostgreSQL refuses connections")
     return replace(view, lease=lease, votes=votes, observation=look)
 
 
@@ -169,12 +175,12 @@ def without_active_site(silent_s: float = 75.0, silent: tuple[str, ...] = ("pg1"
     view = with_member(in_two_sites(), "pg3", receiving=not silent)
     then = NOW.after(-silent_s)
     assert view.standby_site is not None
-    assert view.lease.sight is not None
-    stale = {name: replace(member, moved=then) for name, member in view.members.items() if name != "pg3"}
+    assert view.lease.observed_lease is not None
+    stale = {name: replace(member, heartbeat_at=then) for name, member in view.members.items() if name != "pg3"}
     return replace(
         view,
-        coordination=replace(view.coordination, answered=then),
-        lease=replace(view.lease, sight=replace(view.lease.sight, since=then)),
+        coordination=replace(view.coordination, last_read_at=then),
+        lease=replace(view.lease, observed_lease=replace(view.lease.observed_lease, since=then)),
         members={**view.members, **stale},
         standby_site=replace(view.standby_site, members={**view.members, **{name: stale[name] for name in silent}}),
     )
@@ -208,18 +214,18 @@ def incidents() -> dict[str, View]:
 
 def _document(view: View, decision: Decision) -> StatusDocument:
     """The status as the agent composes it, after it has seen the group healthy until two seconds ago."""
-    outlook = decision.outlook
+    outlook = decision.forecast
     watch = GroupWatch()
     earlier = healthy()
     group = build_group_status(view, decision.situation.value, state_report(view, decision), "", outlook.blocking, NOW)
     blockers = tuple(reason.blocker.value for reason in outlook.reasons)
     group = replace(group, blockers=blockers, reasons=reason_statuses(outlook.reasons), sync_wait=sync_wait_status(decision.sync_wait, NOW))
-    watch.look(replace(earlier, service=replace(earlier.service, seen=NOW.after(-2.0))), None, NOW.after(-2.0), WALL_S - 2)
-    watch.look(view, decision.sync_wait, NOW, WALL_S)
+    watch.observe(replace(earlier, service=replace(earlier.service, polled_at=NOW.after(-2.0))), None, NOW.after(-2.0), WALL_S - 2)
+    watch.observe(view, decision.sync_wait, NOW, WALL_S)
     base = samples.document()
-    is_up = view.standby_site is not None or not decision.context.is_blind
+    is_up = view.standby_site is not None or not decision.context.is_coordinator_unreachable
     coordination = replace(base.coordination, description="Consul at 192.0.2.10:8500", up=is_up)
-    groups = (watch.judge(group, view, outlook.heirs, NOW, advice(decision.context, WALL_S)),)
+    groups = (watch.complete_status(group, view, outlook.candidates, NOW, advice(decision.context, WALL_S)),)
     return replace(base, node=view.node, coordination=coordination, groups=groups, gates=(), ha=None)
 
 
@@ -227,7 +233,7 @@ def _failover_cause(release_cause: str) -> str:
     view = as_standby(healthy())
     assert view.lease.record is not None
     view = replace(view, lease=samples.lease(replace(view.lease.record, state=LeaseState.VACATED, cause=release_cause)))
-    (command,) = take_vacancy(decide(Memory(), view, NOW).context)
+    (command,) = take_free_lease(decide(Memory(), view, NOW).context)
     assert isinstance(command, TakeLease)
     return command.record.cause
 
@@ -236,9 +242,9 @@ def _history() -> dict[str, tuple[HistoryEntry, ...]]:
     rows = (
         (1, "pg1", None, HistoryReason.FORMED, 0.31, 0, "the group was bootstrapped"),
         (1, "pg1", "pg1", HistoryReason.BACK, 1.6, 0, SyncWait(("pg3",), NOW, NOW.after(3.0)).sentence),
-        (2, "pg2", "pg1", HistoryReason.CRASHED, 0.64, 0, _failover_cause(CRASHED)),
+        (2, "pg2", "pg1", HistoryReason.CRASHED, 0.64, 0, _failover_cause(CAUSE_CRASHED)),
         (3, "pg1", "pg2", HistoryReason.SWITCHOVER, 0.9, 0, "switchover from pg2, requested by anna@ops1: kernel update"),
-        (4, "pg3", "pg1", HistoryReason.FENCED, 6.2, 1 << 20, _failover_cause(f"{KILLED} because the lease expired")),
+        (4, "pg3", "pg1", HistoryReason.FENCED, 6.2, 1 << 20, _failover_cause(f"{CAUSE_KILLED} because the lease expired")),
         (4, "pg3", "pg3", HistoryReason.PAUSED, 0.0, None, "anna@ops1: storage work until 15:00"),
     )
     entries = []
@@ -273,9 +279,9 @@ def _details() -> Iterator[str]:
 
 def _notification() -> Iterator[str]:
     view = crashed(paused())
-    outage = standings_of(_document(view, decide(MEMORY, view, NOW)), {})[0]
+    outage = alert_conditions(_document(view, decide(MEMORY, view, NOW)), {})[0]
     for stage in (Stage.BEGAN, Stage.LASTS, Stage.OVER):
-        message = message_of("m1", "pg2", WALL_S, "https://192.0.2.12:8008/", (outage.notice(stage, WALL_S, 300.0),))
+        message = build_message("m1", "pg2", WALL_S, "https://192.0.2.12:8008/", (outage.notice(stage, WALL_S, 300.0),))
         yield from (f"Subject: {title_of(message)}", text_of(message, WALL_S), "")
 
 

@@ -44,7 +44,7 @@ def _section(concern: Resource) -> str:
 
 
 def _rows(concern: Resource) -> list[Rule]:
-    return [rule for rule in TABLE if rule.concern is concern]
+    return [rule for rule in TABLE if rule.resource is concern]
 
 
 def _names(rule: Rule) -> str:

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Any
 
 from actions.endpoint import AnyEndpoint
-from actions.loading import Folder
+from actions.loading import Package
 from actions.loading import known_kinds as known_followers
 from actions.loading import load_kind as load_follower
 from agent.cli.command_table import COMMANDS
 from agent.cli.main import whole_command
 from agent.configuration.model import FollowsLeaderEntry
-from agent.configuration.schema import schema, sentences
+from agent.configuration.schema import field_docstrings, schema
 from agent.reporting.metric_table import TABLE as METRICS
 from checks.base import AnyCheck, Level
 from checks.loading import known_kinds, load_kind
@@ -40,7 +40,7 @@ def kinds() -> tuple[type[AnyCheck], ...]:
     return tuple(kind for kind in found if kind.__module__.startswith("checks."))
 
 
-def followers(folder: Folder) -> tuple[type[AnyEndpoint], ...]:
+def followers(folder: Package) -> tuple[type[AnyEndpoint], ...]:
     return tuple(load_follower(folder, kind) for kind in known_followers(folder))
 
 
@@ -51,7 +51,7 @@ def examples() -> str:
 
 def follower_examples() -> str:
     """One entry of `follows_leader` for each kind, none of them in force."""
-    text = "".join(kind.example for folder in (Folder.DNS, Folder.PROXIES) for kind in followers(folder))
+    text = "".join(kind.example for folder in (Package.DNS, Package.PROXIES) for kind in followers(folder))
     return textwrap.indent(re.sub(r"^( *)(?=[^ #\n])", r"\1#", text, flags=re.MULTILINE), FOLLOWER_INDENT)
 
 
@@ -72,10 +72,10 @@ def measurement_table(kind: type[AnyCheck]) -> str:
 
 def follower_table() -> str:
     """The types of client routing."""
-    own = sentences(FollowsLeaderEntry)
+    own = field_docstrings(FollowsLeaderEntry)
     rows = [(key, f"{own[key][0].lower()}{own[key][1:-1]}") for key in ("vip", "hook")]
-    rows += [(f"dns: {{provider: {kind.kind}}}", kind.leads_by) for kind in followers(Folder.DNS)]
-    rows += [(kind.kind, kind.leads_by) for kind in followers(Folder.PROXIES)]
+    rows += [(f"dns: {{provider: {kind.kind}}}", kind.description) for kind in followers(Package.DNS)]
+    rows += [(kind.kind, kind.description) for kind in followers(Package.PROXIES)]
     return "| `follows_leader` | what points to the primary |\n| --- | --- |\n" + "".join(f"| `{key}` | {what} |\n" for key, what in rows)
 
 
@@ -85,7 +85,7 @@ def example_files(example: str, *names: str) -> str:
 
 
 def metric_table() -> str:
-    rows = (f"| `{metric.name}` | {', '.join(metric.labels)} | {metric.sentence} |\n" for metric in METRICS)
+    rows = (f"| `{metric.name}` | {', '.join(metric.labels)} | {metric.help_text} |\n" for metric in METRICS)
     return "| metric | labels | description |\n| --- | --- | --- |\n" + "".join(rows)
 
 

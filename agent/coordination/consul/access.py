@@ -30,12 +30,12 @@ class ConsulConfig:
 class Access:
     """The token and the TLS context for each request. Raises ConfigurationError if they cannot be read at startup."""
 
-    def __init__(self, place: ConsulConfig) -> None:
-        self._place = place
-        self.tls = place.tls.context() if any(url.startswith("https:") for url in place.urls) else None
+    def __init__(self, config: ConsulConfig) -> None:
+        self._config = config
+        self.tls = config.tls.context() if any(url.startswith("https:") for url in config.urls) else None
         self.token()
 
     def token(self) -> str | None:
         """Return the current token, or None to use Consul's anonymous token."""
-        file = self._place.token_file
-        return self._place.token if file is None else current_secret(file, trim=True)
+        file = self._config.token_file
+        return self._config.token if file is None else current_secret(file, trim=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.coordination.coordinator import Coordinator
-from agent.decision.lease import group_folder, member_key
+from agent.decision.lease import group_prefix, member_key
 from agent.decision.transaction import Operation, Verb
 
 TIMEOUT_S = 5.0
@@ -15,5 +15,5 @@ async def check_permissions(coordinator: Coordinator, group: str, node: str) -> 
 
     Consul checks the ACL before it compares the index, so a write that can never match tests the write permission.
     """
-    await coordinator.read(group_folder(group), TIMEOUT_S)
+    await coordinator.read(group_prefix(group), TIMEOUT_S)
     await coordinator.transact((Operation(Verb.CAS, member_key(group, node), index=NO_SUCH_INDEX, value=b""),), TIMEOUT_S)

@@ -16,7 +16,7 @@ from typing import Any, Generic, TypeVar
 from urllib.parse import quote, urlencode
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
-from agent.coordination.transaction_limits import WRITE_VALUES, writes
+from agent.coordination.transaction_limits import VALUE_WRITING_VERBS, has_writes
 from agent.decision.transaction import Entry, Operation, Transaction
 from agent.toolkit.errors import CoordinationRefused
 
@@ -25,13 +25,13 @@ SESSION_TTL_S = 10
 _CONFLICT = 409
 _NOT_FOUND = 404
 
-NO_ANSWER_OF_CONSUL = (ValueError, KeyError, TypeError, IndexError, AttributeError)
+PARSE_ERRORS = (ValueError, KeyError, TypeError, IndexError, AttributeError)
 """The exceptions that `Request.parse` raises for a response that is not valid for Consul."""
 
 T = TypeVar("T")
 
 
-class Repeat(Enum):
+class RetryPolicy(Enum):
     """Retry policy of a request whose outcome is unknown."""
 
     SAFE = auto()
@@ -57,72 +57,72 @@ class Request(Generic[T]):
     path: str
     """The path, including the query string."""
     body: bytes
-    repeat: Repeat
-    read: Callable[[ConsulResponse], T]
+    repeat: RetryPolicy
+    parse: Callable[[ConsulResponse], T]
 
 
-def _get(path: str, read: Callable[[ConsulResponse], T], **parameters: str | int) -> Request[T]:
-    return Request("GET", _path(path, parameters), b"", Repeat.SAFE, read)
+def _get(path: str, parse: Callable[[ConsulResponse], T], **parameters: str | int) -> Request[T]:
+    return Request("GET", _path(path, parameters), b"", RetryPolicy.SAFE, parse)
 
 
-def _put(path: str, body: object, repeat: Repeat, read: Callable[[ConsulResponse], T], **parameters: str | int) -> Request[T]:
-    return Request("PUT", _path(path, parameters), b"" if body is None else json.dumps(body).encode(), repeat, read)
+def _put(path: str, body: object, repeat: RetryPolicy, parse: Callable[[ConsulResponse], T], **parameters: str | int) -> Request[T]:
+    return Request("PUT", _path(path, parameters), b"" if body is None else json.dumps(body).encode(), repeat, parse)
 
 
 def _path(path: str, parameters: Mapping[str, str | int]) -> str:
     return f"/v1/{quote(path, safe='/:')}" + (f"?{urlencode(parameters)}" if parameters else "")
 
 
-def _json(answer: ConsulResponse) -> Any:
+def _parse_json(response: ConsulResponse) -> Any:
     """Return the decoded JSON body, or None for a 404. Accessing a body of an unexpected shape raises one of PARSE_ERRORS."""
-    if answer.status == _NOT_FOUND:
+    if response.status == _NOT_FOUND:
         return None
-    if not _is_done(answer):
-        raise ValueError(f"status {answer.status}")
-    return json.loads(answer.body)
+    if not _is_success(response):
+        raise ValueError(f"status {response.status}")
+    return json.loads(response.body)
 
 
-def _list(answer: ConsulResponse) -> list[dict[str, Any]]:
+def _parse_list(response: ConsulResponse) -> list[dict[str, Any]]:
     """Return the body as a list. Consul sends null or a 404 for an empty list."""
-    found = _json(answer)
-    if not isinstance(found, list | None):
+    body = _parse_json(response)
+    if not isinstance(body, list | None):
         raise TypeError("no list")
-    return found or []
+    return body or []
 
 
-def _is_done(answer: ConsulResponse) -> bool:
-    return 200 <= answer.status < 300
+def _is_success(response: ConsulResponse) -> bool:
+    return 200 <= response.status < 300
 
 
 # ------------------------------------------------------------------ keys
 
 
-def list_folder(prefix: str, folder: str, index: int | None = None, wait_s: float = 0.0) -> Request[Snapshot]:
+def list_keys(prefix: str, key_prefix: str, index: int | None = None, wait_s: float = 0.0) -> Request[Snapshot]:
     """Build a request for all entries under a key prefix.
 
     With `index`, it blocks until the index is higher or about `wait_s` has passed.
     """
-    start = f"{prefix}/"
+    root = f"{prefix}/"
     wait: dict[str, str | int] = {} if index is None else {"index": index, "wait": f"{max(1, round(wait_s * 1000))}ms"}
 
-    def snapshot(answer: ConsulResponse) -> Snapshot:
-        entries = {str(item["Key"]).removeprefix(start): _entry(item) for item in _list(answer)}
-        return Snapshot(int(answer.headers["X-Consul-Index"]), entries)
+    def parse_snapshot(response: ConsulResponse) -> Snapshot:
+        entries = {str(item["Key"]).removeprefix(root): _parse_entry(item) for item in _parse_list(response)}
+        return Snapshot(int(response.headers["X-Consul-Index"]), entries)
 
-    return _get(f"kv/{start}{folder}", snapshot, **wait, recurse=1, consistent=1)
+    return _get(f"kv/{root}{key_prefix}", parse_snapshot, **wait, recurse=1, consistent=1)
 
 
 def get_key(prefix: str, key: str) -> Request[bytes | None]:
     """Build a request for one key's value, which is None if the key does not exist. Unlike a listing, it fails without read access."""
 
-    def value(answer: ConsulResponse) -> bytes | None:
-        found = _list(answer)
-        return _entry(found[0]).value if found else None
+    def parse_value(response: ConsulResponse) -> bytes | None:
+        items = _parse_list(response)
+        return _parse_entry(items[0]).value if items else None
 
-    return _get(f"kv/{prefix}/{key}", value, consistent=1)
+    return _get(f"kv/{prefix}/{key}", parse_value, consistent=1)
 
 
-def _entry(item: dict[str, Any]) -> Entry:
+def _parse_entry(item: dict[str, Any]) -> Entry:
     session = item.get("Session")
     value = item["Value"]
     return Entry(base64.b64decode(value) if value else b"", int(item["ModifyIndex"]), str(session) if session else None)
@@ -135,15 +135,15 @@ def transaction(prefix: str, operations: Transaction, stamp: int) -> Request[Com
     write that changes nothing and keep the key's index. A delayed write that expects that index would then still succeed, so a vote could
     reappear after its withdrawal.
     """
-    body = [{"KV": _operation(prefix, each, stamp)} for each in operations]
-    if not writes(operations):
-        return _put("txn", body, Repeat.SAFE, _outcome, consistent=1)
-    return _put("txn", body, Repeat.NEVER, _outcome)
+    body = [{"KV": _encode_operation(prefix, operation, stamp)} for operation in operations]
+    if not has_writes(operations):
+        return _put("txn", body, RetryPolicy.SAFE, _parse_outcome, consistent=1)
+    return _put("txn", body, RetryPolicy.NEVER, _parse_outcome)
 
 
-def _operation(prefix: str, operation: Operation, stamp: int) -> dict[str, Any]:
+def _encode_operation(prefix: str, operation: Operation, stamp: int) -> dict[str, Any]:
     raw: dict[str, Any] = {"Verb": operation.verb.value, "Key": f"{prefix}/{operation.key}"}
-    if operation.verb in WRITE_VALUES:
+    if operation.verb in VALUE_WRITING_VERBS:
         raw["Flags"] = stamp
     if operation.index is not None:
         raw["Index"] = operation.index
@@ -154,22 +154,22 @@ def _operation(prefix: str, operation: Operation, stamp: int) -> dict[str, Any]:
     return raw
 
 
-def _outcome(answer: ConsulResponse) -> Committed | Refused:
-    raw = json.loads(answer.body)
-    if answer.status == _CONFLICT:
-        first = raw["Errors"][0]
-        reason = str(first["What"])
+def _parse_outcome(response: ConsulResponse) -> Committed | Refused:
+    raw = json.loads(response.body)
+    if response.status == _CONFLICT:
+        first_error = raw["Errors"][0]
+        reason = str(first_error["What"])
         if reason.startswith("Permission denied"):
             raise CoordinationRefused(f"Consul denies access: {reason}")
-        return Refused(int(first["OpIndex"]), reason)
-    return Committed(max((int(each["KV"]["ModifyIndex"]) for each in raw["Results"] or ()), default=0))
+        return Refused(int(first_error["OpIndex"]), reason)
+    return Committed(max((int(result["KV"]["ModifyIndex"]) for result in raw["Results"] or ()), default=0))
 
 
 # ------------------------------------------------------------------ sessions
 
 
 @dataclass(frozen=True, slots=True)
-class KnownSession:
+class SessionInfo:
     """The ID and name of a live session."""
 
     identity: str
@@ -183,31 +183,31 @@ def create_session(name: str) -> Request[str]:
     session ends, and would end the session whenever gossip suspects that the host has failed.
     """
     body = {"name": name, "checks": [], "lockdelay": "0s", "ttl": f"{SESSION_TTL_S}s"}
-    return _put("session/create", body, Repeat.NEVER, lambda answer: str(_json(answer)["ID"]))
+    return _put("session/create", body, RetryPolicy.NEVER, lambda response: str(_parse_json(response)["ID"]))
 
 
 def destroy_session(session: str) -> Request[bool]:
     """Build a request that ends the session. It is not an error if the session has already ended."""
-    return _put(f"session/destroy/{session}", None, Repeat.SAFE, _is_done)
+    return _put(f"session/destroy/{session}", None, RetryPolicy.SAFE, _is_success)
 
 
 def renew_session(session: str) -> Request[bool]:
     """Build a request that renews the session. Its result is False if the session has ended."""
-    return _put(f"session/renew/{session}", None, Repeat.SAFE, lambda answer: answer.status != _NOT_FOUND)
+    return _put(f"session/renew/{session}", None, RetryPolicy.SAFE, lambda response: response.status != _NOT_FOUND)
 
 
 def session_exists(session: str) -> Request[bool]:
     """Build a request that checks whether the session exists."""
-    return _get(f"session/info/{session}", lambda answer: bool(_list(answer)), consistent=1)
+    return _get(f"session/info/{session}", lambda response: bool(_parse_list(response)), consistent=1)
 
 
-def list_sessions() -> Request[tuple[KnownSession, ...]]:
+def list_sessions() -> Request[tuple[SessionInfo, ...]]:
     """Build a request for all live sessions in the data centre that the token can read."""
 
-    def sessions(answer: ConsulResponse) -> tuple[KnownSession, ...]:
-        return tuple(KnownSession(str(each["ID"]), str(each.get("Name", ""))) for each in _list(answer))
+    def parse_sessions(response: ConsulResponse) -> tuple[SessionInfo, ...]:
+        return tuple(SessionInfo(str(item["ID"]), str(item.get("Name", ""))) for item in _parse_list(response))
 
-    return _get("session/list", sessions, consistent=1)
+    return _get("session/list", parse_sessions, consistent=1)
 
 
 # ------------------------------------------------------------------ server status and settings
@@ -215,30 +215,30 @@ def list_sessions() -> Request[tuple[KnownSession, ...]]:
 
 def current_leader() -> Request[str]:
     """Build a request for the Consul leader's address, which is empty if there is no leader. It is answered locally and needs no ACL."""
-    return _get("status/leader", lambda answer: str(_json(answer)))
+    return _get("status/leader", lambda response: str(_parse_json(response)))
 
 
 def server_addresses() -> Request[tuple[str, ...]]:
     """Build a request for the HOST:PORT of each server. It needs no ACL."""
-    return _get("status/peers", lambda answer: tuple(map(str, _json(answer))))
+    return _get("status/peers", lambda response: tuple(map(str, _parse_json(response))))
 
 
 def raft_multiplier() -> Request[int | None]:
     """Build a request for the server's raft_multiplier. Its result is None if the agent is not a server or does not report the setting."""
 
-    def multiplier(answer: ConsulResponse) -> int | None:
-        raw = _json(answer)
-        said = str(raw.get("DebugConfig", {}).get("ConsulRaftElectionTimeout", ""))
-        if not raw.get("Config", {}).get("Server") or not said.endswith("s") or not said[:-1].isdecimal():
+    def parse_multiplier(response: ConsulResponse) -> int | None:
+        raw = _parse_json(response)
+        election_timeout = str(raw.get("DebugConfig", {}).get("ConsulRaftElectionTimeout", ""))
+        if not raw.get("Config", {}).get("Server") or not election_timeout.endswith("s") or not election_timeout[:-1].isdecimal():
             return None
-        return int(said[:-1])
+        return int(election_timeout[:-1])
 
-    return _get("agent/self", multiplier)
+    return _get("agent/self", parse_multiplier)
 
 
-def cleans_up() -> Request[bool]:
+def cleanup_dead_servers() -> Request[bool]:
     """Build a request for autopilot's CleanupDeadServers setting, which is on by default.
 
     With it, a server that is down for a few seconds loses its vote until it has been back for 10 s.
     """
-    return _get("operator/autopilot/configuration", lambda answer: bool(_json(answer).get("CleanupDeadServers")))
+    return _get("operator/autopilot/configuration", lambda response: bool(_parse_json(response).get("CleanupDeadServers")))

@@ -18,7 +18,7 @@ import structlog
 from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.requests import (
     SESSION_TTL_S,
-    KnownSession,
+    SessionInfo,
     create_session,
     destroy_session,
     list_sessions,
@@ -26,17 +26,17 @@ from agent.coordination.consul.requests import (
 )
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.machine import machine_id
-from agent.toolkit.processes import Life, is_over, own_life
+from agent.toolkit.processes import ProcessIdentity, current_process, has_exited
 from agent.toolkit.restarting import start_loop
 
 log = structlog.get_logger()
 
 MAX_NAME_LENGTH = 200
-RENEW_EVERY_S = SESSION_TTL_S / 3
-RENEW_AGAIN_S = 1.0
+RENEW_INTERVAL_S = SESSION_TTL_S / 3
+RENEW_RETRY_S = 1.0
 """The delay after a failed renewal. Three more attempts fit into the rest of the TTL."""
 RENEW_TIMEOUT_S = 2.0
-MARK = "quorate "
+NAME_PREFIX = "quorate "
 """The prefix of the name of every session that quorate opens."""
 
 
@@ -48,67 +48,67 @@ class Sessions:
         self._nonce = nonce
         self._prefix = prefix
         self._machine = machine_id()
-        self._here = own_life()
-        self._open: set[str] = set()
-        self._opening = asyncio.Lock()
-        self._renewals: asyncio.Task[None] | None = None
+        self._process = current_process()
+        self._open_sessions: set[str] = set()
+        self._open_lock = asyncio.Lock()
+        self._renew_task: asyncio.Task[None] | None = None
 
     async def open(self, name: str, timeout_s: float) -> str:
         """Open a session and return its ID. Orphaned sessions with the same name are destroyed."""
         if not 0 < len(name) <= MAX_NAME_LENGTH:
             raise CoordinationRefused(f"a session name must have 1 to {MAX_NAME_LENGTH} characters")
-        async with self._opening:
-            session = await self._client.ask(create_session(self._full_name(name)), timeout_s)
-            self._open.add(session)
-            if self._renewals is None:
-                self._renewals = start_loop(self._renew_for_ever, "consul sessions")
+        async with self._open_lock:
+            session = await self._client.send(create_session(self._full_name(name)), timeout_s)
+            self._open_sessions.add(session)
+            if self._renew_task is None:
+                self._renew_task = start_loop(self._renew_loop, "consul sessions")
             with contextlib.suppress(CoordinationError):  # orphans expire anyway, because they are not renewed
-                await self._sweep(name, timeout_s)
+                await self._destroy_orphans(name, timeout_s)
         return session
 
     async def close_session(self, session: str, timeout_s: float) -> None:
         """Destroy the session, which releases its locks immediately."""
-        self._open.discard(session)
-        await self._client.ask(destroy_session(session), timeout_s)
+        self._open_sessions.discard(session)
+        await self._client.send(destroy_session(session), timeout_s)
 
     async def close(self) -> None:
         """Stop renewing the sessions. They remain until their TTL expires."""
-        if self._renewals is not None:
-            self._renewals.cancel()
+        if self._renew_task is not None:
+            self._renew_task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
-                await self._renewals
+                await self._renew_task
 
     def _full_name(self, name: str) -> str:
-        return MARK + json.dumps([self._prefix + name, self._machine, self._nonce, *astuple(self._here)])
+        return NAME_PREFIX + json.dumps([self._prefix + name, self._machine, self._nonce, *astuple(self._process)])
 
-    async def _sweep(self, name: str, timeout_s: float) -> None:
-        for session in await self._client.ask(list_sessions(), timeout_s):
+    async def _destroy_orphans(self, name: str, timeout_s: float) -> None:
+        for session in await self._client.send(list_sessions(), timeout_s):
             if self._is_orphan(session, name):
                 log.info("session.swept", session=session.identity, name=name)
-                await self._client.ask(destroy_session(session.identity), timeout_s)
+                await self._client.send(destroy_session(session.identity), timeout_s)
 
-    def _is_orphan(self, session: KnownSession, name: str) -> bool:
+    def _is_orphan(self, session: SessionInfo, name: str) -> bool:
         """Return whether the session was opened under this name on this machine and has no owner.
 
         That is the case if its process has exited, or if this client opened it but never received its ID.
         """
         try:
-            their_name, machine, nonce, *life = json.loads(session.name.removeprefix(MARK))
-            theirs = Life(*life)
+            owner_name, machine, nonce, *process_fields = json.loads(session.name.removeprefix(NAME_PREFIX))
+            owner = ProcessIdentity(*process_fields)
         except (ValueError, TypeError):
             return False
-        if not session.name.startswith(MARK) or their_name != self._prefix + name or machine != self._machine or not machine:
+        if not session.name.startswith(NAME_PREFIX) or owner_name != self._prefix + name or machine != self._machine or not machine:
             return False
-        if nonce == self._nonce and theirs == self._here:
-            return session.identity not in self._open
-        return is_over(theirs, self._here)
+        if nonce == self._nonce and owner == self._process:
+            return session.identity not in self._open_sessions
+        return has_exited(owner, self._process)
 
-    async def _renew_for_ever(self) -> None:
-        pause_s = RENEW_EVERY_S
+    async def _renew_loop(self) -> None:
+        delay_s = RENEW_INTERVAL_S
         while True:
-            await asyncio.sleep(pause_s)
-            results = await asyncio.gather(*(self._renew(session) for session in tuple(self._open)))
-            pause_s = RENEW_EVERY_S if all(results) else RENEW_AGAIN_S
+            await asyncio.sleep(delay_s)
+            results = await asyncio.gather(*(self._renew(session) for session in tuple(self._open_sessions)))
+            delay_s = RENEW_INTERVAL_S if all(results) else RENEW_RETRY_S
 
     async def _renew(self, session: str) -> bool:
         """Renew the session, and return whether Consul responded.
@@ -116,8 +116,8 @@ class Sessions:
         An expired session is dropped; its user detects that by `session_is_alive`.
         """
         try:
-            if not await self._client.ask(renew_session(session), RENEW_TIMEOUT_S):
-                self._open.discard(session)
+            if not await self._client.send(renew_session(session), RENEW_TIMEOUT_S):
+                self._open_sessions.discard(session)
         except CoordinationError as error:
             log.warning("session.renewal_failed", reason=str(error))
             return False

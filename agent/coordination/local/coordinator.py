@@ -21,22 +21,22 @@ from pathlib import Path
 from typing import TypeVar
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
-from agent.coordination.local.file import make_if_absent
+from agent.coordination.local.file import create_if_absent
 from agent.coordination.local.store import Store
-from agent.coordination.transaction_limits import check_shape
+from agent.coordination.transaction_limits import validate_transaction
 from agent.decision.transaction import Transaction
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.instant import remaining_s
-from agent.toolkit.threads import LateAnswer, Ticket, Withdrawn, Worker
+from agent.toolkit.threads import JobTimeout, Ticket, Withdrawn, Worker
 
-OWN_TIMEOUT_S = 5.0
+DEFAULT_TIMEOUT_S = 5.0
 """The timeout of calls that have no timeout parameter."""
-LAST_READ_S = 1.0
+MIN_READ_TIMEOUT_S = 1.0
 """The minimum timeout of each read during a wait. With a hung disk, a wait overruns by at most this time."""
-WATCH_S = 0.02
+POLL_INTERVAL_S = 0.02
 """The interval at which a waiting agent polls the store's version."""
-SWEEP_LOOKS = 25
+POLLS_PER_SWEEP = 25
 """The number of polls between checks for dead sessions and for a deleted file: twice a second while there are waiters."""
 MAX_NAME_LENGTH = 200
 
@@ -49,56 +49,56 @@ class Watcher:
     def __init__(self, store: Store, on_dead_session: Callable[[], None]) -> None:
         self._store = store
         self._on_dead_session = on_dead_session
-        self._bells: set[tuple[asyncio.AbstractEventLoop, asyncio.Event]] = set()
+        self._waiters: set[tuple[asyncio.AbstractEventLoop, asyncio.Event]] = set()
         self._lock = threading.Lock()
-        self._wanted = threading.Event()
+        self._has_waiters = threading.Event()
         self._stopped = False
-        self._thread = threading.Thread(target=self._look, name="quorate-local-watch", daemon=True)
+        self._thread = threading.Thread(target=self._poll_loop, name="quorate-local-watch", daemon=True)
         self._thread.start()
 
     @contextlib.contextmanager
-    def bell(self) -> Iterator[asyncio.Event]:
+    def subscribe(self) -> Iterator[asyncio.Event]:
         """Yield an event that is set on every change of the store, until the block ends."""
         entry = (asyncio.get_running_loop(), asyncio.Event())
         with self._lock:
-            self._bells.add(entry)
-            self._wanted.set()
+            self._waiters.add(entry)
+            self._has_waiters.set()
         try:
             yield entry[1]
         finally:
             with self._lock:
-                self._bells.discard(entry)
-                if not self._bells and not self._stopped:
-                    self._wanted.clear()
+                self._waiters.discard(entry)
+                if not self._waiters and not self._stopped:
+                    self._has_waiters.clear()
 
     def stop(self) -> None:
         """Stop the thread, which then closes its connection."""
         with self._lock:
             self._stopped = True
-            self._wanted.set()
+            self._has_waiters.set()
 
-    def _look(self) -> None:
-        looks = 0
+    def _poll_loop(self) -> None:
+        polls = 0
         version = -1
         while not self._stopped:
             try:
-                seen = self._store.version()
-                if looks % SWEEP_LOOKS == 0 and self._store.has_dead_sessions():
+                new_version = self._store.version()
+                if polls % POLLS_PER_SWEEP == 0 and self._store.has_dead_sessions():
                     self._on_dead_session()
             except CoordinationError:
-                seen = version + 1  # wake the waiters, so that their own read reports the error
-            if seen != version:
-                self._ring()
-            looks = looks + 1
-            version = seen
-            time.sleep(WATCH_S)  # costs half as much as Event.wait, and runs fifty times a second
-            self._wanted.wait()
+                new_version = version + 1  # wake the waiters, so that their own read reports the error
+            if new_version != version:
+                self._wake_waiters()
+            polls = polls + 1
+            version = new_version
+            time.sleep(POLL_INTERVAL_S)  # costs half as much as Event.wait, and runs fifty times a second
+            self._has_waiters.wait()
         self._store.close()
 
-    def _ring(self) -> None:
+    def _wake_waiters(self) -> None:
         with self._lock:
-            bells = tuple(self._bells)
-        for loop, event in bells:
+            waiters = tuple(self._waiters)
+        for loop, event in waiters:
             with contextlib.suppress(RuntimeError):  # its loop is closed
                 loop.call_soon_threadsafe(event.set)
 
@@ -111,7 +111,7 @@ class LocalCoordinator:
         self._clock = clock
         self._write_store, self._read_store, watch_store = stores
         self._writer, self._reader = workers
-        self._watcher = Watcher(watch_store, self._sweep_later)
+        self._watcher = Watcher(watch_store, self._schedule_sweep)
         self._closed = False
 
     @classmethod
@@ -121,17 +121,17 @@ class LocalCoordinator:
         reader = Worker("quorate-local-read")
 
         def open_stores(_: Ticket) -> tuple[Store, Store, Store]:
-            where = path.parent.resolve() / path.name
-            make_if_absent(where, clock.nonce() + clock.nonce(), clock.nonce())
-            first = Store(where, OWN_TIMEOUT_S)
-            return first, Store(where, OWN_TIMEOUT_S, first.guard), Store(where, OWN_TIMEOUT_S, first.guard)
+            resolved_path = path.parent.resolve() / path.name
+            create_if_absent(resolved_path, clock.nonce() + clock.nonce(), clock.nonce())
+            first = Store(resolved_path, DEFAULT_TIMEOUT_S)
+            return first, Store(resolved_path, DEFAULT_TIMEOUT_S, first.guard), Store(resolved_path, DEFAULT_TIMEOUT_S, first.guard)
 
         try:
-            stores = await writer.run(open_stores, OWN_TIMEOUT_S)
+            stores = await writer.run(open_stores, DEFAULT_TIMEOUT_S)
         except BaseException as error:
             writer.stop()
-            if isinstance(error, LateAnswer):
-                raise CoordinationError(f"timed out after {OWN_TIMEOUT_S:g} s opening {path}") from None
+            if isinstance(error, JobTimeout):
+                raise CoordinationError(f"timed out after {DEFAULT_TIMEOUT_S:g} s opening {path}") from None
             raise
         return cls(path, clock, stores, (writer, reader))
 
@@ -140,42 +140,42 @@ class LocalCoordinator:
         return f"local file {self._path} (shared by the agents on this host; does not survive the loss of the host)"
 
     async def identity(self) -> str:
-        return await self._ask(self._reader, lambda _: self._read_store.identity(), OWN_TIMEOUT_S)
+        return await self._run(self._reader, lambda _: self._read_store.identity(), DEFAULT_TIMEOUT_S)
 
     async def open_session(self, name: str) -> str:
         if not 0 < len(name) <= MAX_NAME_LENGTH:
             raise CoordinationRefused(f"a session name must have 1 to {MAX_NAME_LENGTH} characters")
         session = self._clock.nonce() + self._clock.nonce()
-        await self._change(partial(self._write_store.open_session, session, name), OWN_TIMEOUT_S)
+        await self._run_write(partial(self._write_store.open_session, session, name), DEFAULT_TIMEOUT_S)
         return session
 
     async def session_is_alive(self, session: str) -> bool:
-        return await self._ask(self._reader, lambda _: self._read_store.session_is_alive(session), OWN_TIMEOUT_S)
+        return await self._run(self._reader, lambda _: self._read_store.session_is_alive(session), DEFAULT_TIMEOUT_S)
 
     async def close_session(self, session: str) -> None:
-        await self._change(partial(self._write_store.close_session, session), OWN_TIMEOUT_S)
+        await self._run_write(partial(self._write_store.close_session, session), DEFAULT_TIMEOUT_S)
 
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:
-        check_shape(transaction)
-        return await self._change(partial(self._write_store.transact, transaction), timeout_s)
+        validate_transaction(transaction)
+        return await self._run_write(partial(self._write_store.transact, transaction), timeout_s)
 
-    async def read(self, folder: str, timeout_s: float) -> Snapshot:
-        return await self._ask(self._reader, lambda _: self._read_store.read(folder), timeout_s)
+    async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:
+        return await self._run(self._reader, lambda _: self._read_store.read(key_prefix), timeout_s)
 
-    async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:
+    async def wait(self, key_prefix: str, index: int, timeout_s: float) -> Snapshot:
         deadline = self._clock.now().after(timeout_s)
         left_s = timeout_s
-        with self._watcher.bell() as bell:
+        with self._watcher.subscribe() as wakeup:
             while True:
-                bell.clear()  # clear before reading, so that a change after the read sets it again
-                snapshot = await self.read(folder, max(left_s, LAST_READ_S))
+                wakeup.clear()  # clear before reading, so that a change after the read sets it again
+                snapshot = await self.read(key_prefix, max(left_s, MIN_READ_TIMEOUT_S))
                 left_s = remaining_s(deadline, self._clock.now())
                 if snapshot.index != index or left_s <= 0:
                     return snapshot
                 try:
                     # Not wait_for, which on Python 3.11 loses a cancellation that coincides with the wakeup.
                     async with asyncio.timeout(left_s):
-                        await bell.wait()
+                        await wakeup.wait()
                 except TimeoutError:
                     return snapshot
 
@@ -186,31 +186,31 @@ class LocalCoordinator:
         self._closed = True
         self._watcher.stop()
         for worker, store in ((self._reader, self._read_store), (self._writer, self._write_store)):
-            with contextlib.suppress(LateAnswer):
-                await worker.run(partial(_close, store), OWN_TIMEOUT_S)
+            with contextlib.suppress(JobTimeout):
+                await worker.run(partial(_close, store), DEFAULT_TIMEOUT_S)
             worker.stop()
 
-    async def _change(self, change: Callable[[float, Callable[[], None]], T], timeout_s: float) -> T:
+    async def _run_write(self, change: Callable[[float, Callable[[], None]], T], timeout_s: float) -> T:
         deadline = self._clock.now().after(timeout_s)
 
         def work(ticket: Ticket) -> T:
             return change(remaining_s(deadline, self._clock.now()), ticket.claim)
 
-        return await self._ask(self._writer, work, timeout_s)
+        return await self._run(self._writer, work, timeout_s)
 
-    async def _ask(self, worker: Worker, work: Callable[[Ticket], T], timeout_s: float) -> T:
+    async def _run(self, worker: Worker, work: Callable[[Ticket], T], timeout_s: float) -> T:
         if self._closed:
             raise CoordinationRefused(f"{self._path} was closed by this process")
         try:
             return await worker.run(work, timeout_s)
-        except LateAnswer as late:
-            outcome = "nothing was changed" if late.undone else "the outcome of the change is unknown"
+        except JobTimeout as error:
+            outcome = "nothing was changed" if error.was_cancelled else "the outcome of the change is unknown"
             raise CoordinationError(f"timed out after {timeout_s:g} s accessing {self._path}; {outcome}") from None
 
-    def _sweep_later(self) -> None:
+    def _schedule_sweep(self) -> None:
         def sweep() -> None:
             with contextlib.suppress(CoordinationError, Withdrawn):
-                self._write_store.sweep(OWN_TIMEOUT_S, lambda: None)
+                self._write_store.sweep(DEFAULT_TIMEOUT_S, lambda: None)
 
         self._writer.post(sweep)
 

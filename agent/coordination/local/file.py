@@ -14,16 +14,16 @@ from pathlib import Path
 from urllib.parse import quote
 
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.files import sync_folder
+from agent.toolkit.files import sync_directory
 from agent.toolkit.mounts import missing_mount
 
-APPLICATION = 0x71756F72
+APPLICATION_ID = 0x71756F72
 """Marks an SQLite file as a quorate store ("quor")."""
-LAYOUT = 1
+SCHEMA_VERSION = 1
 
 SCHEMA = f"""
-PRAGMA application_id = {APPLICATION};
-PRAGMA user_version = {LAYOUT};
+PRAGMA application_id = {APPLICATION_ID};
+PRAGMA user_version = {SCHEMA_VERSION};
 CREATE TABLE store (one INTEGER PRIMARY KEY CHECK (one = 1), identity TEXT NOT NULL, idx INTEGER NOT NULL, floor INTEGER NOT NULL);
 CREATE TABLE entries (key TEXT PRIMARY KEY, value BLOB NOT NULL, idx INTEGER NOT NULL, session TEXT) WITHOUT ROWID;
 CREATE TABLE tombstones (key TEXT PRIMARY KEY, idx INTEGER NOT NULL) WITHOUT ROWID;
@@ -63,7 +63,7 @@ NOTADB = 26
 """SQLite's primary result codes."""
 
 
-def sentence(error: sqlite3.Error, path: Path) -> str:
+def describe_error(error: sqlite3.Error, path: Path) -> str:
     """Return an operator-readable message for an SQLite error."""
     code = getattr(error, "sqlite_errorcode", 0) & 0xFF
     if code in {BUSY, LOCKED}:
@@ -79,46 +79,46 @@ def sentence(error: sqlite3.Error, path: Path) -> str:
     return f"{path}: {error}"
 
 
-def refuse_network(folder: Path) -> None:
+def require_local_disk(directory: Path) -> None:
     """Raise `CoordinationRefused` if `directory` is on a file system that other hosts may share."""
-    kind = NETWORK_FILE_SYSTEMS.get(file_system(folder))
+    kind = NETWORK_FILE_SYSTEMS.get(file_system_type(directory))
     if kind is not None:
-        raise CoordinationRefused(f"{folder} is on a network file system ({kind}), but the local coordinator needs a local disk")
+        raise CoordinationRefused(f"{directory} is on a network file system ({kind}), but the local coordinator needs a local disk")
 
 
-def file_system(folder: Path) -> int:
+def file_system_type(directory: Path) -> int:
     """Return the f_type of statfs(2). Raises OSError."""
     buffer = ctypes.create_string_buffer(512)
     libc = ctypes.CDLL(None, use_errno=True)
-    if libc.statfs(os.fsencode(folder), buffer) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), str(folder))
+    if libc.statfs(os.fsencode(directory), buffer) != 0:
+        error_number = ctypes.get_errno()
+        raise OSError(error_number, os.strerror(error_number), str(directory))
     return ctypes.c_long.from_buffer(buffer).value & 0xFFFFFFFF
 
 
-def make_if_absent(path: Path, identity: str, name: str) -> None:
+def create_if_absent(path: Path, identity: str, temp_suffix: str) -> None:
     """Create the store unless it exists. Raises `CoordinationRefused`.
 
     It is built under a temporary name and then linked into place, so a concurrent agent never finds a partial store.
     """
-    draft = path.with_name(f".{path.name}.{name}.new")
+    temp_path = path.with_name(f".{path.name}.{temp_suffix}.new")
     try:
         _make_directory(path.parent)
-        refuse_network(path.parent)
+        require_local_disk(path.parent)
         if os.path.lexists(path):
             return
-        os.close(os.open(draft, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
+        os.close(os.open(temp_path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
         try:
-            _fill(draft, identity)
+            _create_schema(temp_path, identity)
             with contextlib.suppress(FileExistsError):
-                os.link(draft, path)
+                os.link(temp_path, path)
         finally:
-            draft.unlink()
-        sync_folder(path.parent)
+            temp_path.unlink()
+        sync_directory(path.parent)
     except OSError as error:
         raise CoordinationRefused(f"cannot create {path}: {error.strerror or error}") from error
     except sqlite3.Error as error:
-        raise CoordinationRefused(sentence(error, path)) from error
+        raise CoordinationRefused(describe_error(error, path)) from error
 
 
 def _make_directory(directory: Path) -> None:
@@ -127,11 +127,11 @@ def _make_directory(directory: Path) -> None:
     if mount := missing_mount(directory):  # a new store would hide the real one
         raise CoordinationRefused(f"cannot create {directory}: {mount} is in /etc/fstab but is not mounted. Mount it")
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    sync_folder(directory.parent)
+    sync_directory(directory.parent)
 
 
-def _fill(draft: Path, identity: str) -> None:
-    db = sqlite3.connect(draft, isolation_level=None)
+def _create_schema(temp_path: Path, identity: str) -> None:
+    db = sqlite3.connect(temp_path, isolation_level=None)
     try:
         db.execute("PRAGMA journal_mode = WAL")
         db.execute("PRAGMA synchronous = FULL")
@@ -142,14 +142,14 @@ def _fill(draft: Path, identity: str) -> None:
         db.close()
 
 
-def connect(path: Path, busy_s: float) -> sqlite3.Connection:
+def connect(path: Path, busy_timeout_s: float) -> sqlite3.Connection:
     """Return a connection to an existing store, which one thread at a time may use. Raises `CoordinationRefused`."""
     db = None
     try:
         uri = f"file:{quote(str(path))}?mode=rw"
-        db = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False, timeout=busy_s)
-        marks = (db.execute("PRAGMA application_id").fetchone()[0], db.execute("PRAGMA user_version").fetchone()[0])
-        if marks != (APPLICATION, LAYOUT):
+        db = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False, timeout=busy_timeout_s)
+        header = (db.execute("PRAGMA application_id").fetchone()[0], db.execute("PRAGMA user_version").fetchone()[0])
+        if header != (APPLICATION_ID, SCHEMA_VERSION):
             raise CoordinationRefused(f"{path} is not a quorate store, or has an unsupported version; the file was not changed")
         db.execute("PRAGMA synchronous = FULL")
         db.execute("PRAGMA journal_size_limit = 4194304")
@@ -158,7 +158,7 @@ def connect(path: Path, busy_s: float) -> sqlite3.Connection:
         if db is not None:
             db.close()
         if isinstance(error, sqlite3.Error):
-            raise CoordinationRefused(sentence(error, path)) from error
+            raise CoordinationRefused(describe_error(error, path)) from error
         raise
     return db
 

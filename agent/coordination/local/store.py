@@ -16,10 +16,10 @@ from dataclasses import astuple
 from pathlib import Path
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
-from agent.coordination.local.file import BUSY, LOCKED, FileGuard, connect, sentence
+from agent.coordination.local.file import BUSY, LOCKED, FileGuard, connect, describe_error
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
-from agent.toolkit.processes import Life, is_over, own_life
+from agent.toolkit.processes import ProcessIdentity, current_process, has_exited
 
 MAX_SESSIONS = 1000
 MAX_TOMBSTONES = 1000
@@ -31,12 +31,12 @@ Claim = Callable[[], None]
 class Store:
     """One connection to the store. Every call raises `CoordinationError`, or `CoordinationRefused` if it certainly changed nothing."""
 
-    def __init__(self, path: Path, busy_s: float, guard: FileGuard | None = None) -> None:
+    def __init__(self, path: Path, busy_timeout_s: float, guard: FileGuard | None = None) -> None:
         self._path = path
-        self._db = connect(path, busy_s)
+        self._db = connect(path, busy_timeout_s)
         self.guard = guard or FileGuard.of(path)
-        self._here = own_life()
-        self._verbs: dict[Verb, Callable[[Operation, int], str | None]] = {
+        self._process = current_process()
+        self._handlers: dict[Verb, Callable[[Operation, int], str | None]] = {
             Verb.CHECK_INDEX: self._check_index,
             Verb.CHECK_NOT_EXISTS: self._check_not_exists,
             Verb.CHECK_SESSION: self._check_session,
@@ -53,28 +53,31 @@ class Store:
     # ------------------------------------------------------------------ reading
 
     def identity(self) -> str:
-        with self._reading():
+        with self._read_transaction():
             return str(self._db.execute("SELECT identity FROM store").fetchone()[0])
 
-    def read(self, folder: str) -> Snapshot:
+    def read(self, key_prefix: str) -> Snapshot:
         """Return all entries under `key_prefix`, with the index of the latest change there, including deletions."""
-        until = folder + "\U0010ffff"
-        with self._reading():
-            rows = self._db.execute("SELECT key, value, idx, session FROM entries WHERE key >= ? AND key < ? ORDER BY key", (folder, until))
+        upper_bound = key_prefix + "\U0010ffff"
+        with self._read_transaction():
+            rows = self._db.execute(
+                "SELECT key, value, idx, session FROM entries WHERE key >= ? AND key < ? ORDER BY key", (key_prefix, upper_bound)
+            )
             entries = {key: Entry(value, index, session) for key, value, index, session in rows}
-            gone = self._db.execute(
-                "SELECT max(floor, coalesce((SELECT max(idx) FROM tombstones WHERE key >= ? AND key < ?), 0)) FROM store", (folder, until)
+            deleted_index = self._db.execute(
+                "SELECT max(floor, coalesce((SELECT max(idx) FROM tombstones WHERE key >= ? AND key < ?), 0)) FROM store",
+                (key_prefix, upper_bound),
             ).fetchone()[0]
-        return Snapshot(max([gone, *(e.index for e in entries.values())]), entries)
+        return Snapshot(max([deleted_index, *(entry.index for entry in entries.values())]), entries)
 
     def session_is_alive(self, session: str) -> bool:
-        with self._reading():
-            return self._lives(session)
+        with self._read_transaction():
+            return self._is_session_alive(session)
 
     def has_dead_sessions(self) -> bool:
         """Return whether `sweep` would find a session to end."""
-        with self._reading():
-            return bool(self._dead())
+        with self._read_transaction():
+            return bool(self._dead_sessions())
 
     def version(self) -> int:
         """Return a number that changes whenever another connection commits.
@@ -84,45 +87,45 @@ class Store:
         try:
             return int(self._db.execute("PRAGMA data_version").fetchone()[0])
         except sqlite3.Error as error:
-            raise CoordinationError(sentence(error, self._path)) from error
+            raise CoordinationError(describe_error(error, self._path)) from error
 
     # ------------------------------------------------------------------ writing
 
-    def transact(self, transaction: Transaction, busy_s: float, claim: Claim) -> Committed | Refused:
+    def transact(self, transaction: Transaction, busy_timeout_s: float, claim: Claim) -> Committed | Refused:
         """Run a transaction that has passed `validate_transaction`. If it is refused, none of its operations is applied."""
-        with self._changing(busy_s):
-            swept = self._sweep(self._index() + 1)
-            index = self._index() + 1
+        with self._write_transaction(busy_timeout_s):
+            swept = self._sweep(self._current_index() + 1)
+            index = self._current_index() + 1
             self._db.execute("SAVEPOINT attempt")
-            refused = self._attempt(transaction, index)
+            refused = self._apply_operations(transaction, index)
             if refused:
                 self._db.execute("ROLLBACK TO attempt")
             if swept or not refused:
                 self._commit(claim)
             return refused or Committed(index)
 
-    def open_session(self, session: str, name: str, busy_s: float, claim: Claim) -> None:
-        with self._changing(busy_s):
-            self._sweep(self._index() + 1)
+    def open_session(self, session: str, name: str, busy_timeout_s: float, claim: Claim) -> None:
+        with self._write_transaction(busy_timeout_s):
+            self._sweep(self._current_index() + 1)
             if self._db.execute("SELECT count(*) FROM sessions").fetchone()[0] >= MAX_SESSIONS:
                 raise CoordinationRefused(f"{self._path} already has {MAX_SESSIONS} sessions, which is the limit")
-            self._db.execute("INSERT INTO sessions VALUES (?, ?, ?, ?, ?, ?)", (session, name, *astuple(self._here)))
+            self._db.execute("INSERT INTO sessions VALUES (?, ?, ?, ?, ?, ?)", (session, name, *astuple(self._process)))
             self._commit(claim)
 
-    def close_session(self, session: str, busy_s: float, claim: Claim) -> None:
-        with self._changing(busy_s):
-            self._end(session, self._index() + 1)
+    def close_session(self, session: str, busy_timeout_s: float, claim: Claim) -> None:
+        with self._write_transaction(busy_timeout_s):
+            self._end_session(session, self._current_index() + 1)
             self._commit(claim)
 
-    def sweep(self, busy_s: float, claim: Claim) -> None:
+    def sweep(self, busy_timeout_s: float, claim: Claim) -> None:
         """Release the locks of sessions whose process is gone."""
-        with self._changing(busy_s):
-            if self._sweep(self._index() + 1):
+        with self._write_transaction(busy_timeout_s):
+            if self._sweep(self._current_index() + 1):
                 self._commit(claim)
 
-    def _attempt(self, transaction: Transaction, index: int) -> Refused | None:
+    def _apply_operations(self, transaction: Transaction, index: int) -> Refused | None:
         for number, operation in enumerate(transaction):
-            reason = self._verbs[operation.verb](operation, index)
+            reason = self._handlers[operation.verb](operation, index)
             if reason is not None:
                 return Refused(number, reason)
         self._db.execute("UPDATE store SET idx = ?", (index,))
@@ -147,14 +150,14 @@ class Store:
 
     def _cas(self, operation: Operation, index: int) -> str | None:
         entry = self._entry(operation.key)
-        found = 0 if entry is None else entry.index
-        if found != operation.index:
-            return f"{operation.key} has index {found}, not {operation.index}"
+        current_index = 0 if entry is None else entry.index
+        if current_index != operation.index:
+            return f"{operation.key} has index {current_index}, not {operation.index}"
         return self._set(operation, index)
 
     def _lock(self, operation: Operation, index: int) -> str | None:
         entry = self._entry(operation.key)
-        if not self._lives(operation.session or ""):
+        if not self._is_session_alive(operation.session or ""):
             return f"session {operation.session} is not alive"
         if entry is not None and entry.session not in {None, operation.session}:
             return f"{operation.key} is locked by another session"
@@ -201,50 +204,50 @@ class Store:
             self._db.execute("DELETE FROM tombstones WHERE idx <= ?", (limit,))
             self._db.execute("UPDATE store SET floor = max(floor, ?)", (limit,))
 
-    def _index(self) -> int:
+    def _current_index(self) -> int:
         return int(self._db.execute("SELECT idx FROM store").fetchone()[0])
 
-    def _lives(self, session: str) -> bool:
+    def _is_session_alive(self, session: str) -> bool:
         row = self._db.execute("SELECT pid, started, boot, namespace FROM sessions WHERE id = ?", (session,)).fetchone()
-        return row is not None and not is_over(Life(*row), self._here)
+        return row is not None and not has_exited(ProcessIdentity(*row), self._process)
 
-    def _dead(self) -> list[str]:
+    def _dead_sessions(self) -> list[str]:
         rows = self._db.execute("SELECT id, pid, started, boot, namespace FROM sessions").fetchall()
-        return [row[0] for row in rows if is_over(Life(*row[1:]), self._here)]
+        return [row[0] for row in rows if has_exited(ProcessIdentity(*row[1:]), self._process)]
 
     def _sweep(self, index: int) -> bool:
-        dead = self._dead()
+        dead = self._dead_sessions()
         for session in dead:
-            self._end(session, index)
+            self._end_session(session, index)
         return bool(dead)
 
-    def _end(self, session: str, index: int) -> None:
+    def _end_session(self, session: str, index: int) -> None:
         self._db.execute("DELETE FROM sessions WHERE id = ?", (session,))
         if self._db.execute("UPDATE entries SET session = NULL, idx = ? WHERE session = ?", (index, session)).rowcount:
             self._db.execute("UPDATE store SET idx = ?", (index,))
 
     @contextlib.contextmanager
-    def _reading(self) -> Iterator[None]:
+    def _read_transaction(self) -> Iterator[None]:
         self.guard.check()
         try:
             self._db.execute("BEGIN")
             yield
         except sqlite3.Error as error:
-            raise CoordinationError(sentence(error, self._path)) from error
+            raise CoordinationError(describe_error(error, self._path)) from error
         finally:
             self._roll_back()
 
     @contextlib.contextmanager
-    def _changing(self, busy_s: float) -> Iterator[None]:
+    def _write_transaction(self, busy_timeout_s: float) -> Iterator[None]:
         self.guard.check()
         try:
-            self._db.execute(f"PRAGMA busy_timeout = {max(1, round(busy_s * 1000))}")
+            self._db.execute(f"PRAGMA busy_timeout = {max(1, round(busy_timeout_s * 1000))}")
             self._db.execute("BEGIN IMMEDIATE")
             yield
         except sqlite3.Error as error:
             code = getattr(error, "sqlite_errorcode", 0) & 0xFF
-            kind = CoordinationError if code in {BUSY, LOCKED} else CoordinationRefused
-            raise kind(f"{sentence(error, self._path)}; nothing was changed") from error
+            error_type = CoordinationError if code in {BUSY, LOCKED} else CoordinationRefused
+            raise error_type(f"{describe_error(error, self._path)}; nothing was changed") from error
         finally:
             self._roll_back()
 
@@ -253,7 +256,7 @@ class Store:
         try:
             self._db.execute("COMMIT")
         except sqlite3.Error as error:
-            raise CoordinationError(f"{sentence(error, self._path)}; the outcome of the change is unknown") from error
+            raise CoordinationError(f"{describe_error(error, self._path)}; the outcome of the change is unknown") from error
         self.guard.check()
 
     def _roll_back(self) -> None:

@@ -16,21 +16,21 @@ from typing import Protocol
 
 import aiohttp
 
-from agent.coordination.peers.keys import KnownKeys, PeerKeys
-from agent.coordination.peers.signing import MAC, PEER, STAMP, Answered, Asked, signed_with
-from agent.decision.failsafe import PromiseReply, Question
+from agent.coordination.peers.keys import AcceptedKeys, PeerKeys
+from agent.coordination.peers.signing import MAC_HEADER, PEER_HEADER, STAMP_HEADER, SignedReply, SignedRequest, find_signing_key
+from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import ConfigurationError, PeerError
 from agent.toolkit.http_session import open_session
 from agent.toolkit.tls import Tls, TlsError
 
-MAX_ANSWER_BYTES = 16 << 10
-KEPT_ALIVE_S = 25.0
+MAX_REPLY_BYTES = 16 << 10
+KEEPALIVE_S = 25.0
 """Shorter than the server's idle timeout, so that the server never closes a connection during a request."""
-STALE = 409
+STALE_STAMP_STATUS = 409
 """The HTTP status that asks the sender to retry with the stamp in the reply."""
-STRANGER = 401
+UNKNOWN_KEY_STATUS = 401
 """The HTTP status from an agent that does not know the signing key."""
 
 
@@ -45,11 +45,11 @@ class ApiTls(Protocol):
     def client_ca(self) -> Path | None: ...
 
 
-class _StrangeKey(PeerError):
+class _UnknownKey(PeerError):
     """The other agent does not know the key that signed the request."""
 
 
-def tls_to_peers(tls: ApiTls) -> ssl.SSLContext:
+def peer_tls_context(tls: ApiTls) -> ssl.SSLContext:
     """Return the TLS context for connections to other agents. The peer key proves their identity, not the name in a certificate.
 
     With `client_ca`, both sides must present a certificate from that CA. The files are reloaded when they change. Raises ConfigurationError
@@ -70,21 +70,23 @@ class _Reply:
 class PeerClient:
     """Implements tools.PeerTransport. `addresses` has each agent's HOST:PORT, and `tls` is the context for https, if it is used."""
 
-    def __init__(self, node: str, addresses: Mapping[str, str], keys: KnownKeys, clock: Clock, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(
+        self, node: str, addresses: Mapping[str, str], keys: AcceptedKeys, clock: Clock, tls: ssl.SSLContext | None = None
+    ) -> None:
         self._node = node
         self._addresses = dict(addresses)
         self._keys = keys
         self._clock = clock
         self._tls = tls
         self._stamps: dict[str, str] = {}
-        self._shared: dict[str, bytes] = {}
+        self._working_keys: dict[str, bytes] = {}
         """The key that each node last accepted. During a key rotation, not all nodes have the new one."""
         self._session: aiohttp.ClientSession | None = None
         self._is_closed = False
 
-    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:
+    async def request_promise(self, node: str, request: PromiseRequest, timeout_s: float) -> PromiseReply:
         """Request a failsafe acknowledgement from `node`, and return its reply. Raises `PeerError` if there is no authentic reply."""
-        reply = await self._ask(node, f"/api/v1/peers/{question.group}/promise", dumps(question), timeout_s)
+        reply = await self._send(node, f"/api/v1/peers/{request.group}/promise", dumps(request), timeout_s)
         if reply.status != 200:
             raise PeerError(f"the agent responded with HTTP {reply.status}")
         try:
@@ -98,60 +100,60 @@ class PeerClient:
         if self._session is not None:
             await self._session.close()
 
-    async def _ask(self, node: str, path: str, body: bytes, timeout_s: float) -> _Reply:
+    async def _send(self, node: str, path: str, body: bytes, timeout_s: float) -> _Reply:
         if node not in self._addresses:
             raise PeerError("the agent's address is not configured")
         try:
             async with asyncio.timeout(timeout_s):
-                return await self._ask_in_turn(node, path, body)
+                return await self._send_with_each_key(node, path, body)
         except TimeoutError:
             raise PeerError(f"no response within {timeout_s:g} s") from None
         except (aiohttp.ClientError, OSError, ValueError) as error:
-            raise PeerError(f"the agent is unreachable ({_short(error)})") from error
+            raise PeerError(f"the agent is unreachable ({_error_text(error)})") from error
 
-    async def _ask_in_turn(self, node: str, path: str, body: bytes) -> _Reply:
+    async def _send_with_each_key(self, node: str, path: str, body: bytes) -> _Reply:
         """Send the request with the key that the node last accepted. If that is rejected, try the other keys."""
-        *others, last = sorted(self._keys.keys, key=lambda key: key != self._shared.get(node))
-        for key in others:
-            with contextlib.suppress(_StrangeKey):
-                return await self._ask_with(key, node, path, body)
-        return await self._ask_with(last, node, path, body)
+        *first_keys, last_key = sorted(self._keys.keys, key=lambda key: key != self._working_keys.get(node))
+        for key in first_keys:
+            with contextlib.suppress(_UnknownKey):
+                return await self._send_with_key(key, node, path, body)
+        return await self._send_with_key(last_key, node, path, body)
 
-    async def _ask_with(self, key: bytes, node: str, path: str, body: bytes) -> _Reply:
+    async def _send_with_key(self, key: bytes, node: str, path: str, body: bytes) -> _Reply:
         reply = await self._post(key, node, path, body)
-        self._shared[node] = key
-        return reply if reply.status != STALE else await self._post(key, node, path, body)
+        self._working_keys[node] = key
+        return reply if reply.status != STALE_STAMP_STATUS else await self._post(key, node, path, body)
 
     async def _post(self, key: bytes, node: str, path: str, body: bytes) -> _Reply:
-        asked = Asked("POST", path, self._node, node, self._stamps.get(node, ""), self._clock.nonce(), body)
+        request = SignedRequest("POST", path, self._node, node, self._stamps.get(node, ""), self._clock.nonce(), body)
         url = f"{'http' if self._tls is None else 'https'}://{self._addresses[node]}{path}"
-        async with self._open().post(url, data=body, headers=asked.headers(PeerKeys((key,))), allow_redirects=False) as response:
-            if response.content_length is None or response.content_length > MAX_ANSWER_BYTES:
+        async with self._http_session().post(url, data=body, headers=request.headers(PeerKeys((key,))), allow_redirects=False) as response:
+            if response.content_length is None or response.content_length > MAX_REPLY_BYTES:
                 raise PeerError("the agent's reply has no Content-Length or is too long")
             reply = _Reply(response.status, await response.read())
-            self._believe(asked, reply, response.headers)
+            self._verify_reply(request, reply, response.headers)
         return reply
 
-    def _believe(self, asked: Asked, reply: _Reply, headers: Mapping[str, str]) -> None:
+    def _verify_reply(self, request: SignedRequest, reply: _Reply, headers: Mapping[str, str]) -> None:
         """Raise `PeerError` unless the addressed node signed the reply for this request. Store its stamp for the next request."""
-        stamp = headers.get(STAMP, "")
-        answered = Answered(reply.status, asked.sender, asked.receiver, stamp, asked.nonce, reply.body)
-        if headers.get(PEER) != asked.receiver or signed_with(answered, headers.get(MAC, ""), self._keys) is None:
-            wrong = _StrangeKey if reply.status == STRANGER else PeerError
-            raise wrong(
-                f"the reply (HTTP {reply.status}) is not from the agent of {asked.receiver}, or that agent has a different peer key"
+        stamp = headers.get(STAMP_HEADER, "")
+        signed_reply = SignedReply(reply.status, request.sender, request.receiver, stamp, request.nonce, reply.body)
+        if headers.get(PEER_HEADER) != request.receiver or find_signing_key(signed_reply, headers.get(MAC_HEADER, ""), self._keys) is None:
+            error_type = _UnknownKey if reply.status == UNKNOWN_KEY_STATUS else PeerError
+            raise error_type(
+                f"the reply (HTTP {reply.status}) is not from the agent of {request.receiver}, or that agent has a different peer key"
             )
-        self._stamps[asked.receiver] = stamp
+        self._stamps[request.receiver] = stamp
 
-    def _open(self) -> aiohttp.ClientSession:
+    def _http_session(self) -> aiohttp.ClientSession:
         if self._is_closed:
             raise PeerError("this agent is stopping")
         if self._session is None:
-            self._session = open_session(self._tls, cache_names=True, max_connections=64, keepalive_s=KEPT_ALIVE_S)
+            self._session = open_session(self._tls, cache_names=True, max_connections=64, keepalive_s=KEEPALIVE_S)
         return self._session
 
 
-def _short(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     if isinstance(error, aiohttp.ClientConnectorError):
         return error.os_error.strerror or "the connection was refused"
     return str(error) or type(error).__name__

@@ -16,17 +16,17 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.reloading_files import ReloadingFile
-from agent.toolkit.secrets import LONGEST_SECRET_BYTES, read_private_file
+from agent.toolkit.secrets import MAX_SECRET_BYTES, read_private_file
 
-SHORTEST_KEY = 32
+MIN_KEY_LENGTH = 32
 """In characters. `openssl rand -hex 32` generates 64."""
 
 
-FORMER_S = 3600.0
+KEY_GRACE_S = 3600.0
 """How long a key is still accepted after its removal from the file was noticed. A restart forgets it immediately."""
 
 
-class KnownKeys(Protocol):
+class AcceptedKeys(Protocol):
     """The peer keys that are currently accepted."""
 
     @property
@@ -34,7 +34,7 @@ class KnownKeys(Protocol):
         """All accepted keys, the signing key first."""
 
     @property
-    def signing(self) -> bytes:
+    def signing_key(self) -> bytes:
         """The signing key."""
 
 
@@ -45,20 +45,20 @@ class PeerKeys:
     keys: tuple[bytes, ...]
 
     @property
-    def signing(self) -> bytes:
+    def signing_key(self) -> bytes:
         return self.keys[0]
 
 
 def load_peer_keys(file: Path) -> PeerKeys:
     """Return the keys in the file, skipping blank lines and `#` comments. Raises ConfigurationError with a single line."""
-    lines = [line.strip() for line in read_private_file(file, LONGEST_SECRET_BYTES, "expected peer keys").splitlines()]
+    lines = [line.strip() for line in read_private_file(file, MAX_SECRET_BYTES, "expected peer keys").splitlines()]
     keys = tuple(line for line in lines if line and not line.startswith("#"))
     if not keys:
         raise ConfigurationError((f"{file} contains no key; generate one with `openssl rand -hex 32`",))
-    short = next((number for number, line in enumerate(lines, start=1) if line in keys and len(line) < SHORTEST_KEY), None)
-    if short is not None:
+    short_line_number = next((number for number, line in enumerate(lines, start=1) if line in keys and len(line) < MIN_KEY_LENGTH), None)
+    if short_line_number is not None:
         raise ConfigurationError(
-            (f"{file}:{short}: expected at least {SHORTEST_KEY} characters; generate a key with `openssl rand -hex 32`",)
+            (f"{file}:{short_line_number}: expected at least {MIN_KEY_LENGTH} characters; generate a key with `openssl rand -hex 32`",)
         )
     return PeerKeys(tuple(key.encode("utf-8") for key in keys))
 
@@ -70,18 +70,20 @@ class PeerKeyFile:
         self._file = ReloadingFile((file,), partial(load_peer_keys, file))
         self._clock = clock
         self._current = self._file.get().keys
-        self._former: dict[bytes, Instant] = {}
+        self._removed_at: dict[bytes, Instant] = {}
 
     @property
     def keys(self) -> tuple[bytes, ...]:
         """Return the keys in the file, followed by those that were removed from it within KEY_GRACE_S."""
         now = self._clock.now()
         current = self._file.get().keys
-        self._former |= dict.fromkeys(self._current, now)
+        self._removed_at |= dict.fromkeys(self._current, now)
         self._current = current
-        self._former = {key: since for key, since in self._former.items() if observer_elapsed_s(since, now) < FORMER_S}
-        return (*current, *(key for key in self._former if key not in current))
+        self._removed_at = {
+            key: removed_at for key, removed_at in self._removed_at.items() if observer_elapsed_s(removed_at, now) < KEY_GRACE_S
+        }
+        return (*current, *(key for key in self._removed_at if key not in current))
 
     @property
-    def signing(self) -> bytes:
+    def signing_key(self) -> bytes:
         return self.keys[0]

@@ -16,24 +16,24 @@ import hmac
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from agent.coordination.peers.keys import KnownKeys
+from agent.coordination.peers.keys import AcceptedKeys
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import NANOSECONDS
 
-STAMP_S = 20.0
+STAMP_TTL_S = 20.0
 """How long a stamp is valid, by the clock of the node that issued it."""
 MAX_NONCES = 4096
 """The limit on stored nonces. Only a holder of the key can reach it; requests are then refused until the oldest nonces expire."""
 
-PEER = "Quorate-Peer"
-MEANT = "Quorate-For"
-NONCE = "Quorate-Nonce"
-STAMP = "Quorate-Stamp"
-MAC = "Quorate-Mac"
+PEER_HEADER = "Quorate-Peer"
+RECEIVER_HEADER = "Quorate-For"
+NONCE_HEADER = "Quorate-Nonce"
+STAMP_HEADER = "Quorate-Stamp"
+MAC_HEADER = "Quorate-Mac"
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class SignedRequest:
     """The signed fields of a request."""
 
     method: str
@@ -47,14 +47,14 @@ class Asked:
     def mac(self, key: bytes) -> str:
         return _mac(key, "question", self.method, self.path, self.sender, self.receiver, self.stamp, self.nonce, self.body)
 
-    def headers(self, keys: KnownKeys) -> dict[str, str]:
+    def headers(self, keys: AcceptedKeys) -> dict[str, str]:
         """Return the HTTP headers that authenticate the request."""
-        named = {PEER: self.sender, MEANT: self.receiver, NONCE: self.nonce, STAMP: self.stamp}
-        return {**named, MAC: self.mac(keys.signing)}
+        headers = {PEER_HEADER: self.sender, RECEIVER_HEADER: self.receiver, NONCE_HEADER: self.nonce, STAMP_HEADER: self.stamp}
+        return {**headers, MAC_HEADER: self.mac(keys.signing_key)}
 
 
 @dataclass(frozen=True, slots=True)
-class Answered:
+class SignedReply:
     """The signed fields of a reply. `sender` is the requesting node, and `stamp` is a fresh one from the receiver."""
 
     status: int
@@ -69,7 +69,7 @@ class Answered:
 
     def headers(self, key: bytes) -> dict[str, str]:
         """Return the HTTP headers that authenticate the reply. `key` must be the key that signed the request."""
-        return {PEER: self.receiver, STAMP: self.stamp, MAC: self.mac(key)}
+        return {PEER_HEADER: self.receiver, STAMP_HEADER: self.stamp, MAC_HEADER: self.mac(key)}
 
 
 def _mac(key: bytes, *parts: str | bytes) -> str:
@@ -82,13 +82,13 @@ def _mac(key: bytes, *parts: str | bytes) -> str:
     return mac.hexdigest()
 
 
-def signed_with(said: Asked | Answered, mac: str, keys: KnownKeys) -> bytes | None:
+def find_signing_key(message: SignedRequest | SignedReply, mac: str, keys: AcceptedKeys) -> bytes | None:
     """Return the accepted key that signed the message, or None. It takes the same time for a wrong signature as for a correct one."""
-    found = None
+    matching_key = None
     for key in keys.keys:
-        if hmac.compare_digest(said.mac(key).encode(), mac.encode("utf-8", "surrogateescape")):
-            found = key
-    return found
+        if hmac.compare_digest(message.mac(key).encode(), mac.encode("utf-8", "surrogateescape")):
+            matching_key = key
+    return matching_key
 
 
 class Verdict(Enum):
@@ -104,38 +104,40 @@ class Verdict(Enum):
 class PeerVerifier:
     """The receiving side: issues stamps, and admits each signed request once."""
 
-    def __init__(self, node: str, keys: KnownKeys, clock: Clock) -> None:
+    def __init__(self, node: str, keys: AcceptedKeys, clock: Clock) -> None:
         self.node = node
         self._keys = keys
         self._clock = clock
-        self._life = clock.nonce()
+        self._incarnation = clock.nonce()
         self._nonces: dict[tuple[str, str], int] = {}
 
     def stamp(self) -> str:
         """Return a new stamp: this agent's incarnation and its current boot clock."""
-        return f"{self._life}-{self._clock.now().boot_ns}"
+        return f"{self._incarnation}-{self._clock.now().boot_ns}"
 
-    def judge(self, asked: Asked, mac: str) -> tuple[Verdict, bytes]:
+    def verify(self, request: SignedRequest, mac: str) -> tuple[Verdict, bytes]:
         """Authenticate a request. Return the verdict, and the key with which to sign the reply."""
-        key = signed_with(asked, mac, self._keys)
-        if key is None or asked.receiver != self.node or not asked.nonce or not asked.sender:
-            return Verdict.STRANGER, self._keys.signing
+        key = find_signing_key(request, mac, self._keys)
+        if key is None or request.receiver != self.node or not request.nonce or not request.sender:
+            return Verdict.STRANGER, self._keys.signing_key
         now_ns = self._clock.now().boot_ns
-        made_ns = self._made_ns(asked.stamp)
-        self._forget(now_ns)
-        name = (asked.sender, asked.nonce)
-        known = name in self._nonces
-        if made_ns is None or not 0 <= now_ns - made_ns <= STAMP_S * NANOSECONDS or known or len(self._nonces) >= MAX_NONCES:
+        issued_ns = self._stamp_issued_ns(request.stamp)
+        self._expire_nonces(now_ns)
+        nonce_id = (request.sender, request.nonce)
+        is_replay = nonce_id in self._nonces
+        if issued_ns is None or not 0 <= now_ns - issued_ns <= STAMP_TTL_S * NANOSECONDS or is_replay or len(self._nonces) >= MAX_NONCES:
             return Verdict.STALE, key
-        self._nonces[name] = made_ns
+        self._nonces[nonce_id] = issued_ns
         return Verdict.ADMITTED, key
 
-    def _made_ns(self, stamp: str) -> int | None:
-        life, _, made_ns = stamp.partition("-")
-        is_ours = life == self._life and made_ns.isascii() and made_ns.isdecimal() and len(made_ns) < 20
-        return int(made_ns) if is_ours else None
+    def _stamp_issued_ns(self, stamp: str) -> int | None:
+        incarnation, _, issued_ns = stamp.partition("-")
+        is_valid = incarnation == self._incarnation and issued_ns.isascii() and issued_ns.isdecimal() and len(issued_ns) < 20
+        return int(issued_ns) if is_valid else None
 
-    def _forget(self, now_ns: int) -> None:
+    def _expire_nonces(self, now_ns: int) -> None:
         """Drop the nonces whose stamps have expired. A replay of such a request is refused because of its stamp."""
         if len(self._nonces) >= MAX_NONCES // 2:
-            self._nonces = {name: made for name, made in self._nonces.items() if now_ns - made <= STAMP_S * NANOSECONDS}
+            self._nonces = {
+                nonce_id: issued_ns for nonce_id, issued_ns in self._nonces.items() if now_ns - issued_ns <= STAMP_TTL_S * NANOSECONDS
+            }

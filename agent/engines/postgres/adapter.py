@@ -11,7 +11,7 @@ from functools import partial
 import psycopg
 
 from actions.base import ActionError, ActionTimeout, Guard, ReinitRequired
-from actions.postgres.archive import HANGS_S, configured_restore_command, latest_timeline
+from actions.postgres.archive import START_RESTORE_TIMEOUT_S, configured_restore_command, latest_timeline
 from actions.postgres.files import is_initialised, newest_timeline, renew_passfile
 from actions.postgres.instance import APPLICATION, PostgresInstance, Upstream
 from actions.postgres.isolated_start import StartIsolated
@@ -19,8 +19,8 @@ from actions.postgres.lifecycle import UNKNOWN_GROUP, Fence, GroupHistory, Seal,
 from actions.postgres.promotion import Promote, SetSyncNames
 from actions.postgres.rejoin import Copy, Rewind
 from actions.postgres.replication import Follow, StopReceiving
-from actions.postgres.session import PostgresSession, words_of
-from actions.postgres.slots import drop_slots_of_former_members, keep_slots
+from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.slots import drop_slots_of_former_members, maintain_kept_slots
 from agent.configuration.model import Configuration
 from agent.decision.command import RejoinMode
 from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion
@@ -29,36 +29,36 @@ from agent.engines.instances import upstream_of
 from agent.engines.postgres.archive_audit import ArchiveAudit
 from agent.engines.postgres.configured import instance_and_upstreams
 from agent.engines.postgres.inventory import read_inventory
-from agent.engines.postgres.logins import refusal, standby_logins
+from agent.engines.postgres.logins import login_rejection, standby_logins
 from agent.engines.postgres.reader import PostgresReader, target_of
 from agent.engines.postgres.rules import safe_beyond
 from agent.engines.postgres.storage import StorageMeter
 from agent.engines.postgres.stuck_start import STUCK_S, StuckStart
 from agent.toolkit.background_poller import BackgroundPoller
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress
 from checks.postgres.client import connect
 from checks.postgres.facts import PostgresFacts
-from checks.postgres.maintenance import complaints, read_maintenance_facts
+from checks.postgres.maintenance import maintenance_warnings, read_maintenance_facts
 
 DISCONNECT = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 WHERE pg_is_in_recovery() AND backend_type = 'client backend' AND pid <> pg_backend_pid() AND client_addr IS NOT NULL
   AND backend_start < now() - make_interval(secs => %s) AND application_name NOT LIKE %s
 """
-STANDING_S = 10.0
-ARCHIVE_S = 3.0
+MAINTENANCE_TIMEOUT_S = 10.0
+ARCHIVE_TIMEOUT_S = 3.0
 """How long the promotion of an isolated server waits for the WAL archive."""
-FLUSH_S = 60.0
+CHECKPOINT_TIMEOUT_S = 60.0
 """How long a planned stop may wait for a checkpoint while the server still serves. Pages still dirty are written during the outage."""
 
 
 class PostgresAdapter:
     """Controls the local PostgreSQL instance."""
 
-    guarded_as = Kind.POSTGRES
+    guarded_as = TargetKind.POSTGRES
 
     def __init__(
         self,
@@ -74,21 +74,21 @@ class PostgresAdapter:
         self._upstreams = upstreams
         self._fence_budget_s = fence_budget_s
         self._session = PostgresSession(instance)
-        self._survey = BackgroundPoller(
-            (self._renew_password, self._keep_slots, self._check_maintenance, self._check_logins, self._ask_archive), SystemClock()
+        self._background_checks = BackgroundPoller(
+            (self._renew_password, self._keep_slots, self._check_maintenance, self._check_logins, self._check_archive), SystemClock()
         )
         self._audit = ArchiveAudit(instance)
         self._meter = StorageMeter(instance, SystemClock())
         self._rejoining: Rewind | Copy | None = None
-        self._seen: PostgresFacts | None = None
-        self._stuck = StuckStart(instance, SystemClock())
+        self._last_facts: PostgresFacts | None = None
+        self._stuck_start = StuckStart(instance, SystemClock())
         self._record: LeaseRecord | None = None
         self._archived_timeline = 0
         self._backed_up_timeline = 0
         self._has_retried_archive = False
         self._inventory: Inventory | None = None
-        self._follows: str | None = None
-        self._reader = PostgresReader(instance, upstreams, self._find)
+        self._current_upstream: str | None = None
+        self._reader = PostgresReader(instance, upstreams, self._background_warning)
 
     @property
     def owner_uid(self) -> int:
@@ -97,17 +97,17 @@ class PostgresAdapter:
     # ------------------------------------------------------------------ status
 
     async def read(self, timeout_s: float) -> ServiceView:
-        seen = await self._reader.read(timeout_s)
-        self._follows = seen.upstream
-        if seen.state in (ServiceState.DOWN, ServiceState.STARTING):
+        view = await self._reader.read(timeout_s)
+        self._current_upstream = view.upstream
+        if view.state in (ServiceState.DOWN, ServiceState.STARTING):
             self._inventory = None  # a restart applies the pending settings
-        gap = self._audit.gap(seen)
-        stuck = await self._stuck.reason(seen, self._group() if seen.state is ServiceState.STARTING else UNKNOWN_GROUP)
+        gap = self._audit.gap(view)
+        stuck_reason = await self._stuck_start.reason(view, self._group_history() if view.state is ServiceState.STARTING else UNKNOWN_GROUP)
         archived_timeline = max(self._archived_timeline, self._backed_up_timeline)
-        seen = replace(seen, must_restart=seen.must_restart or stuck, archived_timeline=archived_timeline)
+        view = replace(view, restart_reason=view.restart_reason or stuck_reason, archived_timeline=archived_timeline)
         rebuild = None if self._rejoining is None else RebuildProgress(*self._rejoining.progress())
-        seen = replace(seen, storage=self._meter.storage(), rebuild=rebuild)
-        return replace(seen, inventory=self._inventory, archive_gap=gap, caution=gap or seen.caution)
+        view = replace(view, storage=self._meter.storage(), rebuild=rebuild)
+        return replace(view, inventory=self._inventory, archive_gap=gap, warning=gap or view.warning)
 
     def use_backups(self, newest_timeline: int | None) -> None:
         self._audit.is_enabled = newest_timeline is None
@@ -116,11 +116,11 @@ class PostgresAdapter:
     def main_pid(self) -> int | None:
         return self._reader.main_pid()
 
-    def set_replica_names(self, streams: Mapping[str, str], record: LeaseRecord | None = None) -> None:
-        self._reader.streams = replace(self._reader.streams, said=streams)
+    def set_replica_names(self, replica_names: Mapping[str, str], record: LeaseRecord | None = None) -> None:
+        self._reader.streams = replace(self._reader.streams, reported_names=replica_names)
         self._record = record
 
-    def _group(self) -> GroupHistory:
+    def _group_history(self) -> GroupHistory:
         record = self._record
         if record is None:
             return UNKNOWN_GROUP
@@ -128,9 +128,9 @@ class PostgresAdapter:
         has_leader = record.state is LeaseState.HELD and record.holder in self._upstreams
         return GroupHistory(timelines, safe_beyond(record, self._instance.node), self._upstream(record.holder) if has_leader else None)
 
-    def _find(self, facts: PostgresFacts) -> str:
-        self._seen = facts
-        return self._survey.finding()
+    def _background_warning(self, facts: PostgresFacts) -> str:
+        self._last_facts = facts
+        return self._background_checks.latest_problem()
 
     async def _renew_password(self) -> str:
         """Update the password file, which the WAL receiver reads each time it connects. Return a warning or ""."""
@@ -145,23 +145,23 @@ class PostgresAdapter:
 
         A missing slot retains no WAL for its consumer. That deserves a warning, but not a failover.
         """
-        follows = self._follows
-        seen = self._seen
-        if seen is None or (seen.in_recovery and (not self._instance.kept_slots or follows not in self._upstreams)):
+        upstream = self._current_upstream
+        facts = self._last_facts
+        if facts is None or (facts.in_recovery and (not self._instance.kept_slots or upstream not in self._upstreams)):
             return ""
         session = PostgresSession(self._instance)
         try:
-            if not seen.in_recovery:
+            if not facts.in_recovery:
                 await drop_slots_of_former_members(session, (self._instance.node, *self._upstreams))
             if self._instance.kept_slots:
-                await keep_slots(self._instance, session, self._upstreams[follows] if seen.in_recovery and follows else None)
+                await maintain_kept_slots(self._instance, session, self._upstreams[upstream] if facts.in_recovery and upstream else None)
         except (ActionError, psycopg.Error) as error:
             return (
                 f"cannot synchronise the replication slots in keep_slots ({', '.join(self._instance.kept_slots)}) with the primary: "
-                f"{words_of(error)}"
+                f"{error_summary(error)}"
             )
         finally:
-            await session.drop()
+            await session.disconnect()
         return ""
 
     async def _check_maintenance(self) -> str:
@@ -170,41 +170,43 @@ class PostgresAdapter:
         This uses a separate connection, so that a slow query does not make the service look unresponsive.
         """
         with contextlib.suppress(ProbeFailed, TimeoutError):
-            async with asyncio.timeout(STANDING_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
-                standing = await read_maintenance_facts(connection, STANDING_S)
-                self._reader.refusals.transaction_age = standing.oldest_transaction
+            async with asyncio.timeout(MAINTENANCE_TIMEOUT_S), await connect(target_of(self._instance), Progress(RunLog())) as connection:
+                maintenance = await read_maintenance_facts(connection, MAINTENANCE_TIMEOUT_S)
+                self._reader.refusals.transaction_age = maintenance.oldest_transaction
                 with contextlib.suppress(ProbeFailed):  # an unreadable pg_hba.conf must not hide the other findings
-                    self._inventory = await read_inventory(connection, STANDING_S)
-                return next(complaints(standing), "")
+                    self._inventory = await read_inventory(connection, MAINTENANCE_TIMEOUT_S)
+                return next(maintenance_warnings(maintenance), "")
         return ""
 
     async def _check_logins(self) -> str:
         """On a standby, test the logins that it would need after a failover. Return a warning or ""."""
-        if self._seen is None or not self._seen.in_recovery:
+        if self._last_facts is None or not self._last_facts.in_recovery:
             return ""
-        for one in standby_logins(self._instance, self._upstreams):
-            if why := await refusal(one):
-                return f"this standby could not follow {one.member} after a failover, because its {one.purpose} login fails there: {why}"
+        for login in standby_logins(self._instance, self._upstreams):
+            if reason := await login_rejection(login):
+                return f"this standby could not follow {login.member} after a failover, because its {login.purpose} login fails there: {reason}"
         return ""
 
-    async def _ask_archive(self) -> str:
+    async def _check_archive(self) -> str:
         """Check that the WAL archive responds, and record its latest timeline. Return a warning or ""."""
-        seen = self._seen
+        facts = self._last_facts
         session = PostgresSession(self._instance)
         try:
             command = await configured_restore_command(self._instance, session)
         except (ActionError, psycopg.Error):
             return ""
         finally:
-            await session.drop()
-        if seen is None or not command:
+            await session.disconnect()
+        if facts is None or not command:
             return ""
         try:
-            latest = self._archived_timeline = await latest_timeline(self._instance, command, seen.timeline)
+            latest = self._archived_timeline = await latest_timeline(self._instance, command, facts.timeline)
         except ActionError as error:
-            hangs = seen.in_recovery and isinstance(error, ActionTimeout)
-            return f"restore_command did not finish within {HANGS_S:g} s, which would delay a failover" if hangs else ""
-        if seen.in_recovery or latest == seen.timeline or self._seen is None or self._seen.timeline != seen.timeline:
+            is_hanging = facts.in_recovery and isinstance(error, ActionTimeout)
+            return (
+                f"restore_command did not finish within {START_RESTORE_TIMEOUT_S:g} s, which would delay a failover" if is_hanging else ""
+            )
+        if facts.in_recovery or latest == facts.timeline or self._last_facts is None or self._last_facts.timeline != facts.timeline:
             return ""
         return (
             f"the WAL archive contains timeline {latest}, which this group never used, and a restore to latest would follow it."
@@ -214,14 +216,14 @@ class PostgresAdapter:
     # ------------------------------------------------------------------ actions
 
     async def start(self, guard: Guard) -> None:
-        await Start(self._instance, self._session, group=self._group(), stuck_s=STUCK_S).apply(guard)
+        await Start(self._instance, self._session, group=self._group_history(), stuck_s=STUCK_S).apply(guard)
 
     async def start_isolated(self, guard: Guard, *, finish_recovery: bool) -> None:
-        ends = self._group().safe_beyond
-        await StartIsolated(self._instance, self._session, ends, finish_recovery=finish_recovery, stuck_s=STUCK_S).apply(guard)
+        timeline_ends = self._group_history().safe_beyond
+        await StartIsolated(self._instance, self._session, timeline_ends, finish_recovery=finish_recovery, stuck_s=STUCK_S).apply(guard)
 
     async def flush(self) -> None:
-        await flush(PostgresSession(self._instance), FLUSH_S)
+        await flush(PostgresSession(self._instance), CHECKPOINT_TIMEOUT_S)
 
     async def stop(self, guard: Guard) -> Position | None:
         stopped = await Stop(self._instance, self._session).apply(guard)
@@ -238,7 +240,7 @@ class PostgresAdapter:
         try:
             await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
         except ReinitRequired:
-            if self._has_retried_archive or not await self._lacks_its_archive():
+            if self._has_retried_archive or not await self._has_stale_restore_command():
                 raise
             self._has_retried_archive = True  # the group's timelines may be known by now, which saves a base backup
             await self.stop(guard)
@@ -246,7 +248,7 @@ class PostgresAdapter:
             await Follow(self._instance, self._session, self._upstream(leader)).apply(guard)
         self._has_retried_archive = False
 
-    async def _lacks_its_archive(self) -> bool:
+    async def _has_stale_restore_command(self) -> bool:
         """Return whether the server runs with another restore_command than the configured one, as after a start without the archive."""
         with contextlib.suppress(psycopg.Error):
             running = (await self._session.rows("SHOW restore_command"))[0][0]
@@ -254,42 +256,42 @@ class PostgresAdapter:
         return False
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
-        parts = self._instance, self._session, self._upstream(leader)
+        args = self._instance, self._session, self._upstream(leader)
         if self._clone is not None and mode is RejoinMode.COPY and not await asyncio.to_thread(is_initialised, self.data_dir):
-            self._rejoining = self._clone(*parts[1:])
+            self._rejoining = self._clone(*args[1:])
         else:
-            self._rejoining = Rewind(*parts) if mode is RejoinMode.REWIND else Copy(*parts, deletes_first=mode is RejoinMode.REPLACE)
+            self._rejoining = Rewind(*args) if mode is RejoinMode.REWIND else Copy(*args, deletes_first=mode is RejoinMode.REPLACE)
         try:
             await self._rejoining.apply(guard)
         finally:
             self._rejoining = None
 
     def _upstream(self, leader: str) -> Upstream:
-        return replace(upstream_of(self._upstreams, leader), knows_streams=self._reader.streams.knows(leader))
+        return replace(upstream_of(self._upstreams, leader), supports_stream_names=self._reader.streams.uses_stream_name(leader))
 
-    def _names_of(self, members: tuple[str, ...]) -> tuple[str, ...]:
+    def _replica_names_of(self, members: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(self._reader.streams.name_of(member) for member in members)
 
-    async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
-        highest = max([self._archived_timeline, self._backed_up_timeline, *(each.timeline for each in known)])
+    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
+        highest = max([self._archived_timeline, self._backed_up_timeline, *(promotion.timeline for promotion in promotions)])
         if await asyncio.to_thread(is_isolated, self.data_dir):
-            highest = await self._latest_archived(highest)
-        action = Promote(self._instance, self._session, self._names_of(sync_names or ()), highest)
-        self._reader.effective = None  # forget an earlier promotion's value: the same names may be set again, and take effect later
+            highest = await self._latest_archived_timeline(highest)
+        action = Promote(self._instance, self._session, self._replica_names_of(sync_names or ()), highest)
+        self._reader.effective_sync = None  # forget an earlier promotion's value: the same names may be set again, and take effect later
         promoted = await action.apply(guard)
         if promoted.waited_from_start:  # whatever was acknowledged before this promotion is below its switch point
-            self._reader.effective = (sync_names or (), promoted.switch_lsn)
+            self._reader.effective_sync = (sync_names or (), promoted.switch_lsn)
 
-    async def _latest_archived(self, timeline: int) -> int:
+    async def _latest_archived_timeline(self, timeline: int) -> int:
         """Return the latest timeline in the WAL archive, or `timeline` if the archive cannot be read.
 
         Postgres skips the timeline numbers that are taken in the archive, but an isolated server cannot see them.
         """
         with contextlib.suppress(ActionError, psycopg.Error, TimeoutError):
-            async with asyncio.timeout(ARCHIVE_S):
+            async with asyncio.timeout(ARCHIVE_TIMEOUT_S):
                 if command := await configured_restore_command(self._instance, self._session):
-                    own = await asyncio.to_thread(newest_timeline, self.data_dir)
-                    return await latest_timeline(self._instance, command, max(own, timeline))
+                    local_timeline = await asyncio.to_thread(newest_timeline, self.data_dir)
+                    return await latest_timeline(self._instance, command, max(local_timeline, timeline))
         return timeline
 
     async def disconnect_clients(self, older_than_s: float) -> int:
@@ -297,9 +299,9 @@ class PostgresAdapter:
         try:
             return len(await session.rows(DISCONNECT, (older_than_s, f"{APPLICATION}%")))
         except psycopg.Error as error:
-            raise ActionError(f"cannot disconnect the clients of Postgres: {words_of(error)}") from None
+            raise ActionError(f"cannot disconnect the clients of Postgres: {error_summary(error)}") from None
         finally:
-            await session.drop()
+            await session.disconnect()
 
     async def seal(self, guard: Guard) -> None:
         await Seal(self._instance, self._session).apply(guard)
@@ -308,14 +310,14 @@ class PostgresAdapter:
         await Unseal(self._instance, self._session).apply(guard)
 
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
-        effective_lsn = await SetSyncNames(self._instance, self._session, self._names_of(names)).apply(guard)
-        self._reader.effective = (names, effective_lsn)
+        effective_lsn = await SetSyncNames(self._instance, self._session, self._replica_names_of(names)).apply(guard)
+        self._reader.effective_sync = (names, effective_lsn)
 
     async def close(self) -> None:
-        await self._survey.close()
+        await self._background_checks.close()
         await self._audit.close()
         await self._meter.close()
-        await self._session.drop()
+        await self._session.disconnect()
         await self._reader.close()
 
 

@@ -11,7 +11,7 @@ import structlog
 from actions.base import ActionError
 from actions.postgres.archive_gaps import Gaps, close_gaps
 from actions.postgres.instance import PostgresInstance
-from actions.postgres.session import PostgresSession, words_of
+from actions.postgres.session import PostgresSession, error_summary
 from agent.decision.view import ServiceState, ServiceView
 from agent.toolkit.restarting import start_loop
 
@@ -65,10 +65,10 @@ class ArchiveAudit:
         try:
             return await close_gaps(self._instance, session, timeline)
         except (ActionError, psycopg.Error) as error:
-            log.warning("archive.audit_failed", reason=words_of(error))
+            log.warning("archive.audit_failed", reason=error_summary(error))
             return None
         finally:
-            await session.drop()
+            await session.disconnect()
 
     async def close(self) -> None:
         if self._task is not None:

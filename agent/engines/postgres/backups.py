@@ -21,8 +21,8 @@ from actions.postgres.archive_history import Backup, History, coverage, history_
 from actions.postgres.instance import PostgresInstance, parse_lsn
 from actions.postgres.lifecycle import flush
 from actions.postgres.pgbackrest import OTHER_CLUSTER, EarlierBackup, Repository, Stanza
-from actions.postgres.session import PostgresSession, words_of
-from actions.postgres.stanza_owner import RENEW_S, SILENCE_S, Claim, other_owner, readable_repositories, write_claim
+from actions.postgres.session import PostgresSession, error_summary
+from actions.postgres.stanza_owner import OWNER_TIMEOUT_S, RENEW_INTERVAL_S, Claim, other_owner, readable_repositories, write_claim
 from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.backup_tool import BackupTool, Repair, Requirement
@@ -70,8 +70,8 @@ def stanza_of(configuration: Configuration, group: str, node: str) -> Stanza:
     assert backups is not None
     assert backups.pgbackrest is not None
     config = backups.pgbackrest.config
-    own = None if config is None else Path(str(config).replace("{node}", node))
-    return Stanza(with_owner(instance_and_upstreams(configuration, group, node)[0]), backups.pgbackrest.stanza or group, own)
+    config_path = None if config is None else Path(str(config).replace("{node}", node))
+    return Stanza(with_owner(instance_and_upstreams(configuration, group, node)[0]), backups.pgbackrest.stanza or group, config_path)
 
 
 def claim_of(configuration: Configuration, group: str, wall_s: float) -> Claim:
@@ -96,7 +96,7 @@ async def finish_promotion(instance: PostgresInstance) -> None:
             if checkpointed != int(segment[:8], 16):
                 await flush(session, CHECKPOINT_S)
     finally:
-        await session.drop()
+        await session.disconnect()
 
 
 class PostgresBackups(BackupTool):
@@ -124,9 +124,9 @@ class PostgresBackups(BackupTool):
         try:
             return (await session.rows(statement))[0]
         except psycopg.Error as error:
-            raise ActionError(f"cannot query Postgres on {self.node}: {words_of(error)}") from error
+            raise ActionError(f"cannot query Postgres on {self.node}: {error_summary(error)}") from error
         finally:
-            await session.drop()
+            await session.disconnect()
 
     async def _server(self) -> _Server:
         is_standby, system_id, last_archived, replayed, settings = self._row_for_root or await self._query(SERVER)
@@ -134,7 +134,7 @@ class PostgresBackups(BackupTool):
             timeline = await asyncio.to_thread(files.newest_timeline, self._instance.data_dir)
             history = History(timeline, await asyncio.to_thread(files.read_history, self._instance.data_dir, timeline))
         except OSError as error:
-            raise ActionError(f"cannot read the timeline history on {self.node}: {words_of(error)}") from error
+            raise ActionError(f"cannot read the timeline history on {self.node}: {error_summary(error)}") from error
         return _Server(is_standby, system_id % (1 << 64), last_archived, parse_lsn(replayed), settings, history)
 
     async def unmet_requirements(self) -> tuple[Requirement, ...]:
@@ -144,7 +144,7 @@ class PostgresBackups(BackupTool):
             return (Requirement(str(error)),)
         group = self.configuration.groups[self.group]
         from_standby = group.backups is not None and group.backups.read_from == "standby"
-        unmet = [Requirement(*each) for each in await self._stanza.configuration_problems(from_standby=from_standby)]
+        unmet = [Requirement(*problem) for problem in await self._stanza.configuration_problems(from_standby=from_standby)]
         try:
             settings = (await self._server()).settings
         except ActionError:
@@ -164,7 +164,7 @@ class PostgresBackups(BackupTool):
         try:
             auto_conf = await asyncio.to_thread(files.read_auto_conf, self._instance.data_dir)
         except OSError as error:
-            raise ActionError(f"cannot read {files.AUTO_CONF} on {self.node}: {words_of(error)}") from error
+            raise ActionError(f"cannot read {files.AUTO_CONF} on {self.node}: {error_summary(error)}") from error
         overridden = [name for name in lines if any(re.match(rf"\s*{name}[\s=]", line, re.IGNORECASE) for line in auto_conf)]
         problem = f"Postgres is not set up for archiving ({', '.join(lines)})"
         apply = "reload Postgres" if settings["archive_mode"] == "on" else f"run: quorate restart {self.group}"
@@ -204,9 +204,9 @@ class PostgresBackups(BackupTool):
             if (owner := await other_owner(self._stanza, repository, self._claim)) is None:
                 continue
             where = f"the stanza in repository {repository.number}"
-            if owner.wall_s > self._claim.wall_s - SILENCE_S:
+            if owner.wall_s > self._claim.wall_s - OWNER_TIMEOUT_S:
                 raise ActionError(
-                    f"{where} belongs to {owner.text}, which is running. Name another stanza, or stop that group and wait {SILENCE_S:.0f} s"
+                    f"{where} belongs to {owner.text}, which is running. Name another stanza, or stop that group and wait {OWNER_TIMEOUT_S:.0f} s"
                 )
             notices.append(f"{owner.text} has not written since {utc_text(owner.wall_s)}, so a setup on the primary takes over {where}")
         return tuple(notices)
@@ -227,7 +227,7 @@ class PostgresBackups(BackupTool):
                     await write_claim(self._stanza, number, self._claim)
             except ActionError:  # the check reports a repository that fails
                 repository = None
-            await asyncio.sleep(RENEW_S)
+            await asyncio.sleep(RENEW_INTERVAL_S)
 
     async def repository_numbers(self) -> tuple[int, ...]:
         return await self._stanza.repository_numbers()
@@ -247,11 +247,11 @@ class PostgresBackups(BackupTool):
         if repository.problem:
             raise ActionError(repository.problem)
         archived = await self._stanza.archived(repository)
-        is_own = server is not None and server.system_id == repository.system_id
-        history = server.history if server is not None and is_own else await self._newest_history(repository, archived)
-        last_archived = server.last_archived if server is not None and is_own and not server.is_standby else ""
+        is_same_cluster = server is not None and server.system_id == repository.system_id
+        history = server.history if server is not None and is_same_cluster else await self._newest_history(repository, archived)
+        last_archived = server.last_archived if server is not None and is_same_cluster and not server.is_standby else ""
         status, missing = await asyncio.to_thread(_status, repository, archived, history, last_archived)
-        if server is not None and not is_own:
+        if server is not None and not is_same_cluster:
             return replace(status, problem=OTHER_CLUSTER, is_broken=True)
         if server is None:  # without the group's history, no timeline is known to be foreign
             return replace(status, warning="")
@@ -264,7 +264,7 @@ class PostgresBackups(BackupTool):
         if not repository.backups:
             return History(1)
         newest = repository.backups[-1]
-        candidates = [each for each in timelines_in(archived) if each >= newest.timeline and history_name(each) in archived]
+        candidates = [number for number in timelines_in(archived) if number >= newest.timeline and history_name(number) in archived]
         for timeline in reversed(candidates[-MAX_TIMELINES_TRIED:]):
             if (history := await self._stanza.history(repository, timeline)).includes(newest):
                 return history
@@ -290,13 +290,13 @@ class PostgresBackups(BackupTool):
 
         Postgres is queried only about a file that has waited for a whole interval, so a working archiver costs no connection.
         """
-        before: frozenset[str] = frozenset()
+        previous: frozenset[str] = frozenset()
         while True:
             await asyncio.sleep(WATCH_ARCHIVER_S)
             with contextlib.suppress(ActionError, OSError):  # the check reports a bad configuration and unarchived WAL
                 waiting = await asyncio.to_thread(files.waiting_for_archive, self._instance.data_dir)
-                overdue = waiting & before
-                before = waiting
+                overdue = waiting & previous
+                previous = waiting
                 if overdue and len(await self.repository_numbers()) > 1:
                     failed, archive_command = await self._query(LAST_FAILURE)
                     if failed in overdue and not archive_relay.bypasses_lock(archive_command):
@@ -316,16 +316,16 @@ class PostgresBackups(BackupTool):
         except ActionError:
             history = History(0)
             replayed_lsn = 0
-        found = await asyncio.to_thread(archive_gaps.complete_files, self._instance.data_dir, wanted, history, replayed_lsn)
+        paths = await asyncio.to_thread(archive_gaps.complete_files, self._instance.data_dir, wanted, history, replayed_lsn)
 
         async def send(number: int) -> None:
-            for path in found:
+            for path in paths:
                 await self._stanza.push(path, number)
 
         # Push to each repository separately, so that one that is down does not hold up the others.
         for error in filter(None, await asyncio.gather(*map(send, await self.repository_numbers()), return_exceptions=True)):
             raise error
-        return len(found)
+        return len(paths)
 
 
 def missing_settings(settings: Mapping[str, str], archive_command: str, stanza: str, rpo_s: float) -> Iterator[tuple[str, str]]:
@@ -348,33 +348,33 @@ def _status(
     repository: Repository, archived: Mapping[str, float], history: History, last_archived: str
 ) -> tuple[RepositoryStatus, tuple[str, ...]]:
     """Return the repository's status and the files that it lacks."""
-    found = coverage(repository.backups, archived, history, last_archived)
+    covered = coverage(repository.backups, archived, history, last_archived)
     # pgBackRest expires the history files of timelines before that of the oldest backup.
-    first = max(2, found.backups[0].timeline if found.backups else history.timeline)
+    first = max(2, covered.backups[0].timeline if covered.backups else history.timeline)
     histories = tuple(name for name in map(history_name, range(first, history.timeline + 1)) if name not in archived)
     newest_timeline = max((int(name[:8], 16) for name in archived), default=0)
-    foreign = (
+    foreign_warning = (
         f"it contains timeline {newest_timeline}, which this group never used, and which a restore without quorate would follow. "
         "Turn off archive_mode in test restores, and switch over"
     )
-    usable = frozenset(found.backups)
+    usable = frozenset(covered.backups)
     status = RepositoryStatus(
         repository.number,
         backups=tuple(_entry(backup, history, is_usable=backup in usable) for backup in repository.backups),
-        restorable=tuple(TimeRange(each.from_wall_s, each.to_wall_s) for each in found.restorable),
-        holes=tuple(TimeRange(each.from_wall_s, each.to_wall_s) for each in found.holes),
-        warning=foreign if newest_timeline > history.timeline and found.backups else "",
-        is_broken=found.is_broken,
+        restorable=tuple(TimeRange(span.from_wall_s, span.to_wall_s) for span in covered.restorable),
+        holes=tuple(TimeRange(span.from_wall_s, span.to_wall_s) for span in covered.holes),
+        warning=foreign_warning if newest_timeline > history.timeline and covered.backups else "",
+        is_broken=covered.is_broken,
         newest_timeline=newest_timeline,
         earlier_backups=tuple(map(_earlier_entry, repository.earlier_backups)),
     )
-    return status, (*histories, *found.missing)
+    return status, (*histories, *covered.missing)
 
 
 def _entry(backup: Backup, history: History, *, is_usable: bool) -> BackupEntry:
-    unusable = "its WAL is missing" if history.includes(backup) else f"it is not in the history of timeline {history.timeline}"
+    unusable_reason = "its WAL is missing" if history.includes(backup) else f"it is not in the history of timeline {history.timeline}"
     damage = DAMAGED if backup.has_damaged_pages else ""
-    problem = damage if is_usable else unusable
+    problem = damage if is_usable else unusable_reason
     return BackupEntry(backup.label, backup.type, backup.started_wall_s, backup.ended_wall_s, backup.size_bytes, problem, is_usable)
 
 

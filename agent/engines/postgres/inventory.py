@@ -12,10 +12,10 @@ from pydantic import TypeAdapter
 
 from actions.postgres.files import ROLE_SETTINGS
 from actions.postgres.instance import SLOT_PREFIX
-from agent.decision.settings import concealed, with_settings
+from agent.decision.settings import conceal, with_settings
 from agent.decision.view import Inventory
 from checks.postgres.client import Connection
-from checks.postgres.facts import read_answer
+from checks.postgres.facts import query_json
 
 MAX_SLOTS = 20
 MAX_PENDING = 20
@@ -59,21 +59,21 @@ SELECT coalesce(json_agg(json_build_array(name, value, vartype = 'string')), '[]
 """
 _NAMES = TypeAdapter(list[str])
 _VALUES = TypeAdapter(list[tuple[str, str, bool]])
-_ANSWER = TypeAdapter(tuple[list[tuple[str, bool]], list[tuple[int, str]]])
+_SLOTS_AND_RULES = TypeAdapter(tuple[list[tuple[str, bool]], list[tuple[int, str]]])
 
 
 async def read_inventory(connection: Connection, timeout_s: float) -> Inventory:
     """Read the server's replication slots, pg_hba.conf rules and settings. Raises ProbeFailed."""
-    slots, rules = await read_answer(connection, _INVENTORY, timeout_s, "Postgres", _ANSWER)
+    slots, rules = await query_json(connection, _INVENTORY, timeout_s, "Postgres", _SLOTS_AND_RULES)
     if len(rules) > MAX_RULES:
         rules[MAX_RULES - 1 :] = [(rules[MAX_RULES - 1][0], "".join(text for _, text in rules[MAX_RULES - 1 :]))]
-    pending = await read_answer(connection, _PENDING, timeout_s, "Postgres", _NAMES)  # first: reading pg_file_settings sets the flag too
-    values = await read_answer(connection, _SETTINGS, timeout_s, "Postgres", _VALUES)
+    pending = await query_json(connection, _PENDING, timeout_s, "Postgres", _NAMES)  # first: reading pg_file_settings sets the flag too
+    values = await query_json(connection, _SETTINGS, timeout_s, "Postgres", _VALUES)
     inventory = Inventory(
         pending_restart=tuple(pending[:MAX_PENDING]),
         logical_slots=tuple(name for name, is_logical in slots if is_logical)[:MAX_SLOTS],
         physical_slots=tuple(name for name, is_logical in slots if not is_logical and not name.startswith(SLOT_PREFIX))[:MAX_SLOTS],
         access_rules=tuple((line, hashlib.blake2s(text.encode(), digest_size=4).hexdigest()) for line, text in rules),
     )
-    compared = {name: concealed(value) if is_text else value for name, value, is_text in values if name not in NOT_COMPARED}
+    compared = {name: conceal(value) if is_text else value for name, value, is_text in values if name not in NOT_COMPARED}
     return with_settings(inventory, compared)

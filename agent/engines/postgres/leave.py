@@ -10,7 +10,7 @@ from actions.base import ActionError, Guard
 from actions.postgres.files import is_sealed
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.promotion import SetSyncNames
-from actions.postgres.session import PostgresSession, words_of
+from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.settings import change_settings, read_recovery_status
 from actions.postgres.slots import drop_kept_slots
 from agent.configuration.model import Configuration
@@ -42,9 +42,9 @@ async def hand_back(configuration: Configuration, group: str, node: str) -> str:
             )
         await SetSyncNames(instance, session, ()).apply(Guard())
     except psycopg.Error as error:
-        raise ActionError(f"Postgres returned an error: {words_of(error)}") from None
+        raise ActionError(f"Postgres returned an error: {error_summary(error)}") from None
     finally:
-        await session.drop()
+        await session.disconnect()
     return "the primary: commits no longer wait for a standby (synchronous_standby_names is empty in postgresql.auto.conf)"
 
 

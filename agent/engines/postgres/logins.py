@@ -20,8 +20,8 @@ from checks.network import ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, Target, connect, parse_target
 from checks.postgres.facts import read_settings
 
-LOGIN_S = 3.0
-REFUSED = frozenset({Reason.LOGIN, Reason.NO_DATABASE, Reason.TLS, Reason.TLS_CLIENT})
+LOGIN_TIMEOUT_S = 3.0
+LOGIN_REJECTIONS = frozenset({Reason.LOGIN, Reason.NO_DATABASE, Reason.TLS, Reason.TLS_CLIENT})
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,14 +48,14 @@ def standby_logins(instance: PostgresInstance, upstreams: Mapping[str, Upstream]
             yield login_target(name, instance.rewind, "pg_rewind", instance.remote_conninfo(upstream, instance.rewind, instance.database))
 
 
-async def refusal(one: LoginTarget) -> str:
+async def login_rejection(login: LoginTarget) -> str:
     """Return the server's reason for rejecting the login, or "" if it succeeds or the result is unknown."""
     try:
-        async with asyncio.timeout(LOGIN_S):
-            connection = await connect(one.target, Progress(RunLog()))
+        async with asyncio.timeout(LOGIN_TIMEOUT_S):
+            connection = await connect(login.target, Progress(RunLog()))
             await connection.close()
-    except ProbeFailed as failed:
-        return failed.failure.sentence if failed.failure.reason in REFUSED else ""
+    except ProbeFailed as error:
+        return error.failure.sentence if error.failure.reason in LOGIN_REJECTIONS else ""
     except TimeoutError:
         return ""
     return ""
@@ -63,19 +63,21 @@ async def refusal(one: LoginTarget) -> str:
 
 # ------------------------------------------------------------------ server settings
 
-FIT: Mapping[str, tuple[frozenset[str], str]] = {
+FORBIDDEN_SETTINGS: Mapping[str, tuple[frozenset[str], str]] = {
     "wal_level": (frozenset({"minimal"}), "replication is impossible; set wal_level = replica"),
     "hot_standby": (frozenset({"off"}), "the agent cannot connect to a standby; set hot_standby = on"),
     "max_wal_senders": (frozenset({"0"}), "standbys cannot connect; set max_wal_senders = 10"),
 }
 """For each setting, the values that no member may have, and their consequence."""
-RISKY: Mapping[str, tuple[frozenset[str], str]] = {
+RISKY_SETTINGS: Mapping[str, tuple[frozenset[str], str]] = {
     "full_page_writes": (frozenset({"off"}), "a diverged member cannot be rewound and needs a new base backup; set full_page_writes = on"),
     "fsync": (frozenset({"off"}), "a power failure can lose acknowledged commits; set fsync = on"),
 }
 
 
-async def unwise(connection: Connection, settings: Mapping[str, tuple[frozenset[str], str]]) -> tuple[str, ...]:
+async def unsafe_settings(connection: Connection, settings: Mapping[str, tuple[frozenset[str], str]]) -> tuple[str, ...]:
     """Return a message for each of `settings` that has an unsafe value on the running server, wherever it was set."""
-    own = await read_settings(connection, tuple(settings), LOGIN_S)
-    return tuple(f"{name} is {own[name]}, so {sentence}" for name, (wrong, sentence) in settings.items() if own.get(name) in wrong)
+    values = await read_settings(connection, tuple(settings), LOGIN_TIMEOUT_S)
+    return tuple(
+        f"{name} is {values[name]}, so {sentence}" for name, (bad_values, sentence) in settings.items() if values.get(name) in bad_values
+    )

@@ -26,7 +26,7 @@ class PendingRestore:
 
     async def describe(self, postmaster: Callable[[], int | None]) -> str:
         """Describe the pending restore and what to do about it, or return "" if there is none."""
-        if not (self._instance.data_dir / RECOVERY_SIGNAL).exists() or not self._is_the_operators(postmaster()):
+        if not (self._instance.data_dir / RECOVERY_SIGNAL).exists() or not self._is_manual_restore(postmaster()):
             return ""
         target = await self._read_target()
         return target and (
@@ -34,7 +34,7 @@ class PendingRestore:
             f" has reached the target, and run `quorate recover` with --restored. To abandon it, delete {RECOVERY_SIGNAL}"
         )
 
-    def _is_the_operators(self, postmaster: int | None) -> bool:
+    def _is_manual_restore(self, postmaster: int | None) -> bool:
         if postmaster is not None:
             return was_started_with(postmaster, "PGAPPNAME", stream_name(self._instance.node)) is False
         return (self._instance.data_dir / "backup_label").exists() or not is_sealed(self._instance.data_dir)

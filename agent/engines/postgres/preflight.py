@@ -14,16 +14,16 @@ from agent.configuration.engine_section import postgres_of
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings
 from agent.engines.postgres.configured import instance_and_upstreams
-from agent.engines.postgres.logins import FIT, RISKY, LoginTarget, refusal, standby_logins, unwise
+from agent.engines.postgres.logins import FORBIDDEN_SETTINGS, RISKY_SETTINGS, LoginTarget, login_rejection, standby_logins, unsafe_settings
 from agent.engines.postgres.probe import PostgresProbe
 from agent.engines.postgres.reader import target_of
 from agent.engines.postgres.root_commands import as_data_owner, is_root_rejected
 from checks.base import RunLog
 from checks.network import ProbeFailed, Progress, Reason
-from checks.postgres.client import ask, connect
+from checks.postgres.client import connect, query_value
 
-JUDGE_S = 5.0
-EMPTIED = "every failover and switchover empties them. To keep their contents, use ALTER TABLE ... SET LOGGED"
+TIMEOUT_S = 5.0
+UNLOGGED_ADVICE = "every failover and switchover empties them. To keep their contents, use ALTER TABLE ... SET LOGGED"
 NOT_REWINDABLE = "neither data checksums nor wal_log_hints is enabled, so a diverged member cannot be rewound and needs a new base backup"
 KEEPS_ALL_WAL = "max_slot_wal_keep_size is not set, so the slots of a lost site would fill the primary's disk. Set it on every member"
 _SUPERUSER = "SELECT current_setting('is_superuser') = 'on'"
@@ -37,38 +37,41 @@ _KEEPS_ALL_WAL = "SELECT current_setting('max_slot_wal_keep_size') = '-1'"
 _REWINDABLE = "SELECT current_setting('wal_log_hints') = 'on' OR current_setting('data_checksums') = 'on'"
 
 
-async def judge(configuration: Configuration, group: str, node: str) -> Findings:
+async def validate(configuration: Configuration, group: str, node: str) -> Findings:
     """Log in as each role on each member, and check the settings of this node's server."""
     instance, upstreams = instance_and_upstreams(configuration, group, node)
     spans_sites = configuration.groups[group].sites is not None
-    doors = asyncio.gather(*(_try_login(one) for one in _doors(configuration, group, node, instance, upstreams)))
-    own = await _judge_own(instance, spans_sites=spans_sites)
-    refused = [(one, why) for one, why in await doors if why]
-    if any(map(is_root_rejected, own.faults)):
+    logins = asyncio.gather(*(_try_login(login) for login in _login_targets(configuration, group, node, instance, upstreams)))
+    local = await _validate_local_server(instance, spans_sites=spans_sites)
+    refused = [(login, reason) for login, reason in await logins if reason]
+    if any(map(is_root_rejected, local.errors)):
         with contextlib.suppress(OSError), as_data_owner(instance):  # without a data directory its owner is unknown
-            own = await _judge_own(instance, spans_sites=spans_sites)
-    faults = (*own.faults, *(f"the {one.purpose} login failed: {why}" for one, why in refused if one.member == node))
-    cautions = (*own.cautions, *(f"the {one.purpose} login to {one.member} failed: {why}" for one, why in refused if one.member != node))
-    return Findings(tuple(f"groups.{group}: {line}" for line in faults), tuple(f"group {group}: {line}" for line in cautions))
+            local = await _validate_local_server(instance, spans_sites=spans_sites)
+    errors = (*local.errors, *(f"the {login.purpose} login failed: {reason}" for login, reason in refused if login.member == node))
+    warnings = (
+        *local.warnings,
+        *(f"the {login.purpose} login to {login.member} failed: {reason}" for login, reason in refused if login.member != node),
+    )
+    return Findings(tuple(f"groups.{group}: {line}" for line in errors), tuple(f"group {group}: {line}" for line in warnings))
 
 
-def _doors(
+def _login_targets(
     configuration: Configuration, group: str, node: str, instance: PostgresInstance, upstreams: dict[str, Upstream]
 ) -> Iterator[LoginTarget]:
     """Yield a network login for every role on every member, including this node's own server."""
     section = configuration.groups[group]
-    observer = PostgresProbe(configuration, group)
-    here = Upstream(node, configuration.nodes[node].address, instance.port)
-    yield from standby_logins(instance, {node: here, **upstreams})
+    probe = PostgresProbe(configuration, group)
+    local = Upstream(node, configuration.nodes[node].address, instance.port)
+    yield from standby_logins(instance, {node: local, **upstreams})
     for name in section.members:
-        yield LoginTarget(name, postgres_of(section, name).monitor.user, "monitor", observer.target(name))
+        yield LoginTarget(name, postgres_of(section, name).monitor.user, "monitor", probe.target(name))
 
 
-async def _try_login(one: LoginTarget) -> tuple[LoginTarget, str]:
-    return one, await refusal(one)
+async def _try_login(login: LoginTarget) -> tuple[LoginTarget, str]:
+    return login, await login_rejection(login)
 
 
-def lost_slots(slots: Iterable[tuple[str, bool]], kept: Collection[str]) -> Iterator[str]:
+def slot_warnings(slots: Iterable[tuple[str, bool]], kept_slots: Collection[str]) -> Iterator[str]:
     """Yield a warning for each logical or physical slot of a primary that no other member would have after a failover."""
     for name, is_logical in slots:
         if is_logical:
@@ -76,32 +79,34 @@ def lost_slots(slots: Iterable[tuple[str, bool]], kept: Collection[str]) -> Iter
                 f"logical slot {name} will be lost at the first failover. Only PostgreSQL 17 or later can preserve it (slot option "
                 "`failover`)"
             )
-        elif name not in kept and not name.startswith(SLOT_PREFIX):
-            outside = "If a server outside the group uses it, add it to `keep_slots`, or it will be lost at the first failover"
+        elif name not in kept_slots and not name.startswith(SLOT_PREFIX):
+            advice = "If a server outside the group uses it, add it to `keep_slots`, or it will be lost at the first failover"
             yield (
-                f"replication slot {name} is not managed by quorate. {outside}. If a member uses it, drop it after bootstrap, or it "
+                f"replication slot {name} is not managed by quorate. {advice}. If a member uses it, drop it after bootstrap, or it "
                 "will retain WAL indefinitely"
             )
 
 
-async def _judge_own(instance: PostgresInstance, *, spans_sites: bool = False) -> Findings:
+async def _validate_local_server(instance: PostgresInstance, *, spans_sites: bool = False) -> Findings:
     """Check the settings, unlogged tables and slots of this node's server, as the admin role."""
     try:
-        async with asyncio.timeout(JUDGE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             connection = await connect(target_of(instance), Progress(RunLog()))
             async with connection:
-                if not await ask(connection, _SUPERUSER, "Postgres"):
+                if not await query_value(connection, _SUPERUSER, "Postgres"):
                     return Findings((f"the admin role {instance.admin.user} must be a superuser, but is not on this node",))
-                cautions = [] if await ask(connection, _REWINDABLE, "Postgres") else [NOT_REWINDABLE]
-                if spans_sites and await ask(connection, _KEEPS_ALL_WAL, "Postgres"):
-                    cautions.append(KEEPS_ALL_WAL)
-                if number := int(await ask(connection, _UNLOGGED, "Postgres")):
-                    cautions.append(f"database {instance.database} has {number} unlogged tables, and {EMPTIED}")
-                cautions += lost_slots(await ask(connection, _SLOTS, "Postgres"), instance.kept_slots)
-                return Findings(await unwise(connection, FIT), (*cautions, *await unwise(connection, RISKY)))
-    except ProbeFailed as failed:
-        if failed.failure.reason in {Reason.REFUSED, Reason.STARTING, Reason.STOPPING}:
-            return Findings(cautions=("Postgres is not running on this node, so its settings were not checked",))
-        return Findings((f"the admin login failed: {failed.failure.sentence}",))
+                warnings = [] if await query_value(connection, _REWINDABLE, "Postgres") else [NOT_REWINDABLE]
+                if spans_sites and await query_value(connection, _KEEPS_ALL_WAL, "Postgres"):
+                    warnings.append(KEEPS_ALL_WAL)
+                if count := int(await query_value(connection, _UNLOGGED, "Postgres")):
+                    warnings.append(f"database {instance.database} has {count} unlogged tables, and {UNLOGGED_ADVICE}")
+                warnings += slot_warnings(await query_value(connection, _SLOTS, "Postgres"), instance.kept_slots)
+                return Findings(
+                    await unsafe_settings(connection, FORBIDDEN_SETTINGS), (*warnings, *await unsafe_settings(connection, RISKY_SETTINGS))
+                )
+    except ProbeFailed as error:
+        if error.failure.reason in {Reason.REFUSED, Reason.STARTING, Reason.STOPPING}:
+            return Findings(warnings=("Postgres is not running on this node, so its settings were not checked",))
+        return Findings((f"the admin login failed: {error.failure.sentence}",))
     except TimeoutError:
-        return Findings(cautions=(f"Postgres on this node did not respond within {JUDGE_S:g} s",))
+        return Findings(warnings=(f"Postgres on this node did not respond within {TIMEOUT_S:g} s",))

@@ -26,19 +26,19 @@ class PostgresProbe:
             user, _ = read_login(instance.monitor)
             tls = instance.tls
             address = configuration.nodes[name].address
-            place = make_conninfo("", host=address, port=instance.port, user=user, dbname=instance.database)
-            dsn = make_conninfo(place, **({} if tls is None else tls.parameters))
+            conninfo = make_conninfo("", host=address, port=instance.port, user=user, dbname=instance.database)
+            dsn = make_conninfo(conninfo, **({} if tls is None else tls.parameters))
             self._targets[name] = parse_target(dsn), instance.monitor
 
-    async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
+    async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """Return whether the member accepts writes, and a message.
 
         The result is None if it is unknown: the password is wrong, no connection is free, or the member is only in a newer configuration.
         """
         if node not in self._targets:
             return None, f"{node} is not a member of group {self._group} in this node's configuration"
-        seen = await is_writable(self.target(node), timeout_s)
-        return seen.writable, seen.sentence
+        result = await is_writable(self.target(node), timeout_s)
+        return result.writable, result.sentence
 
     def target(self, node: str) -> Target:
         """Return the member's connection target with the current password, which may have been rotated."""

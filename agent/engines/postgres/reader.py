@@ -19,10 +19,10 @@ from psycopg.conninfo import make_conninfo
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import any_is_runnable, oldest_s
+from actions.instance_process import is_any_runnable, oldest_age_s
 from actions.postgres.files import reachable_timeline, read_history
 from actions.postgres.instance import PostgresInstance, Upstream, stream_name
-from actions.postgres.keep import rewind_is_unfinished
+from actions.postgres.keep import is_rewind_unfinished
 from actions.postgres.offline import ControlState, read_offline
 from actions.postgres.process import was_started_with
 from actions.postgres.server_log import exit_cause
@@ -30,35 +30,35 @@ from agent.decision.lease import Position
 from agent.decision.view import Branch, RefusalCause, Replica, ServiceState, ServiceView
 from agent.engines.postgres.disk_space import DiskSpace
 from agent.engines.postgres.pending_restore import PendingRestore
-from agent.engines.postgres.refusals import Refusal, Refusals
+from agent.engines.postgres.refusals import Refusal, WriteRefusalDetector
 from agent.engines.postgres.streams import UNKNOWN, Streams
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.process_watch import process_start_time
-from agent.watchdog.process import members_of
+from agent.watchdog.process import service_pids
 from checks.base import RunLog
-from checks.network import OURS, ProbeFailed, Progress, Reason
+from checks.network import INCONCLUSIVE, ProbeFailed, Progress, Reason
 from checks.postgres.client import Connection, Target, connect, parse_target
-from checks.postgres.facts import PostgresFacts, read_facts, read_numbers
+from checks.postgres.facts import PostgresFacts, read_facts, read_integer_settings
 
-QUIET = frozenset({Reason.STARTING, Reason.STOPPING, Reason.REFUSED, Reason.CLOSED})
+TRANSIENT_REASONS = frozenset({Reason.STARTING, Reason.STOPPING, Reason.REFUSED, Reason.CLOSED})
 """Connection failures of a server that is starting or stopping. None of them makes it HUNG."""
-ENDED = frozenset({Reason.CLOSED, Reason.STOPPING})
-LIVES = OURS | {Reason.FULL}
+DISCONNECT_REASONS = frozenset({Reason.CLOSED, Reason.STOPPING})
+INCONCLUSIVE_REASONS = INCONCLUSIVE | {Reason.FULL}
 """Failures that affect the agent while the server may still serve its clients: no free connection, or a changed password."""
 
 
-YOUNG_S = 1.0
-LOG_S = 0.1
+STARTUP_GRACE_S = 1.0
+LOG_TIMEOUT_S = 0.1
 """Deadline for reading the log of a server that has exited. A failover waits for it."""
-STILL_S = 10.0
+WAL_STALL_S = 10.0
 """How long no WAL may be flushed while a session waits for it, before the disk counts as hung. A merely slow disk takes less."""
-STRANGER = "an unknown server"
+UNKNOWN_UPSTREAM = "an unknown server"
 PAUSED = "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()"
 
 
 @dataclass(frozen=True, slots=True)
-class Offline:
+class OfflineStatus:
     """The status of a stopped server, read from its files."""
 
     position: Position | None
@@ -76,32 +76,32 @@ class PostgresReader:
         self,
         instance: PostgresInstance,
         upstreams: Mapping[str, Upstream],
-        finding: Callable[[PostgresFacts], str],
+        background_warning: Callable[[PostgresFacts], str],
         clock: Clock | None = None,
     ) -> None:
         self._instance = instance
         self._data_dir = instance.data_dir
         self._nodes = {(upstream.host, upstream.port): name for name, upstream in upstreams.items()}
-        self._finding = finding
+        self._background_warning = background_warning
         self._clock = clock or SystemClock()
         self.streams = Streams((instance.node, *upstreams), {})
         self._connection: Connection | None = None
         """A separate connection for the status, so that no action can block it."""
-        self._room = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
-        self.refusals = Refusals()
+        self._disk_space = DiskSpace((self._data_dir, self._data_dir / "pg_wal"))
+        self.refusals = WriteRefusalDetector()
         self._restore = PendingRestore(instance)
-        self._answered: tuple[int, int] | None = None
+        self._responded_process: tuple[int, int] | None = None
         """The last postmaster (pid, start time) that responded."""
-        self._offline: Offline | None = None
+        self._offline: OfflineStatus | None = None
         self._offline_version: tuple[int, int] | None = None
         self._last_commit: tuple[Position, float | None] | None = None
-        self._wrote_to: Position | None = None
+        self._last_primary_position: Position | None = None
         """Its last position as a primary, or None if it has been a standby since."""
-        self._still: tuple[int, Instant] | None = None
+        self._wal_stall_start: tuple[int, Instant] | None = None
         """The flushed LSN at which sessions have been waiting for WAL at every poll, and since when."""
-        self.effective: tuple[tuple[str, ...], int] | None = None
+        self.effective_sync: tuple[tuple[str, ...], int] | None = None
         """The synchronous standbys that are in effect, and an LSN that was read after they took effect."""
-        self._must_restart: tuple[tuple[int, int], bool, str] | None = None
+        self._cached_restart_reason: tuple[tuple[int, int], bool, str] | None = None
         """The postmaster, whether its replay was paused, and why it must restart. This is evaluated only when the first two change."""
 
     def main_pid(self) -> int | None:
@@ -132,35 +132,35 @@ class PostgresReader:
     async def read(self, timeout_s: float) -> ServiceView:
         """Return the current status of the server."""
         try:
-            seen = await self._read(timeout_s)
-            if seen.state is ServiceState.HUNG:
-                seen = replace(seen, is_busy=await asyncio.to_thread(self._is_working))
-            elif seen.state is not ServiceState.PRIMARY and (restore := await self._restore.describe(self.main_pid)):
-                seen = replace(seen, pending_restore=restore)
+            view = await self._read(timeout_s)
+            if view.state is ServiceState.HUNG:
+                view = replace(view, is_busy=await asyncio.to_thread(self._is_busy))
+            elif view.state is not ServiceState.PRIMARY and (restore := await self._restore.describe(self.main_pid)):
+                view = replace(view, pending_restore=restore)
         except PermissionError as error:
-            seen = ServiceView(ServiceState.UNKNOWN, sentence=f"the agent's user has no permission to read {error.filename}")
-        return replace(seen, streams_as=stream_name(self._instance.node))
+            view = ServiceView(ServiceState.UNKNOWN, sentence=f"the agent's user has no permission to read {error.filename}")
+        return replace(view, replication_name=stream_name(self._instance.node))
 
     async def _read(self, timeout_s: float) -> ServiceView:
         pid = self._find_postmaster()
         if pid is None:
             return await self._read_stopped()
         self._offline = None
-        life = (pid, process_start_time(pid) or 0)
+        process = (pid, process_start_time(pid) or 0)
         must_restart = ""
         try:
             async with asyncio.timeout(timeout_s):
-                connection, facts = await self._ask(timeout_s)
+                connection, facts = await self._query_facts(timeout_s)
                 if facts.in_recovery:
-                    must_restart = await self._judge_life(life, facts, connection, timeout_s)
-        except ProbeFailed as failed:
-            return self._silent(life, failed.failure.reason, failed.failure.sentence)
+                    must_restart = await self._restart_reason(process, facts, connection, timeout_s)
+        except ProbeFailed as error:
+            return self._unresponsive_view(process, error.failure.reason, error.failure.sentence)
         except TimeoutError:
-            return self._silent(life, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s")
-        self._answered = life
+            return self._unresponsive_view(process, Reason.TIMEOUT, f"Postgres did not respond within {timeout_s:g} s")
+        self._responded_process = process
         return self._view_of(facts, must_restart)
 
-    async def _ask(self, timeout_s: float) -> tuple[Connection, PostgresFacts]:
+    async def _query_facts(self, timeout_s: float) -> tuple[Connection, PostgresFacts]:
         """Query the server's status, and retry once if the connection was closed.
 
         A persistent connection may have been terminated or have timed out while idle, which does not mean that the server has failed.
@@ -168,32 +168,34 @@ class PostgresReader:
         try:
             connection = await self._connect()
             return connection, await read_facts(connection, timeout_s)
-        except ProbeFailed as failed:
-            if failed.failure.reason not in ENDED:
+        except ProbeFailed as error:
+            if error.failure.reason not in DISCONNECT_REASONS:
                 raise
         connection = await self._connect()
         return connection, await read_facts(connection, timeout_s)
 
-    async def _judge_life(self, life: tuple[int, int], facts: PostgresFacts, connection: Connection, timeout_s: float) -> str:
+    async def _restart_reason(self, process: tuple[int, int], facts: PostgresFacts, connection: Connection, timeout_s: float) -> str:
         """Return why this standby must be restarted, or "".
 
         Postgres pauses replay on a standby whose settings are lower than the primary's.
         """
-        if self._must_restart is None or self._must_restart[:2] != (life, facts.is_replay_paused):
-            why = ""
+        if self._cached_restart_reason is None or self._cached_restart_reason[:2] != (process, facts.is_replay_paused):
+            reason = ""
             if facts.is_replay_paused:
-                floors = await self._floors()
-                own = await read_numbers(connection, tuple(floors), timeout_s)
-                low = [
-                    f"{name} is {own[name]}, lower than the primary's {floors[name]}" for name in floors if own.get(name, 0) < floors[name]
+                minimums = await self._minimum_settings()
+                values = await read_integer_settings(connection, tuple(minimums), timeout_s)
+                too_low = [
+                    f"{name} is {values[name]}, lower than the primary's {minimums[name]}"
+                    for name in minimums
+                    if values.get(name, 0) < minimums[name]
                 ]
-                why = "; ".join(low)
-            if not why and was_started_with(life[0], "PGAPPNAME", stream_name(self._instance.node)) is False:
-                why = "Postgres was not started by the agent, so it cannot be a synchronous standby"
-            self._must_restart = (life, facts.is_replay_paused, why)
-        return self._must_restart[2]
+                reason = "; ".join(too_low)
+            if not reason and was_started_with(process[0], "PGAPPNAME", stream_name(self._instance.node)) is False:
+                reason = "Postgres was not started by the agent, so it cannot be a synchronous standby"
+            self._cached_restart_reason = (process, facts.is_replay_paused, reason)
+        return self._cached_restart_reason[2]
 
-    def _stall(self, facts: PostgresFacts) -> str:
+    def _wal_stall(self, facts: PostgresFacts) -> str:
         """Return a message if the WAL disk is hung, or "". Another member should then lead; if none can, this one still serves reads.
 
         A gap between the inserted and the flushed WAL would prove nothing: the WAL of an open transaction may stay in memory for a long
@@ -201,20 +203,20 @@ class PostgresReader:
         """
         now = self._clock.now()
         if facts.in_recovery or not facts.awaits_wal:
-            self._still = None
-        elif self._still is None or self._still[0] != facts.lsn:
-            self._still = facts.lsn, now
-        still_s = 0.0 if self._still is None else observer_elapsed_s(self._still[1], now)
-        return "" if still_s < STILL_S else f"WAL writes have been stalled for {STILL_S:g} s while sessions are waiting for them"
+            self._wal_stall_start = None
+        elif self._wal_stall_start is None or self._wal_stall_start[0] != facts.lsn:
+            self._wal_stall_start = facts.lsn, now
+        stalled_s = 0.0 if self._wal_stall_start is None else observer_elapsed_s(self._wal_stall_start[1], now)
+        return "" if stalled_s < WAL_STALL_S else f"WAL writes have been stalled for {WAL_STALL_S:g} s while sessions are waiting for them"
 
     async def _read_stopped(self) -> ServiceView:
         """Return the status when there is no postmaster. Its child processes may still be running."""
         if not (self._data_dir / "PG_VERSION").exists():
             return ServiceView(ServiceState.DOWN, sentence="the data directory is not initialised", initialised=False)
-        oldest_s = await asyncio.to_thread(self._oldest_s)
+        oldest_s = await asyncio.to_thread(self._oldest_process_age_s)
         if oldest_s is not None:
             # A server that has only just started has no lock file yet. Do not mistake it for the remains of a crash.
-            if oldest_s < YOUNG_S:
+            if oldest_s < STARTUP_GRACE_S:
                 return ServiceView(ServiceState.STARTING, sentence="Postgres has just been started")
             return ServiceView(ServiceState.CRASHED, sentence="the postmaster has exited, but other Postgres processes remain")
         version = await asyncio.to_thread(self._control_version)
@@ -228,11 +230,11 @@ class PostgresReader:
         return ServiceView(
             ServiceState.DOWN,
             sentence="Postgres is not running",
-            position=self._at_least(self._offline.position),
+            position=self._raise_to_last_seen(self._offline.position),
             history=self._offline.history,
             system_identifier=self._offline.system_identifier,
             sealed=self._is_sealed(),
-            unwell=self._room.shortage(),
+            unhealthy_reason=self._disk_space.shortage(),
             error=self._offline.exit_cause,
         )
 
@@ -240,33 +242,33 @@ class PostgresReader:
         """Return a value that changes when a stopped server's data is replaced or deleted, or None if there is no startable data."""
         with contextlib.suppress(FileNotFoundError, NotADirectoryError):
             status = (self._data_dir / "global" / "pg_control").stat()
-            return None if rewind_is_unfinished(self._data_dir) else (status.st_ino, status.st_ctime_ns)
+            return None if is_rewind_unfinished(self._data_dir) else (status.st_ino, status.st_ctime_ns)
         return None
 
-    def _at_least(self, position: Position | None) -> Position | None:
+    def _raise_to_last_seen(self, position: Position | None) -> Position | None:
         """Return the later of `position` and the last position seen on this primary, if they are on the same timeline.
 
         After a crash pg_control has only the last checkpoint, so a standby that lags far behind would seem to have everything.
         """
-        seen = self._wrote_to
-        if position is None or seen is None or seen.timeline != position.timeline:
+        last_seen = self._last_primary_position
+        if position is None or last_seen is None or last_seen.timeline != position.timeline:
             return position
-        return max(seen, position)
+        return max(last_seen, position)
 
-    def _silent(self, life: tuple[int, int], reason: Reason, sentence: str) -> ServiceView:
-        if reason in LIVES:
+    def _unresponsive_view(self, process: tuple[int, int], reason: Reason, sentence: str) -> ServiceView:
+        if reason in INCONCLUSIVE_REASONS:
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
-        hung = self._answered == life and reason not in QUIET
-        return ServiceView(ServiceState.HUNG if hung else ServiceState.STARTING, sentence=sentence)
+        is_hung = self._responded_process == process and reason not in TRANSIENT_REASONS
+        return ServiceView(ServiceState.HUNG if is_hung else ServiceState.STARTING, sentence=sentence)
 
     def _view_of(self, facts: PostgresFacts, must_restart: str) -> ServiceView:
         streams = self.streams
         names = tuple(streams.member_of(name) for name in parse_sync_names(facts.synchronous_standby_names))
-        effective = self.effective[1] if self.effective is not None and self.effective[0] == names else None
+        effective_lsn = self.effective_sync[1] if self.effective_sync is not None and self.effective_sync[0] == names else None
         # Without a WAL receiver, a standby's SQL functions keep reporting the timeline of its last restartpoint.
         timeline = reachable_timeline(self._data_dir, facts.timeline, facts.min_recovery_lsn) if facts.in_recovery else facts.timeline
-        self._wrote_to = None if facts.in_recovery else Position(timeline, facts.lsn)
-        stall = self._stall(facts)
+        self._last_primary_position = None if facts.in_recovery else Position(timeline, facts.lsn)
+        stall = self._wal_stall(facts)
         cause, refusal = self._refusal(facts, stall)
         return ServiceView(
             state=ServiceState.STANDBY if facts.in_recovery else ServiceState.PRIMARY,
@@ -278,20 +280,27 @@ class PostgresReader:
             receiving=facts.receiver is not None and facts.receiver.is_streaming,
             sealed=self._is_sealed(),
             sync_names=names,
-            sync_effective_lsn=effective,
+            sync_effective_lsn=effective_lsn,
             replicas=tuple(
-                Replica(name, r.is_streaming, r.flushed_lsn or 0, r.sync_state in ("sync", "quorum"), r.pid, r.reply_time or "")
-                for r in facts.replicas
-                if not (name := streams.member_of(r.application_name)).startswith(UNKNOWN)
+                Replica(
+                    name,
+                    replica.is_streaming,
+                    replica.flushed_lsn or 0,
+                    replica.sync_state in ("sync", "quorum"),
+                    replica.pid,
+                    replica.reply_time or "",
+                )
+                for replica in facts.replicas
+                if not (name := streams.member_of(replica.application_name)).startswith(UNKNOWN)
             ),
-            unwell=self._room.shortage() or stall or must_restart or (PAUSED if facts.is_replay_paused else ""),
-            refuses_writes=refusal,
+            unhealthy_reason=self._disk_space.shortage() or stall or must_restart or (PAUSED if facts.is_replay_paused else ""),
+            write_refusal=refusal,
             refusal_cause=cause,
             replay_lag_bytes=None if facts.replayed_lsn is None else max(0, facts.lsn - facts.replayed_lsn),
-            replays_late=facts.replays_late,
-            must_restart=must_restart,
-            caution=self._finding(facts),
-            strangers=streams.strangers(facts.replicas),
+            is_delayed=facts.replays_late,
+            restart_reason=must_restart,
+            warning=self._background_warning(facts),
+            unknown_replicas=streams.unexpected_replicas(facts.replicas),
             last_write_wall_s=self._last_write_wall_s(facts, Position(timeline, facts.lsn)),
         )
 
@@ -305,8 +314,8 @@ class PostgresReader:
         return self._last_commit[1] if facts.in_recovery else None
 
     def _refusal(self, facts: PostgresFacts, stall: str) -> Refusal:
-        refusal = self.refusals.see(facts, self.streams, self._clock.now())
-        if not facts.in_recovery and (full := self._room.exhausted()):
+        refusal = self.refusals.observe(facts, self.streams, self._clock.now())
+        if not facts.in_recovery and (full := self._disk_space.exhausted()):
             return RefusalCause.DISK_FULL.value, full
         return (RefusalCause.WAL_STALLED.value, stall) if stall else refusal
 
@@ -315,13 +324,13 @@ class PostgresReader:
         try:
             address = facts.upstream
         except (ValueError, psycopg.Error):
-            return STRANGER
+            return UNKNOWN_UPSTREAM
         if address is None:
             return None
-        member = self._nodes.get(address, STRANGER)
+        member = self._nodes.get(address, UNKNOWN_UPSTREAM)
         is_named = "application_name=" in (facts.primary_conninfo or "")
         # A wrong application name makes the agent set up replication again.
-        return STRANGER if is_named == self.streams.knows(member) else member
+        return UNKNOWN_UPSTREAM if is_named == self.streams.uses_stream_name(member) else member
 
     def _is_sealed(self) -> bool:
         return (self._data_dir / "standby.signal").exists()
@@ -337,39 +346,39 @@ class PostgresReader:
             self._connection = await connect(target_of(self._instance), Progress(RunLog()))
         return self._connection
 
-    def _oldest_s(self) -> float | None:
+    def _oldest_process_age_s(self) -> float | None:
         """Return the age of the service's oldest process, or None if it has none. Processes are found by the data directory."""
-        return oldest_s(members_of(str(self._data_dir), self._instance.owner_uid))
+        return oldest_age_s(service_pids(str(self._data_dir), self._instance.owner_uid))
 
-    def _is_working(self) -> bool:
-        return any_is_runnable(members_of(str(self._data_dir), self._instance.owner_uid))
+    def _is_busy(self) -> bool:
+        return is_any_runnable(service_pids(str(self._data_dir), self._instance.owner_uid))
 
-    async def _floors(self) -> Mapping[str, int]:
+    async def _minimum_settings(self) -> Mapping[str, int]:
         try:
-            return (await read_offline(self._instance)).floors
+            return (await read_offline(self._instance)).minimum_settings
         except ActionError:
             return {}
 
     def _history(self, timeline: int) -> tuple[Branch, ...]:
         return tuple(Branch(parent, lsn) for parent, lsn in read_history(self._data_dir, timeline))
 
-    async def _read_files(self) -> Offline:
+    async def _read_files(self) -> OfflineStatus:
         try:
             facts = await read_offline(self._instance)
         except ActionError as error:
-            return Offline(None, (), None, exit_cause=str(error))
+            return OfflineStatus(None, (), None, exit_cause=str(error))
         if facts.state in (ControlState.ABSENT, ControlState.SHUT_DOWN):  # the position is exact, and the data may have been replaced
-            self._wrote_to = None
+            self._last_primary_position = None
         if not facts.initialised:
-            return Offline(None, (), None, initialised=False)
+            return OfflineStatus(None, (), None, initialised=False)
         # pg_control lags behind a promotion.
         timeline = await asyncio.to_thread(reachable_timeline, self._data_dir, facts.timeline, facts.at_least_lsn)
         history = await asyncio.to_thread(self._history, timeline)
-        return Offline(Position(timeline, facts.at_least_lsn), history, facts.system_identifier, exit_cause=await self._exit_cause())
+        return OfflineStatus(Position(timeline, facts.at_least_lsn), history, facts.system_identifier, exit_cause=await self._exit_cause())
 
     async def _exit_cause(self) -> str:
         with contextlib.suppress(TimeoutError):
-            return await asyncio.wait_for(asyncio.to_thread(exit_cause, self._instance), LOG_S)
+            return await asyncio.wait_for(asyncio.to_thread(exit_cause, self._instance), LOG_TIMEOUT_S)
         return ""
 
     async def close(self) -> None:

@@ -20,7 +20,7 @@ NO_REFUSAL: Refusal = ("", "")
 
 
 @dataclass(frozen=True, slots=True)
-class _Wait:
+class _WaitingCommit:
     """One waiting commit, when it was first seen, and how far the primary had flushed by then."""
 
     commit: str
@@ -28,20 +28,20 @@ class _Wait:
     lsn: int
 
 
-class Refusals:
+class WriteRefusalDetector:
     """Tracks one server from poll to poll, to detect why its writes fail or hang."""
 
     def __init__(self) -> None:
-        self._wait: _Wait | None = None
+        self._wait: _WaitingCommit | None = None
         self.transaction_age = 0
         """The age of the oldest unfrozen transaction ID. The adapter reads it less often than the other facts."""
 
-    def see(self, facts: PostgresFacts, streams: Streams, now: Instant) -> Refusal:
+    def observe(self, facts: PostgresFacts, streams: Streams, now: Instant) -> Refusal:
         """Record the facts of one poll, and return why writes are refused, or NO_REFUSAL."""
         if facts.waiting_commit is None:
             self._wait = None
         elif self._wait is None or self._wait.commit != facts.waiting_commit:
-            self._wait = _Wait(facts.waiting_commit, now, facts.lsn)
+            self._wait = _WaitingCommit(facts.waiting_commit, now, facts.lsn)
         if facts.in_recovery:
             return NO_REFUSAL
         if facts.is_read_only_for_all:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.decision.engine_contract import Rejoin
+from agent.decision.engine_contract import RejoinStep
 from agent.decision.lease import LeaseRecord, Promotion
 from agent.decision.view import Branch, MemberView, ServiceState, ServiceView
 
@@ -30,28 +30,28 @@ class PostgresEngine:
         """
         return lsn % WAL_PAGE_BYTES != 0
 
-    def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
+    def rejoin(self, service: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> RejoinStep:
         """Return how this member rejoins the leader.
 
         FOLLOW if its history is a prefix of the leader's, COPY if a timeline number was used twice, and otherwise REWIND.
         """
-        if own.system_identifier is not None and leader.system_identifier not in (None, own.system_identifier):
-            return Rejoin.WAIT
-        if not own.initialised or own.is_stranded:
-            return Rejoin.COPY if leader.state is ServiceState.PRIMARY else Rejoin.WAIT
-        if own.position is None or leader.position is None:
-            return Rejoin.WAIT
-        if _took_a_number_twice(own, record, node) or _is_another_of_its_number(own, leader):
-            return Rejoin.COPY if leader.state is ServiceState.PRIMARY else Rejoin.WAIT
+        if service.system_identifier is not None and leader.system_identifier not in (None, service.system_identifier):
+            return RejoinStep.WAIT
+        if not service.initialised or service.needs_removed_wal:
+            return RejoinStep.COPY if leader.state is ServiceState.PRIMARY else RejoinStep.WAIT
+        if service.position is None or leader.position is None:
+            return RejoinStep.WAIT
+        if _has_reused_timeline_number(service, record, node) or _is_on_conflicting_timeline(service, leader):
+            return RejoinStep.COPY if leader.state is ServiceState.PRIMARY else RejoinStep.WAIT
         if leader.state is ServiceState.STANDBY:
-            behind = own.position.timeline == leader.position.timeline and own.position.lsn <= leader.position.lsn
-            return Rejoin.FOLLOW if behind else Rejoin.WAIT
+            is_behind = service.position.timeline == leader.position.timeline and service.position.lsn <= leader.position.lsn
+            return RejoinStep.FOLLOW if is_behind else RejoinStep.WAIT
         if leader.state is not ServiceState.PRIMARY:
-            return Rejoin.WAIT
-        if own.position.timeline == leader.position.timeline:
-            return Rejoin.FOLLOW
-        switch = next((b.switch_lsn for b in leader.history if b.timeline == own.position.timeline), None)
-        return Rejoin.FOLLOW if switch is not None and own.position.lsn <= switch else Rejoin.REWIND
+            return RejoinStep.WAIT
+        if service.position.timeline == leader.position.timeline:
+            return RejoinStep.FOLLOW
+        switch_lsn = next((branch.switch_lsn for branch in leader.history if branch.timeline == service.position.timeline), None)
+        return RejoinStep.FOLLOW if switch_lsn is not None and service.position.lsn <= switch_lsn else RejoinStep.REWIND
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
         """Return why the member is not in the group's history, or "".
@@ -66,17 +66,17 @@ class PostgresEngine:
         if newest is None:
             return ""
         if member.position.timeline == newest.timeline:
-            return _of_another_branch(member, newest)
-        if _is_unrecorded(member, record, newest):
+            return _fork_mismatch(member, newest)
+        if _is_on_unrecorded_timeline(member, record, newest):
             return ""
-        switch = _end_of(member.position.timeline, record)
-        if switch is None:
+        switch_lsn = _switch_lsn_of(member.position.timeline, record)
+        if switch_lsn is None:
             return f"its timeline {member.position.timeline} is not an ancestor of the group's timeline {newest.timeline}"
-        if member.position.lsn > switch:
+        if member.position.lsn > switch_lsn:
             return f"it has diverged: it is past the point where the group left timeline {member.position.timeline}"
         return ""
 
-    def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
+    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
         """Report no loss, because Postgres loses nothing in a crash.
 
         A disk that was restored to an earlier state is detected by decision/acknowledged.py.
@@ -85,42 +85,58 @@ class PostgresEngine:
 
 def newest_promotion(record: LeaseRecord) -> Promotion | None:
     """Return the last promotion in the lease record that is known to have happened, as opposed to being only reserved."""
-    return max((p for p in record.promotions if not p.is_reserved), key=lambda p: (p.epoch, p.timeline), default=None)
+    return max(
+        (promotion for promotion in record.promotions if not promotion.is_reserved),
+        key=lambda promotion: (promotion.epoch, promotion.timeline),
+        default=None,
+    )
 
 
 def safe_beyond(record: LeaseRecord, node: str) -> dict[int, int]:
     """Return, for each timeline, the LSN beyond which WAL that `node` writes cannot be mistaken for the group's."""
-    ends = {p.parent_timeline: _end_of(p.parent_timeline, record) for p in record.promotions if not p.is_reserved}
+    ends = {
+        promotion.parent_timeline: _switch_lsn_of(promotion.parent_timeline, record)
+        for promotion in record.promotions
+        if not promotion.is_reserved
+    }
     last = record.acknowledged
-    own = {last.timeline: last.lsn} if last is not None and last.node == node else {}
-    return own | {timeline: end for timeline, end in ends.items() if end is not None}
+    acknowledged_end = {last.timeline: last.lsn} if last is not None and last.node == node else {}
+    return acknowledged_end | {timeline: end for timeline, end in ends.items() if end is not None}
 
 
-def _of_another_branch(member: MemberView, newest: Promotion) -> str:
+def _fork_mismatch(member: MemberView, newest: Promotion) -> str:
     """Return a message if the member's timeline has the group's number but forked elsewhere, as after a manual promotion."""
     if not member.history or member.history[-1] == Branch(newest.parent_timeline, newest.switch_lsn):
         return ""
     return f"its timeline {newest.timeline} forked at a different point than the group's"
 
 
-def _is_unrecorded(member: MemberView, record: LeaseRecord, newest: Promotion) -> bool:
+def _is_on_unrecorded_timeline(member: MemberView, record: LeaseRecord, newest: Promotion) -> bool:
     """Return whether the member is on a reserved timeline that continues the group's history.
 
     This happens if it followed a leader that promoted itself, perhaps more than once, and died before it recorded the promotion.
     """
-    later = {p.timeline for p in record.promotions if p.is_reserved and (p.epoch, p.timeline) > (newest.epoch, newest.timeline)}
+    later = {
+        promotion.timeline
+        for promotion in record.promotions
+        if promotion.is_reserved and (promotion.epoch, promotion.timeline) > (newest.epoch, newest.timeline)
+    }
     if member.position is None or member.position.timeline not in later:
         return False
     branch = next((branch for branch in reversed(member.history) if branch.timeline not in later), None)
     if branch is None:
         return False
-    end = _end_of(branch.timeline, record)
+    end = _switch_lsn_of(branch.timeline, record)
     return branch.timeline == newest.timeline or (end is not None and branch.switch_lsn <= end)
 
 
-def _end_of(timeline: int, record: LeaseRecord) -> int | None:
+def _switch_lsn_of(timeline: int, record: LeaseRecord) -> int | None:
     """Return the LSN at which the group's history left `timeline`, or None if that is not an ancestor of the newest timeline."""
-    by_timeline = {p.timeline: p for p in sorted(record.promotions, key=lambda p: p.epoch) if not p.is_reserved}
+    by_timeline = {
+        promotion.timeline: promotion
+        for promotion in sorted(record.promotions, key=lambda promotion: promotion.epoch)
+        if not promotion.is_reserved
+    }
     newest = newest_promotion(record)
     seen: set[int] = set()
     end: int | None = None
@@ -133,21 +149,21 @@ def _end_of(timeline: int, record: LeaseRecord) -> int | None:
     return None
 
 
-def _took_a_number_twice(own: ServiceView, record: LeaseRecord, node: str) -> bool:
+def _has_reused_timeline_number(service: ServiceView, record: LeaseRecord, node: str) -> bool:
     """Return whether the timeline that this node created by its own promotion belongs to another promotion in the lease record."""
-    current = own.position.timeline if own.position is not None else None
-    made_in = [epoch for epoch, timeline in own.own_timelines if timeline == current]
-    if not made_in:
+    current = service.position.timeline if service.position is not None else None
+    promoted_epochs = [epoch for epoch, timeline in service.promoted_timelines if timeline == current]
+    if not promoted_epochs:
         return False
-    recorded = {(p.epoch, p.node) for p in record.promotions if p.timeline == current}
-    return bool(recorded) and any((epoch, node) not in recorded for epoch in made_in)
+    recorded = {(promotion.epoch, promotion.node) for promotion in record.promotions if promotion.timeline == current}
+    return bool(recorded) and any((epoch, node) not in recorded for epoch in promoted_epochs)
 
 
-def _is_another_of_its_number(own: ServiceView, leader: MemberView) -> bool:
+def _is_on_conflicting_timeline(service: ServiceView, leader: MemberView) -> bool:
     """Return whether both timelines have the same number but different histories.
 
     This member then followed a promotion that was lost.
     """
-    if own.position is None or leader.position is None or not own.history or not leader.history:
+    if service.position is None or leader.position is None or not service.history or not leader.history:
         return False
-    return own.position.timeline == leader.position.timeline and own.history != leader.history
+    return service.position.timeline == leader.position.timeline and service.history != leader.history

@@ -33,28 +33,28 @@ class StorageMeter:
 
         Both values are rounded to the safe side, so that they seldom change.
         """
-        self._poller.finding()
+        self._poller.latest_problem()
         if self._measured is not None:
-            data_bytes, place = self._measured
+            data_bytes, directory = self._measured
             with contextlib.suppress(OSError):
-                free_bytes = shutil.disk_usage(place).free
+                free_bytes = shutil.disk_usage(directory).free
                 return Storage(data_bytes + -data_bytes % MEBIBYTE, free_bytes - free_bytes % MEBIBYTE, rejoin.SPARE_BYTES)
         return None
 
     async def _measure(self) -> str:
         with contextlib.suppress(OSError):
-            place = await asyncio.to_thread(rejoin.backup_place, self._instance.data_dir)
-            self._measured = await self._data_bytes(), place
+            directory = await asyncio.to_thread(rejoin.backup_volume, self._instance.data_dir)
+            self._measured = await self._data_bytes(), directory
         return ""
 
     async def _data_bytes(self) -> int:
         session = PostgresSession(self._instance)
         try:
-            return int((await session.rows(rejoin.SIZE))[0][0])
+            return int((await session.rows(rejoin.SIZE_QUERY))[0][0])
         except (ActionError, psycopg.Error):
             return await asyncio.to_thread(rejoin.tables_bytes, self._instance.data_dir)
         finally:
-            await session.drop()
+            await session.disconnect()
 
     async def close(self) -> None:
         await self._poller.close()

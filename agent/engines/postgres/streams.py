@@ -28,7 +28,7 @@ class Streams:
     """
 
     members: tuple[str, ...]
-    said: Mapping[str, str]
+    reported_names: Mapping[str, str]
 
     def name_of(self, member: str) -> str:
         """Return the member's name in synchronous_standby_names.
@@ -37,22 +37,24 @@ class Streams:
         """
         if not re.fullmatch(NAME_PATTERN, member):
             return stream_name(NO_STANDBY)
-        return stream_name(member) if self.knows(member) else member
+        return stream_name(member) if self.uses_stream_name(member) else member
 
-    def knows(self, member: str) -> bool:
+    def uses_stream_name(self, member: str) -> bool:
         """Return whether the member's agent uses a dedicated replication name. Older agents use the node name."""
-        return self.said.get(member) != ""
+        return self.reported_names.get(member) != ""
 
     def member_of(self, name: str) -> str:
         """Return the member with this application name, or else the name prefixed with UNKNOWN. Postgres ignores case in these names."""
         known = (*self.members, NO_STANDBY)
         return next((member for member in known if self.name_of(member).casefold() == name.casefold()), f"{UNKNOWN}{name}")
 
-    def strangers(self, replicas: Iterable[ReplicaFacts]) -> tuple[str, ...]:
+    def unexpected_replicas(self, replicas: Iterable[ReplicaFacts]) -> tuple[str, ...]:
         """Describe the replicas that are not members, and the members that are connected from two addresses at once."""
-        places: dict[str, set[str]] = {}
+        addresses: dict[str, set[str]] = {}
         for replica in replicas:
-            places.setdefault(self.member_of(replica.application_name), set()).add(replica.address or "this host")
-        unknown = (f"{name[1:]} from {' and '.join(sorted(at))}" for name, at in places.items() if name.startswith(UNKNOWN))
-        twice = (f"{name} from {' and '.join(sorted(at))}" for name, at in places.items() if name in self.members and len(at) > 1)
-        return tuple(sorted((*unknown, *twice)))
+            addresses.setdefault(self.member_of(replica.application_name), set()).add(replica.address or "this host")
+        unknown = (f"{name[1:]} from {' and '.join(sorted(hosts))}" for name, hosts in addresses.items() if name.startswith(UNKNOWN))
+        duplicates = (
+            f"{name} from {' and '.join(sorted(hosts))}" for name, hosts in addresses.items() if name in self.members and len(hosts) > 1
+        )
+        return tuple(sorted((*unknown, *duplicates)))

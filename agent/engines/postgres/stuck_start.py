@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from actions.postgres.instance import PostgresInstance
-from actions.postgres.lifecycle import GroupHistory, why_restart
+from actions.postgres.lifecycle import GroupHistory, restart_reason
 from agent.decision.view import ServiceState, ServiceView
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
@@ -29,6 +29,6 @@ class StuckStart:
         elif self._checked is None:
             self._checked = now
         elif observer_elapsed_s(self._checked, now) >= STUCK_S:
-            self._reason = await why_restart(self._instance, group)
+            self._reason = await restart_reason(self._instance, group)
             self._checked = now
         return self._reason

@@ -18,9 +18,9 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from checks.redis.facts import RedisFacts, Role
 
-NOTED_EVERY_S = 1.0
-END_WITHIN_S = 1.0
-Life = tuple[int, int]
+RECORD_INTERVAL_S = 1.0
+WRITE_TIMEOUT_S = 1.0
+ProcessIdentity = tuple[int, int]
 
 
 class AofTracker:
@@ -29,52 +29,52 @@ class AofTracker:
     `write_record(timeline, offset, unwritten_bytes)` and `read_record()` are blocking calls.
     """
 
-    def __init__(self, note: Callable[[int, int, int], None], last: Callable[[], AofPosition | None], clock: Clock) -> None:
-        self._note = note
-        self._last = last
+    def __init__(self, write_record: Callable[[int, int, int], None], read_record: Callable[[], AofPosition | None], clock: Clock) -> None:
+        self._write_record = write_record
+        self._read_record = read_record
         self._clock = clock
-        self._noting: asyncio.Task[None] | None = None
-        self._primary_at: Position | None = None
+        self._write_task: asyncio.Task[None] | None = None
+        self._primary_position: Position | None = None
         """The file's position at the last poll, if the server was the primary."""
-        self._noted_at: Instant | None = None
-        self._appends = False
-        self._loaded: tuple[tuple[Life, str], AofPosition | None] | None = None
+        self._recorded_at: Instant | None = None
+        self._is_appending = False
+        self._loaded: tuple[tuple[ProcessIdentity, str], AofPosition | None] | None = None
         """The record that was read for a server process and replication ID."""
 
-    def keep(self, facts: RedisFacts, timeline: int) -> None:
+    def record_position(self, facts: RedisFacts, timeline: int) -> None:
         """Record the server's position if that is due. A primary's file stays complete during a rewrite, but a replica's may not."""
         is_primary = facts.role is Role.MASTER
-        unwritten_bytes = facts.aof_buffer_bytes if is_primary and self._primary_at is not None else facts.unappended_bytes
-        self._appends = unwritten_bytes is not None
-        self._primary_at = None
+        unwritten_bytes = facts.aof_buffer_bytes if is_primary and self._primary_position is not None else facts.unappended_bytes
+        self._is_appending = unwritten_bytes is not None
+        self._primary_position = None
         if unwritten_bytes is None:
             return
         if is_primary:
-            self._primary_at = Position(timeline, max(1, facts.history_bytes - unwritten_bytes))
+            self._primary_position = Position(timeline, max(1, facts.history_bytes - unwritten_bytes))
         now = self._clock.now()
-        is_due = self._noted_at is None or observer_elapsed_s(self._noted_at, now) >= NOTED_EVERY_S
-        if is_due and (self._noting is None or self._noting.done()):
-            self._noted_at = now
-            self._write_next(partial(self._note, timeline, facts.history_bytes, unwritten_bytes))
+        is_due = self._recorded_at is None or observer_elapsed_s(self._recorded_at, now) >= RECORD_INTERVAL_S
+        if is_due and (self._write_task is None or self._write_task.done()):
+            self._recorded_at = now
+            self._write_next(partial(self._write_record, timeline, facts.history_bytes, unwritten_bytes))
 
-    def note_exit(self) -> None:
+    def record_exit(self) -> None:
         """Record the last position of a primary that has exited. Its file may be too new for any record, as when a rewrite was killed."""
-        if self._primary_at is not None:
-            self._write_next(partial(self._note, self._primary_at.timeline, self._primary_at.lsn, 0))
-            self._primary_at = None
+        if self._primary_position is not None:
+            self._write_next(partial(self._write_record, self._primary_position.timeline, self._primary_position.lsn, 0))
+            self._primary_position = None
 
-    def _write_next(self, note: Callable[[], None]) -> None:
-        self._noting = asyncio.create_task(_write(note, self._noting), name="the position of an append-only file")
+    def _write_next(self, write_record: Callable[[], None]) -> None:
+        self._write_task = asyncio.create_task(_write(write_record, self._write_task), name="the position of an append-only file")
 
     async def _wait_until_written(self) -> None:
-        if self._noting is not None:
-            await asyncio.wait([self._noting], timeout=END_WITHIN_S)
+        if self._write_task is not None:
+            await asyncio.wait([self._write_task], timeout=WRITE_TIMEOUT_S)
 
-    async def end(self, note: Callable[[], None]) -> None:
+    async def record_stop(self, write_record: Callable[[], None]) -> None:
         """Write the last record of a server that has stopped. On a disk that is too slow, its position remains a lower bound."""
-        self._primary_at = None
-        if self._appends:
-            self._write_next(note)
+        self._primary_position = None
+        if self._is_appending:
+            self._write_next(write_record)
             await self._wait_until_written()
 
     @property
@@ -82,23 +82,23 @@ class AofTracker:
         """Whether the last `position` is exact."""
         return self._loaded is not None and self._loaded[1] is not None and self._loaded[1].is_final
 
-    async def position(self, life: Life, facts: RedisFacts) -> Position | None:
+    async def position(self, process: ProcessIdentity, facts: RedisFacts) -> Position | None:
         """Return a lower bound for the position of the data that the server loaded from its append-only file.
 
         Return None if it loaded no such file, or the position is unknown.
         """
         if facts.unappended_bytes is None or not facts.has_keys:
             return None
-        key = (life, facts.replication_id)
+        key = (process, facts.replication_id)
         if self._loaded is None or self._loaded[0] != key:
             await self._wait_until_written()
-            self._loaded = key, await asyncio.to_thread(self._last)
-        date = self._loaded[1]
-        return None if date is None else Position(date.timeline, date.offset)
+            self._loaded = key, await asyncio.to_thread(self._read_record)
+        record = self._loaded[1]
+        return None if record is None else Position(record.timeline, record.offset)
 
 
-async def _write(note: Callable[[], None], previous: asyncio.Task[None] | None) -> None:
+async def _write(write_record: Callable[[], None], previous: asyncio.Task[None] | None) -> None:
     if previous is not None:
         await asyncio.wait([previous])
     with contextlib.suppress(OSError, ActionError):
-        await asyncio.to_thread(note)
+        await asyncio.to_thread(write_record)

@@ -8,7 +8,7 @@ from functools import partial
 
 from actions.base import ActionError
 from actions.redis.catalog import Catalog
-from actions.redis.programs import companion
+from actions.redis.programs import find_tool
 from actions.redis.restic import Restic
 from actions.redis.snapshots import DAY_S, Snapshot, member_tag
 from agent.configuration.backups import Restic as ResticSection
@@ -33,8 +33,10 @@ def restic_section(configuration: Configuration, group: str) -> ResticSection:
 def restic_of(configuration: Configuration, group: str, node: str) -> Restic:
     """Return the restic wrapper for a member of the group. Raises ActionError if the group has no backups."""
     section = restic_section(configuration, group)
-    given = configuration.groups[group]
-    members = frozenset(member_tag(name, configuration.nodes[name].address, redis_of(given, name).port) for name in given.members)
+    group_section = configuration.groups[group]
+    members = frozenset(
+        member_tag(name, configuration.nodes[name].address, redis_of(group_section, name).port) for name in group_section.members
+    )
     return Restic(redis_instance(configuration, group, node), group, section.repositories, section.env_file, members)
 
 
@@ -51,7 +53,7 @@ class RedisBackups(BackupTool):
         restic = self._restic
         unmet = []
         checks: list[Callable[[], object]] = [restic.program, restic.variables]
-        for check in checks + [partial(companion, restic.instance, name) for name in ("cli", "check-rdb")]:
+        for check in checks + [partial(find_tool, restic.instance, name) for name in ("cli", "check-rdb")]:
             try:
                 await asyncio.to_thread(check)
             except ActionError as error:
@@ -80,11 +82,11 @@ class RedisBackups(BackupTool):
         except ActionError as error:
             lineage = None
             problem = str(error)
-        own = dict.fromkeys(entry.snapshot for entry in catalog.restorable(lineage))
+        usable = dict.fromkeys(entry.snapshot for entry in catalog.restorable(lineage))
         return RepositoryStatus(
             number,
-            backups=tuple(_entry(entry.snapshot, is_usable=entry.snapshot in own) for entry in catalog.snapshots),
-            restorable=tuple(TimeRange(snapshot.wall_s, snapshot.wall_s) for snapshot in own),
+            backups=tuple(_entry(entry.snapshot, is_usable=entry.snapshot in usable) for entry in catalog.snapshots),
+            restorable=tuple(TimeRange(snapshot.wall_s, snapshot.wall_s) for snapshot in usable),
             problem=problem,
             warning="" if lineage is None else _warning(catalog, lineage, restic_section(self.configuration, self.group).keep),
         )
@@ -98,8 +100,8 @@ def _entry(snapshot: Snapshot, *, is_usable: bool) -> BackupEntry:
 def _warning(catalog: Catalog, lineage: str, keep_s: float) -> str:
     if catalog.unreadable:
         return f"snapshot {catalog.unreadable[0]} is damaged; run `restic check`"
-    if (rival := catalog.rival(lineage)) is not None:
+    if (rival := catalog.competing_snapshot(lineage)) is not None:
         advice = "Give that group repositories of its own, and delete its snapshots with `restic forget`"
         return f"another group with the same name has stored snapshot {rival.snapshot.label}. {advice}"
-    own = catalog.restorable(lineage)
-    return NOT_PRUNED if own and catalog.expired(lineage, keep_s, own[-1].snapshot.wall_s - DAY_S) else ""
+    restorable = catalog.restorable(lineage)
+    return NOT_PRUNED if restorable and catalog.expired(lineage, keep_s, restorable[-1].snapshot.wall_s - DAY_S) else ""

@@ -13,17 +13,23 @@ from checks.redis.asking import PROBE_KEY
 from checks.redis.client import Refused
 from checks.redis.facts import LinkFacts, RedisFacts, Role
 
-NEEDED = (("CONFIG", "SET", "a", "b"), ("CONFIG", "GET", "a"), ("REPLICAOF", "NO", "ONE"), ("CLIENT", "PAUSE", "1"), ("SHUTDOWN",))
+REQUIRED_COMMANDS = (
+    ("CONFIG", "SET", "a", "b"),
+    ("CONFIG", "GET", "a"),
+    ("REPLICAOF", "NO", "ONE"),
+    ("CLIENT", "PAUSE", "1"),
+    ("SHUTDOWN",),
+)
 """The commands that quorate needs to promote and to stop a server."""
-IN_VAIN = 3
+MAX_UNFINISHED_SYNCS = 3
 """How many full synchronisations may start without completing before that is reported.
 
 One may fail because its leader died, and another because of the link.
 """
-STEADY_S = 10.0
+STABLE_LINK_S = 10.0
 """A link that has been up this long has completed its synchronisation. One that overflows the leader's buffer is also up briefly."""
 
-ASK_S = 0.5
+WRITE_PROBE_TIMEOUT_S = 0.5
 """The write probe blocks while clients are paused, so its timeout is short."""
 
 REFUSALS = {
@@ -33,27 +39,27 @@ REFUSALS = {
 }
 """The cause and message for each error code."""
 
-Life = tuple[int, int]
+ProcessIdentity = tuple[int, int]
 
 
 class AclProbe:
     """Tests with ACL DRYRUN that the server permits the commands that quorate needs. A success is cached for the life of the process."""
 
-    def __init__(self, ask: Callable[..., Awaitable[str]], user: str) -> None:
-        self._ask = ask
+    def __init__(self, execute: Callable[..., Awaitable[str]], user: str) -> None:
+        self._execute = execute
         self._user = user
-        self._fine: Life | None = None
+        self._verified_process: ProcessIdentity | None = None
 
-    async def refusal(self, life: Life, timeout_s: float) -> str:
+    async def denied_command(self, process: ProcessIdentity, timeout_s: float) -> str:
         """Return a message about the first required command that is disabled or denied, or "" if none is or that is unknown."""
-        if life == self._fine:
+        if process == self._verified_process:
             return ""
-        for command in NEEDED:
+        for command in REQUIRED_COMMANDS:
             name = " ".join(command[: 1 + (command[0] in {"CONFIG", "CLIENT"})])
             try:
-                said = await self._ask(timeout_s, "ACL", "DRYRUN", self._user, *command)
-            except Refused as refused:
-                if re.search(r"Command '.*' not found", refused.words):
+                reply = await self._execute(timeout_s, "ACL", "DRYRUN", self._user, *command)
+            except Refused as error:
+                if re.search(r"Command '.*' not found", error.text):
                     return (
                         f"quorate cannot manage this Redis because {command[0]} is disabled. Remove `rename-command {command[0]}` "
                         "from redis.conf"
@@ -61,16 +67,16 @@ class AclProbe:
             except ProbeFailed:
                 return ""
             else:
-                if said != "OK":
+                if reply != "OK":
                     return (
                         f"quorate cannot manage this Redis because user {self._user} (`admin`) may not run {name}. Grant it in the "
                         "user's ACL"
                     )
-        self._fine = life
+        self._verified_process = process
         return ""
 
 
-async def refused_writes(ask: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float) -> tuple[str, str]:
+async def write_refusal(execute: Callable[..., Awaitable[str]], facts: RedisFacts, timeout_s: float) -> tuple[str, str]:
     """Return the RefusalCause and message if a master rejects writes. Both are empty if it accepts them or does not respond.
 
     Redis itself decides, on a write that changes nothing. That write is sent only if INFO shows a possible cause.
@@ -78,10 +84,10 @@ async def refused_writes(ask: Callable[..., Awaitable[str]], facts: RedisFacts, 
     is_full = 0 < facts.memory.limit_bytes <= facts.memory.used_bytes
     if facts.role is Role.MASTER and (facts.failed_saves or is_full or facts.needs_replicas):
         try:
-            await ask(min(timeout_s, ASK_S), "SETRANGE", PROBE_KEY, 0, "")
-        except ProbeFailed as failed:
-            if isinstance(failed, Refused) and failed.code in REFUSALS:
-                cause, message = REFUSALS[failed.code]
+            await execute(min(timeout_s, WRITE_PROBE_TIMEOUT_S), "SETRANGE", PROBE_KEY, 0, "")
+        except ProbeFailed as error:
+            if isinstance(error, Refused) and error.code in REFUSALS:
+                cause, message = REFUSALS[error.code]
                 return cause.value, message
     return "", ""
 
@@ -91,11 +97,11 @@ class FullSyncTracker:
     """Counts the full synchronisations that a replica has started from one upstream."""
 
     _upstream: tuple[str, int] | None = None
-    _begun: int = 0
+    _started_syncs: int = 0
     _was_syncing: bool = False
     _up_since: Instant | None = None
 
-    def hear(self, link: LinkFacts | None, now: Instant) -> str:
+    def observe(self, link: LinkFacts | None, now: Instant) -> str:
         """Record the state of the replication link. Return a message if full synchronisations keep failing, and otherwise ""."""
         if link is None:  # keep the count: the link is briefly absent when the same upstream is set again
             self._was_syncing = False
@@ -103,17 +109,17 @@ class FullSyncTracker:
             return ""
         if self._upstream != (link.host, link.port):
             self._upstream = (link.host, link.port)
-            self._begun = 0
+            self._started_syncs = 0
             self._was_syncing = False
             self._up_since = None
-        self._begun += link.is_syncing and not self._was_syncing
+        self._started_syncs += link.is_syncing and not self._was_syncing
         self._was_syncing = link.is_syncing
         self._up_since = (self._up_since or now) if link.is_up else None
-        if self._up_since is not None and observer_elapsed_s(self._up_since, now) >= STEADY_S:
-            self._begun = 0
-        if self._begun < IN_VAIN:
+        if self._up_since is not None and observer_elapsed_s(self._up_since, now) >= STABLE_LINK_S:
+            self._started_syncs = 0
+        if self._started_syncs < MAX_UNFINISHED_SYNCS:
             return ""
         return (
-            f"the full synchronisation from {link.host}:{link.port} has started {self._begun} times without completing. Raise "
+            f"the full synchronisation from {link.host}:{link.port} has started {self._started_syncs} times without completing. Raise "
             "client-output-buffer-limit (replica) and repl-backlog-size on the primary, or see its log"
         )

@@ -38,7 +38,7 @@ async def read_inventory(address: Address, peer_key_file: Path | None) -> Invent
         async with asyncio.timeout(TIMEOUT_S), connected(address) as session:
             inventory = Inventory(redis=await read_access(session, await _read_key(peer_key_file)))
             try:
-                reply = await session.do("CONFIG", "GET", *COMPARED)
+                reply = await session.execute("CONFIG", "GET", *COMPARED)
             except RedisRefused:
                 return inventory
     except (ActionError, TimeoutError):
@@ -50,7 +50,7 @@ async def read_inventory(address: Address, peer_key_file: Path | None) -> Invent
 
 async def _read_key(file: Path | None) -> bytes | None:
     try:
-        return None if file is None else await in_thread(lambda: load_peer_keys(file).signing)
+        return None if file is None else await in_thread(lambda: load_peer_keys(file).signing_key)
     except ConfigurationError:
         return None
 
@@ -59,9 +59,9 @@ async def read_access(session: RedisSession, key: bytes | None) -> RedisAccess:
     """Read the server's ACL users and modules. Raises ActionError if the connection fails."""
     modules = None
     try:
-        loaded = re.findall(r"^module:name=([^,]+),ver=(\d+)", str(await session.do("INFO", "modules")), re.MULTILINE)
+        loaded = re.findall(r"^module:name=([^,]+),ver=(\d+)", str(await session.execute("INFO", "modules")), re.MULTILINE)
         modules = tuple(sorted(clean(f"{name} {version}") for name, version in loaded))
-        reply = await session.do("ACL", "LIST")
+        reply = await session.execute("ACL", "LIST")
     except RedisRefused as error:
         return RedisAccess(modules=modules, problem=clean(str(error)))
     lines = sorted(map(str, reply)) if isinstance(reply, list) else []
@@ -82,9 +82,9 @@ def _access(lines: list[str], modules: tuple[str, ...], key: bytes | None) -> Re
 def parse_user(line: str, key: bytes | None) -> AclUser:
     """Parse a line of ACL LIST. The order of rules matters only between those that allow and those that deny, and for selectors."""
     name, _, rest = line.removeprefix("user ").partition(" ")
-    words = [word for word in rest.replace(" (", " ( ").split(" ") if word not in IGNORED_RULES]
-    hashes = sorted(word for word in words if word.startswith("#"))
-    rules = [sorted(run) for prefix, run in groupby(words, key=lambda word: word[:1]) if prefix != "#"]
+    tokens = [token for token in rest.replace(" (", " ( ").split(" ") if token not in IGNORED_RULES]
+    hashes = sorted(token for token in tokens if token.startswith("#"))
+    rules = [sorted(run) for prefix, run in groupby(tokens, key=lambda token: token[:1]) if prefix != "#"]
     return AclUser(clean(name), _digest(rules), _digest((name, hashes), key) if key is not None and hashes else "")
 
 

@@ -19,7 +19,7 @@ class RedisProbe:
         tls = {name: redis_context(redis_of(section, name)) for name in section.members}
         self._addresses = {name: address_of(configuration, group, name, tls[name]) for name in section.members}
 
-    async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
+    async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         """Return whether the member accepts writes, and a message.
 
         The result is None if it is unknown: the password is wrong, no connection is free, or the member is only in a newer configuration.

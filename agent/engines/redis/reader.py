@@ -17,31 +17,31 @@ from functools import partial
 from pydantic import SecretStr
 
 from actions.base import ActionError
-from actions.instance_process import Process, any_is_runnable, oldest_s
-from actions.redis.aof_position import last_date, note_date
-from actions.redis.files import Line, is_sealed
+from actions.instance_process import Process, is_any_runnable, oldest_age_s
+from actions.redis.aof_position import last_position, record_position
+from actions.redis.files import HistoryEntry, is_sealed
 from actions.redis.instance import Address, RedisInstance
-from actions.redis.persistence import persistence_of
+from actions.redis.persistence import read_persistence
 from actions.redis.process import find_server
 from agent.decision.lease import Position
 from agent.decision.view import Branch, Replica, ServiceState, ServiceView
 from agent.engines.redis.aof_position import AofTracker
-from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, refused_writes
-from agent.engines.redis.streams import members_at, strangers
+from agent.engines.redis.eligibility import AclProbe, FullSyncTracker, write_refusal
+from agent.engines.redis.streams import members_at, unexpected_replicas
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.process import members_of
-from checks.network import OURS, ProbeFailed, Reason
+from agent.watchdog.process import service_pids
+from checks.network import INCONCLUSIVE, ProbeFailed, Reason
 from checks.redis import client as redis_client
 from checks.redis.asking import PooledConnection, Server
 from checks.redis.client import Refused, Target, network_target
 from checks.redis.facts import RedisFacts, Role, parse_info
 
-YOUNG_S = 1.0
-STRANGER = "an unknown server"
-NOBODYS_PORT = 0
-QUIET = frozenset({Reason.STARTING, Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.LOCAL})
+STARTUP_GRACE_S = 1.0
+UNKNOWN_UPSTREAM = "an unknown server"
+NO_UPSTREAM_PORT = 0
+TRANSIENT_REASONS = frozenset({Reason.STARTING, Reason.REFUSED, Reason.UNREACHABLE, Reason.NO_ROUTE, Reason.LOCAL})
 """Connection failures of a server that is starting or stopping; a missing socket counts as LOCAL. None of them makes it HUNG."""
-FULL = frozenset({Reason.FULL, Reason.CLOSED})
+MAXCLIENTS_REASONS = frozenset({Reason.FULL, Reason.CLOSED})
 """A server at maxclients sends an error and disconnects, often before it has read the command. It still serves its other clients."""
 
 
@@ -55,150 +55,156 @@ class RedisReader:
         self,
         instance: RedisInstance,
         nodes: Mapping[tuple[str, int], str],
-        learn: Callable[[RedisFacts], Awaitable[Line | None]],
+        resolve_timeline: Callable[[RedisFacts], Awaitable[HistoryEntry | None]],
     ) -> None:
         self._instance = instance
         self._nodes = nodes
-        self._learn = learn
+        self._resolve_timeline = resolve_timeline
         self._clock = SystemClock()
         self._connection = PooledConnection(partial(server_of, instance.local))
-        self._rights = AclProbe(self._connection.ask, instance.local.login.user)
-        places = (instance.config_file, instance.data_dir)
-        self._dates = AofTracker(partial(note_date, *places), partial(last_date, *places), self._clock)
-        self._answered: tuple[int, int] | None = None
+        self._acl_probe = AclProbe(self._connection.execute, instance.local.login.user)
+        paths = (instance.config_file, instance.data_dir)
+        self._aof = AofTracker(partial(record_position, *paths), partial(last_position, *paths), self._clock)
+        self._responded_process: tuple[int, int] | None = None
         """The last server process (pid, start time) that responded."""
-        self._known: Line | None = None
+        self._history_entry: HistoryEntry | None = None
         """The timeline of the replication ID that was seen last."""
-        self.ended_at: Position | None = None
+        self.final_position: Position | None = None
         """The position at which the server was stopped cleanly. It is cleared when the server runs again."""
-        self.fault = ""
+        self.start_error = ""
         """Why the server failed to start. It is cleared when the server responds."""
-        self._copies = FullSyncTracker()
+        self._full_syncs = FullSyncTracker()
         self._is_append_only: bool | None = None
-        self._received: tuple[Process, float] | None = None
+        self._last_received: tuple[Process, float] | None = None
 
-    async def note_end(self, position: Position) -> None:
+    async def record_stop(self, position: Position) -> None:
         """Record where a primary was stopped cleanly, if it has an append-only file."""
-        note = partial(note_date, self._instance.config_file, self._instance.data_dir, position.timeline, position.lsn, 0, is_final=True)
-        await self._dates.end(note)
+        write_record = partial(
+            record_position, self._instance.config_file, self._instance.data_dir, position.timeline, position.lsn, 0, is_final=True
+        )
+        await self._aof.record_stop(write_record)
 
     async def read(self, timeout_s: float) -> ServiceView:
         """Return the current status of the server."""
-        seen = await self._read(timeout_s)
-        if self._is_append_only is None or seen.state is ServiceState.DOWN:
+        view = await self._read(timeout_s)
+        if self._is_append_only is None or view.state is ServiceState.DOWN:
             self._is_append_only = await asyncio.to_thread(self._is_configured_append_only)
-        return replace(seen, is_append_only=self._is_append_only)
+        return replace(view, is_append_only=self._is_append_only)
 
     def _is_configured_append_only(self) -> bool:
         try:
-            return persistence_of(self._instance).is_append_only
+            return read_persistence(self._instance).is_append_only
         except ActionError:
             return bool(self._is_append_only)
 
     async def _read(self, timeout_s: float) -> ServiceView:
-        life = await asyncio.to_thread(self._life)
-        if life is None:
+        process = await asyncio.to_thread(self._find_server)
+        if process is None:
             return await self._read_stopped()
-        self.ended_at = None
+        self.final_position = None
         try:
             facts = parse_info(await self.info(timeout_s))
-        except ProbeFailed as failed:
-            return self._silent(life, failed)
+        except ProbeFailed as error:
+            return self._unresponsive_view(process, error)
         except (ValueError, KeyError):
             return ServiceView(ServiceState.UNKNOWN, sentence="the server did not send a valid Redis response to INFO")
-        self._answered = life
-        self.fault = ""
+        self._responded_process = process
+        self.start_error = ""
         self._is_append_only = facts.aof_buffer_bytes is not None
-        in_vain = self._copies.hear(facts.link if _follows(facts) else None, self._clock.now())
+        sync_problem = self._full_syncs.observe(facts.link if _has_upstream(facts) else None, self._clock.now())
         if facts.is_loading and facts.role is Role.REPLICA:
-            left = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
-            loading = f"Redis is loading its dataset and cannot serve requests yet{left}"
+            remaining = "" if facts.loading_left_s is None else f" (about {facts.loading_left_s:g} s left)"
+            loading = f"Redis is loading its dataset and cannot serve requests yet{remaining}"
             return ServiceView(ServiceState.STARTING, sentence=loading, error=loading)
         try:
-            known = await self._timeline_of(facts)
-            if known is None and facts.role is Role.MASTER:
+            entry = await self._timeline_of(facts)
+            if entry is None and facts.role is Role.MASTER:
                 await self.info(timeout_s)  # it may have died since; a leader with an unknown history would force full syncs
-        except ProbeFailed as failed:
-            return self._silent(life, failed)
-        if known is not None:
-            self._dates.keep(facts, known.timeline)
-        members = await members_at((each.address for each in facts.replicas), self._nodes)
-        seen = self._view_of(facts, known, members)
-        is_reloaded = known is None and facts.has_keys and facts.unappended_bytes is not None
-        position = (await self._dates.position(life, facts) if is_reloaded else None) or seen.position
-        seen = replace(seen, is_position_final=is_reloaded and self._dates.is_final)
-        unwell = await self._rights.refusal(life, timeout_s) or in_vain
-        cause, refuses = await refused_writes(self._connection.ask, facts, timeout_s)
-        seen = replace(seen, last_write_wall_s=self._last_received_wall_s(life, facts))
-        return replace(seen, position=position, is_reloaded=is_reloaded, unwell=unwell, refuses_writes=refuses, refusal_cause=cause)
+        except ProbeFailed as error:
+            return self._unresponsive_view(process, error)
+        if entry is not None:
+            self._aof.record_position(facts, entry.timeline)
+        members = await members_at((replica.address for replica in facts.replicas), self._nodes)
+        view = self._view_of(facts, entry, members)
+        is_reloaded = entry is None and facts.has_keys and facts.unappended_bytes is not None
+        position = (await self._aof.position(process, facts) if is_reloaded else None) or view.position
+        view = replace(view, is_position_final=is_reloaded and self._aof.is_final)
+        unwell = await self._acl_probe.denied_command(process, timeout_s) or sync_problem
+        cause, refusal = await write_refusal(self._connection.execute, facts, timeout_s)
+        view = replace(view, last_write_wall_s=self._last_received_wall_s(process, facts))
+        return replace(
+            view, position=position, is_reloaded=is_reloaded, unhealthy_reason=unwell, write_refusal=refusal, refusal_cause=cause
+        )
 
-    def _last_received_wall_s(self, life: Process, facts: RedisFacts) -> float | None:
+    def _last_received_wall_s(self, process: Process, facts: RedisFacts) -> float | None:
         """Return when this replica last received data from its primary, in whole seconds. Redis reports that only while the link is up."""
-        if facts.link is None or (self._received is not None and self._received[0] != life):
-            self._received = None
+        if facts.link is None or (self._last_received is not None and self._last_received[0] != process):
+            self._last_received = None
         if facts.link is not None and facts.link.silent_s is not None:
-            self._received = life, (self._clock.wall_s() - facts.link.silent_s) // 1
-        return None if self._received is None else self._received[1]
+            self._last_received = process, (self._clock.wall_s() - facts.link.silent_s) // 1
+        return None if self._last_received is None else self._last_received[1]
 
     async def _read_stopped(self) -> ServiceView:
         """Return the status when there is no server process. Its forked children may still be running."""
-        self._dates.note_exit()
-        oldest_s = await asyncio.to_thread(self._oldest_s)
+        self._aof.record_exit()
+        oldest_s = await asyncio.to_thread(self._oldest_process_age_s)
         if oldest_s is None:
             sentence = "Redis is not running"
             sealed = self._is_sealed()
-            return ServiceView(ServiceState.DOWN, sentence=sentence, position=self.ended_at, sealed=sealed, unwell=self.fault)
-        if oldest_s < YOUNG_S:
+            return ServiceView(
+                ServiceState.DOWN, sentence=sentence, position=self.final_position, sealed=sealed, unhealthy_reason=self.start_error
+            )
+        if oldest_s < STARTUP_GRACE_S:
             return ServiceView(ServiceState.STARTING, sentence="Redis has just been started")
         return ServiceView(ServiceState.CRASHED, sentence="the Redis server has exited, but its child processes remain")
 
-    def _silent(self, life: tuple[int, int], failed: ProbeFailed) -> ServiceView:
-        reason = failed.failure.reason
-        sentence = failed.failure.sentence
-        if reason in FULL or (reason in OURS and reason not in QUIET):
+    def _unresponsive_view(self, process: tuple[int, int], error: ProbeFailed) -> ServiceView:
+        reason = error.failure.reason
+        sentence = error.failure.sentence
+        if reason in MAXCLIENTS_REASONS or (reason in INCONCLUSIVE and reason not in TRANSIENT_REASONS):
             return ServiceView(ServiceState.UNKNOWN, sentence=sentence)
-        says_busy = isinstance(failed, Refused) and failed.code == "BUSY"  # only after busy-reply-threshold, and only in a script
-        if says_busy or (self._answered == life and reason not in QUIET):
-            return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=says_busy or any_is_runnable(life[:1]))
+        is_busy_reply = isinstance(error, Refused) and error.code == "BUSY"  # only after busy-reply-threshold, and only in a script
+        if is_busy_reply or (self._responded_process == process and reason not in TRANSIENT_REASONS):
+            return ServiceView(ServiceState.HUNG, sentence=sentence, is_busy=is_busy_reply or is_any_runnable(process[:1]))
         return ServiceView(ServiceState.STARTING, sentence=sentence)
 
-    async def _timeline_of(self, facts: RedisFacts) -> Line | None:
-        if self._known is None or self._known.replication_id != facts.replication_id:
-            self._known = await self._learn(facts)
-        return self._known
+    async def _timeline_of(self, facts: RedisFacts) -> HistoryEntry | None:
+        if self._history_entry is None or self._history_entry.replication_id != facts.replication_id:
+            self._history_entry = await self._resolve_timeline(facts)
+        return self._history_entry
 
-    def _view_of(self, facts: RedisFacts, known: Line | None, members: Mapping[str, str]) -> ServiceView:
+    def _view_of(self, facts: RedisFacts, entry: HistoryEntry | None, members: Mapping[str, str]) -> ServiceView:
         link = facts.link
-        follows = _follows(facts)
-        is_empty = known is None and not facts.has_keys
+        has_upstream = _has_upstream(facts)
+        is_empty = entry is None and not facts.has_keys
         return ServiceView(
             state=ServiceState.PRIMARY if facts.role is Role.MASTER else ServiceState.STANDBY,
-            sentence=_sentence(facts),
-            position=Position(0 if known is None else known.timeline, 0 if is_empty else max(1, facts.history_bytes)),
-            history=() if known is None else (Branch(known.parent, known.switch),),
-            upstream=self._nodes.get((link.host, link.port), STRANGER) if link is not None and follows else None,
-            receiving=link is not None and follows and (link.is_up or link.is_syncing),
+            sentence=_describe(facts),
+            position=Position(0 if entry is None else entry.timeline, 0 if is_empty else max(1, facts.history_bytes)),
+            history=() if entry is None else (Branch(entry.parent, entry.switch),),
+            upstream=self._nodes.get((link.host, link.port), UNKNOWN_UPSTREAM) if link is not None and has_upstream else None,
+            receiving=link is not None and has_upstream and (link.is_up or link.is_syncing),
             sealed=self._is_sealed(),
             replication_id="" if is_empty else facts.replication_id,
             replicas=tuple(
-                Replica(members[each.address], each.is_online, each.offset_bytes, is_sync=False)
-                for each in facts.replicas
-                if each.address in members
+                Replica(members[replica.address], replica.is_online, replica.offset_bytes, is_sync=False)
+                for replica in facts.replicas
+                if replica.address in members
             ),
-            strangers=strangers((each.address for each in facts.replicas), members),
+            unknown_replicas=unexpected_replicas((replica.address for replica in facts.replicas), members),
         )
 
     # ------------------------------------------------------------------ queries and processes
 
     async def info(self, timeout_s: float) -> str:
         """Return the reply to INFO. Raises ProbeFailed."""
-        return await self._connection.ask(timeout_s, "INFO")
+        return await self._connection.execute(timeout_s, "INFO")
 
-    def _life(self) -> Process | None:
+    def _find_server(self) -> Process | None:
         return find_server(self._instance.data_dir)
 
-    def _oldest_s(self) -> float | None:
-        return oldest_s(members_of(str(self._instance.data_dir), self._instance.owner_uid))
+    def _oldest_process_age_s(self) -> float | None:
+        return oldest_age_s(service_pids(str(self._instance.data_dir), self._instance.owner_uid))
 
     def _is_sealed(self) -> bool:
         with contextlib.suppress(ActionError):
@@ -218,19 +224,19 @@ def server_of(address: Address) -> Server:
     return Server(target, redis_client.Login(address.login.user, None if password is None else SecretStr(password)), address.tls)
 
 
-def _follows(facts: RedisFacts) -> bool:
-    return facts.link is not None and facts.link.port != NOBODYS_PORT
+def _has_upstream(facts: RedisFacts) -> bool:
+    return facts.link is not None and facts.link.port != NO_UPSTREAM_PORT
 
 
-def _sentence(facts: RedisFacts) -> str:
+def _describe(facts: RedisFacts) -> str:
     """Describe the server's role, followed by each of its problems."""
     memory = facts.memory
-    notes = [f"{way} could not be written to disk, so Redis may reject writes (MISCONF)" for way in facts.failed_saves]
+    notes = [f"{file_kind} could not be written to disk, so Redis may reject writes (MISCONF)" for file_kind in facts.failed_saves]
     if memory.limit_bytes and not memory.evicts and memory.used_bytes >= memory.limit_bytes:
         notes.append("Redis has reached maxmemory and rejects commands that need more memory")
     if facts.link is not None and facts.link.is_syncing:
         notes.append("a full synchronisation from the upstream is in progress")
     elif facts.link is not None and facts.link.is_up and facts.earlier_id:
         notes.append("replication continued with a partial resync")
-    standing = "running read-only" if facts.role is Role.REPLICA else "accepts writes"
-    return "; ".join((standing, *notes))
+    role_text = "running read-only" if facts.role is Role.REPLICA else "accepts writes"
+    return "; ".join((role_text, *notes))

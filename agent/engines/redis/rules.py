@@ -16,15 +16,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.decision.engine_contract import Loss, Rejoin
+from agent.decision.engine_contract import Loss, RejoinStep
 from agent.decision.lease import LeaseRecord, Position
 from agent.decision.view import MemberView, ServiceState, ServiceView
 from agent.engines.postgres.rules import PostgresEngine, newest_promotion
 from agent.toolkit.instant import observer_elapsed_s
 
-NOTHING = Position(0, 0)
+EMPTY_POSITION = Position(0, 0)
 """The position of an empty server, which has no keys and no history."""
-UNDATED = (
+UNKNOWN_POSITION = (
     "the position of its data is unknown (Redis keeps no replication ID with appendonly, and no recorded position matches). "
     "Start the last primary's host. If that is permanently lost, `quorate status` prints the `failover` or `recover` command"
 )
@@ -37,7 +37,7 @@ class RedisEngine:
     survives_a_crash = False
 
     def __init__(self) -> None:
-        self._timelines = PostgresEngine()
+        self._timeline_rules = PostgresEngine()
         """Timelines and their switch points follow the same rules as in Postgres."""
 
     def is_recoverable(self, lsn: int) -> bool:
@@ -45,23 +45,25 @@ class RedisEngine:
         del lsn
         return False
 
-    def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:
+    def rejoin(self, service: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> RejoinStep:
         """Return FOLLOW if this member's history is a prefix of the leader's or it already replicates from it, and otherwise COPY.
 
         This is called for a server that is down only if it fails to start.
         """
         del record, node
-        if own.state is ServiceState.DOWN:
-            return Rejoin.COPY if leader.state is ServiceState.PRIMARY else Rejoin.WAIT
-        if own.upstream == leader.name and own.receiving:
-            return Rejoin.FOLLOW
-        if own.position is None or leader.position is None or leader.state not in (ServiceState.PRIMARY, ServiceState.STANDBY):
-            return Rejoin.WAIT
-        is_same = own.position.timeline == leader.position.timeline and not own.is_reloaded
+        if service.state is ServiceState.DOWN:
+            return RejoinStep.COPY if leader.state is ServiceState.PRIMARY else RejoinStep.WAIT
+        if service.upstream == leader.name and service.receiving:
+            return RejoinStep.FOLLOW
+        if service.position is None or leader.position is None or leader.state not in (ServiceState.PRIMARY, ServiceState.STANDBY):
+            return RejoinStep.WAIT
+        is_same_timeline = service.position.timeline == leader.position.timeline and not service.is_reloaded
         if leader.state is ServiceState.STANDBY:
-            return Rejoin.FOLLOW if is_same and NOTHING < own.position <= leader.position else Rejoin.WAIT
-        is_beginning = any(b.timeline == own.position.timeline != 0 and own.position.lsn <= b.switch_lsn for b in leader.history)
-        return Rejoin.FOLLOW if is_same or (is_beginning and not own.is_reloaded) else Rejoin.COPY
+            return RejoinStep.FOLLOW if is_same_timeline and EMPTY_POSITION < service.position <= leader.position else RejoinStep.WAIT
+        is_prefix = any(
+            branch.timeline == service.position.timeline != 0 and service.position.lsn <= branch.switch_lsn for branch in leader.history
+        )
+        return RejoinStep.FOLLOW if is_same_timeline or (is_prefix and not service.is_reloaded) else RejoinStep.COPY
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:
         """Return why the member is not in the group's history, or "".
@@ -69,10 +71,14 @@ class RedisEngine:
         It is in the history if it has the newest replication ID, or an ancestor and is not past the switch point.
         """
         if member.position is not None and member.position.timeline == 0 and newest_promotion(record) is not None:
-            return UNDATED if _is_undated(member) else "it is empty: Redis started without its data, or has never replicated from a primary"
-        return self._timelines.divergence(member, record)
+            return (
+                UNKNOWN_POSITION
+                if _has_data_of_unknown_age(member)
+                else "it is empty: Redis started without its data, or has never replicated from a primary"
+            )
+        return self._timeline_rules.divergence(member, record)
 
-    def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
+    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> Loss | None:
         """Return the data loss that this leader may have suffered in a restart, or None.
 
         There is none if the group has never had a primary, or if this member was elected for its final position and has kept running since.
@@ -80,40 +86,53 @@ class RedisEngine:
         renewal takes less.
         """
         newest = newest_promotion(record)
-        led_last = any(epoch == record.epoch or (newest is not None and epoch == newest.epoch) for epoch, _ in own.own_timelines)
-        was_chosen = own.stopped_for_epoch is not None and own.stopped_for_epoch < record.epoch
-        was_chosen = was_chosen and not led_last and not _held_the_lease(own.stopped_for_epoch, record)
-        if (newest is None and not led_last) or was_chosen or not others:
+        was_last_leader = any(
+            epoch == record.epoch or (newest is not None and epoch == newest.epoch) for epoch, _ in service.promoted_timelines
+        )
+        was_elected = service.stopped_for_epoch is not None and service.stopped_for_epoch < record.epoch
+        was_elected = was_elected and not was_last_leader and not _held_the_lease(service.stopped_for_epoch, record)
+        if (newest is None and not was_last_leader) or was_elected or not others:
             return None
-        mine = own.position or NOTHING
-        led = [0 if newest is None else newest.timeline, *(timeline for epoch, timeline in own.own_timelines if epoch == record.epoch)]
-        is_old = mine.timeline < max(led)
-        has_newest_file = own.state is ServiceState.DOWN or is_current_file(own, is_old=is_old)
-        rivals = {name: m for name, m in others.items() if m is not None and _may_lead_instead(m, has_newest_file=has_newest_file)}
-        alive = {name: member for name, member in rivals.items() if not self.divergence(member, record)}
-        more = next((name for name, member in alive.items() if (member.position or NOTHING) > mine), None)
-        if more is not None and own.state is ServiceState.DOWN:
-            return Loss(f"Redis stopped, and {more} has data that it may not have saved")
-        if more is not None and mine.timeline == 0 and mine != NOTHING:
-            return Loss(f"Redis restarted with data of unknown age, and {more} may have newer data")
-        if more is not None:
-            return Loss(f"Redis restarted without data that {more} still has")
-        if own.since is not None and own.seen is not None and observer_elapsed_s(own.since, own.seen) < record.terms.ttl_s / 2:
-            return Loss("Redis restarted; waiting for the other members to report, because they may have more data", may_pass=True)
-        if is_current_file(own, is_old=is_old):
+        position = service.position or EMPTY_POSITION
+        led_timelines = [
+            0 if newest is None else newest.timeline,
+            *(timeline for epoch, timeline in service.promoted_timelines if epoch == record.epoch),
+        ]
+        is_on_old_timeline = position.timeline < max(led_timelines)
+        has_newest_file = service.state is ServiceState.DOWN or is_current_file(service, is_on_old_timeline=is_on_old_timeline)
+        rivals = {
+            name: member
+            for name, member in others.items()
+            if member is not None and _can_lead_instead(member, has_newest_file=has_newest_file)
+        }
+        valid_rivals = {name: member for name, member in rivals.items() if not self.divergence(member, record)}
+        node_ahead = next((name for name, member in valid_rivals.items() if (member.position or EMPTY_POSITION) > position), None)
+        if node_ahead is not None and service.state is ServiceState.DOWN:
+            return Loss(f"Redis stopped, and {node_ahead} has data that it may not have saved")
+        if node_ahead is not None and position.timeline == 0 and position != EMPTY_POSITION:
+            return Loss(f"Redis restarted with data of unknown age, and {node_ahead} may have newer data")
+        if node_ahead is not None:
+            return Loss(f"Redis restarted without data that {node_ahead} still has")
+        if (
+            service.since is not None
+            and service.polled_at is not None
+            and observer_elapsed_s(service.since, service.polled_at) < record.terms.ttl_s / 2
+        ):
+            return Loss("Redis restarted; waiting for the other members to report, because they may have more data", is_inconclusive=True)
+        if is_current_file(service, is_on_old_timeline=is_on_old_timeline):
             return None
-        lacks_writes = record.wrote_to is None or mine < record.wrote_to
-        doubts = [
+        lacks_writes = record.wrote_to is None or position < record.wrote_to
+        uncertain = [
             name
             for name, member in others.items()
-            if _may_have_more(member, own, is_old=is_old) or (lacks_writes and has_unknown_position(member))
+            if _may_have_more(member, service, is_on_old_timeline=is_on_old_timeline) or (lacks_writes and has_unknown_position(member))
         ]
-        if not doubts:
+        if not uncertain:
             return None
-        back = f"Redis restarted {'empty' if mine == NOTHING else 'from its saved data'}"
+        restarted = f"Redis restarted {'empty' if position == EMPTY_POSITION else 'from its saved data'}"
         return Loss(
-            f"{back}, and {', '.join(doubts)} may have more data (to continue without it, use `quorate recover`)",
-            may_pass=True,
+            f"{restarted}, and {', '.join(uncertain)} may have more data (to continue without it, use `quorate recover`)",
+            is_inconclusive=True,
         )
 
 
@@ -122,9 +141,9 @@ def _held_the_lease(epoch: int | None, record: LeaseRecord) -> bool:
     return any((promotion.node, promotion.epoch) == (record.holder, epoch) for promotion in record.promotions)
 
 
-def is_current_file(own: ServiceView, *, is_old: bool) -> bool:
+def is_current_file(service: ServiceView, *, is_on_old_timeline: bool) -> bool:
     """Return whether the server has loaded an append-only file that was complete while the last primary was writing."""
-    return own.is_reloaded and not is_old
+    return service.is_reloaded and not is_on_old_timeline
 
 
 def has_unknown_position(member: MemberView | None) -> bool:
@@ -132,7 +151,7 @@ def has_unknown_position(member: MemberView | None) -> bool:
     return member is not None and member.position is None and member.state is not ServiceState.DOWN
 
 
-def _may_lead_instead(member: MemberView, *, has_newest_file: bool) -> bool:
+def _can_lead_instead(member: MemberView, *, has_newest_file: bool) -> bool:
     """Return whether the member is a standby that may have more data than this leader.
 
     The file from which a replica has restarted cannot have more than the last primary's.
@@ -140,22 +159,22 @@ def _may_lead_instead(member: MemberView, *, has_newest_file: bool) -> bool:
     return member.state is ServiceState.STANDBY and not (member.is_reloaded and has_newest_file)
 
 
-def _is_undated(member: MemberView) -> bool:
+def _has_data_of_unknown_age(member: MemberView) -> bool:
     """Return whether the member has data at an unknown position. Redis keeps no replication ID when it loads an append-only file."""
-    return member.position is not None and member.position.timeline == 0 and member.position != NOTHING
+    return member.position is not None and member.position.timeline == 0 and member.position != EMPTY_POSITION
 
 
-def _may_have_more(member: MemberView | None, own: ServiceView, *, is_old: bool) -> bool:
+def _may_have_more(member: MemberView | None, service: ServiceView, *, is_on_old_timeline: bool) -> bool:
     """Return whether a member that cannot be compared may have the data that this server lost.
 
     `is_on_old_timeline` means that this server lost everything that was written while it was the leader.
     """
-    mine = own.position or NOTHING
-    if mine == NOTHING:
-        return member is None or member.state is ServiceState.UNKNOWN or member.position != NOTHING
-    had_more = member is not None and member.state is ServiceState.UNKNOWN and (member.position or NOTHING) > mine
-    if own.is_reloaded:
+    position = service.position or EMPTY_POSITION
+    if position == EMPTY_POSITION:
+        return member is None or member.state is ServiceState.UNKNOWN or member.position != EMPTY_POSITION
+    had_more = member is not None and member.state is ServiceState.UNKNOWN and (member.position or EMPTY_POSITION) > position
+    if service.is_reloaded:
         return had_more
-    if member is None or (is_old and member.state is not ServiceState.STANDBY):
-        return is_old
-    return _is_undated(member) or had_more
+    if member is None or (is_on_old_timeline and member.state is not ServiceState.STANDBY):
+        return is_on_old_timeline
+    return _has_data_of_unknown_age(member) or had_more

@@ -14,33 +14,33 @@ from checks.network import ProbeFailed, Progress, explain_os_error
 from checks.redis.client import Refused, connected
 from checks.sentinel.client import target_at
 
-WITHIN_S = 2.0
+TIMEOUT_S = 2.0
 
 
-async def ask_for_failover(settings: Sentinel, sentinels: tuple[str, ...]) -> str:
+async def request_failover(settings: Sentinel, sentinels: tuple[str, ...]) -> str:
     """Ask the first Sentinel that responds to start a failover, and return its name.
 
     Raises CoordinationRefused if it refuses, and CoordinationError if none responds. In both cases no failover has started.
     """
-    silent: list[str] = []
+    failures: list[str] = []
     for name in sentinels:
         try:
-            refused = await _ask_one(settings, name)
-        except ProbeFailed as failed:
-            silent.append(failed.failure.sentence)
+            refusal = await _request_from(settings, name)
+        except ProbeFailed as failure:
+            failures.append(failure.failure.sentence)
             continue
         except OSError as error:  # this includes timeouts
-            silent.append(explain_os_error(error, f"Sentinel {name}").sentence)
+            failures.append(explain_os_error(error, f"Sentinel {name}").sentence)
             continue
-        if refused:
-            raise CoordinationRefused(f"Sentinel {name} refused the failover: {refused}")
+        if refusal:
+            raise CoordinationRefused(f"Sentinel {name} refused the failover: {refusal}")
         return name
     raise CoordinationError(
-        f"no Sentinel is available for the failover ({'; '.join(silent) or 'none reports the master that the majority reports'})"
+        f"no Sentinel is available for the failover ({'; '.join(failures) or 'none reports the master that the majority reports'})"
     )
 
 
-async def _ask_one(settings: Sentinel, name: str) -> str:
+async def _request_from(settings: Sentinel, name: str) -> str:
     """Request a failover from one Sentinel. Return its refusal, or "" if a failover may be running.
 
     A request whose reply is lost must not be repeated on another Sentinel.
@@ -50,15 +50,15 @@ async def _ask_one(settings: Sentinel, name: str) -> str:
     is_sent = False
     try:
         async with (
-            asyncio.timeout(WITHIN_S),
+            asyncio.timeout(TIMEOUT_S),
             connected(target, login_of(settings), context_of(settings.tls), Progress(RunLog())) as session,
         ):
-            (answer,) = await session.ask_together(("SENTINEL", "CKQUORUM", settings.master))
-            if not isinstance(answer, Refused):
+            (reply,) = await session.pipeline(("SENTINEL", "CKQUORUM", settings.master))
+            if not isinstance(reply, Refused):
                 is_sent = True
-                (answer,) = await session.ask_together(("SENTINEL", "FAILOVER", settings.master))
+                (reply,) = await session.pipeline(("SENTINEL", "FAILOVER", settings.master))
     except (ProbeFailed, OSError):
         if is_sent:
             return ""
         raise
-    return clean(answer.words) if isinstance(answer, Refused) and answer.code != "INPROG" else ""
+    return clean(reply.text) if isinstance(reply, Refused) and reply.code != "INPROG" else ""

@@ -14,11 +14,11 @@ from dataclasses import dataclass
 import structlog
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.hook import Occasion, Role, run_hook
+from actions.hook import HookEvent, Role, run_hook
 from agent.decision.command import HookRole
 from agent.engines.sentinel.rules import Choice, Verdict
 from agent.routing.endpoints import LeaderEndpoints
-from agent.routing.hooks import HookMemory, HookSpec
+from agent.routing.hooks import HookRunStore, HookSpec
 from agent.routing.vips import Vips
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import QuorateError
@@ -27,17 +27,17 @@ from agent.toolkit.waiting import wait_for_event
 
 log = structlog.get_logger()
 
-BLOCKED_S = 0.05
+BLOCKED_RETRY_S = 0.05
 """The retry delay while another host still has the VIP. It is short, because the old master's host is probably removing it."""
-BLOCKED_LONG_S = 1.0
-SOON = 20
+BLOCKED_SLOW_RETRY_S = 1.0
+MAX_FAST_RETRIES = 20
 """After this many fast retries, the other host is assumed to keep the VIP, and retries slow down."""
-FAILED_S = 0.5
+ERROR_RETRY_S = 0.5
 MAX_FAILED_HOOKS = 3
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class FollowerSettings:
     """The group and node being managed. `hold_s` is how long Sentinel's choice stays valid, and `every_s` the polling interval."""
 
     group: str
@@ -55,52 +55,52 @@ class SentinelFollower:
 
     def __init__(
         self,
-        place: Place,
+        settings: FollowerSettings,
         clock: Clock,
-        remembered: HookMemory,
+        persistent_state: HookRunStore,
         hooks: tuple[HookSpec, ...],
-        everything_points_here: Callable[[int], None],
-        hooks_ended: Callable[[int, str, str], None],
+        on_routed: Callable[[int], None],
+        on_hooks_finished: Callable[[int, str, str], None],
     ) -> None:
         self.vips: Vips | None = None
-        self.signposts: LeaderEndpoints | None = None
-        self._place = place
+        self.endpoints: LeaderEndpoints | None = None
+        self._settings = settings
         self._clock = clock
-        self._remembered = remembered
+        self._persistent_state = persistent_state
         self._hooks = hooks
-        self._everything_points_here = everything_points_here
-        self._hooks_ended = hooks_ended
+        self._on_routed = on_routed
+        self._on_hooks_finished = on_hooks_finished
         self._choice: Choice | None = None
         self._leader: str | None = None
-        self._led_epoch: int | None = None
-        self._arrived_epoch: int | None = None
+        self._endpoints_epoch: int | None = None
+        self._routed_epoch: int | None = None
         self._changed = asyncio.Event()
-        self._blocked = 0
-        self._hooking: asyncio.Task[None] | None = None
+        self._blocked_attempts = 0
+        self._hook_task: asyncio.Task[None] | None = None
         self._failures: dict[tuple[HookRole, int], int] = {}
 
     # ------------------------------------------------------------------ permission
 
-    def take(self, verdict: Verdict) -> None:
+    def set_verdict(self, verdict: Verdict) -> None:
         """Act on this verdict from now on. This does not block."""
-        was = (self._choice and self._choice.address, self._leader)
+        previous = (self._choice and self._choice.address, self._leader)
         self._choice = verdict.choice
         self._leader = verdict.leader
-        if was != (self._choice and self._choice.address, self._leader):
-            self._blocked = 0
+        if previous != (self._choice and self._choice.address, self._leader):
+            self._blocked_attempts = 0
             self._changed.set()
 
-    def left_s(self) -> float:
+    def remaining_s(self) -> float:
         """Return how long this node may still count as the master's host. Raises ActionTooLate if it no longer may."""
-        if self._choice is None or self._leader != self._place.node:
+        if self._choice is None or self._leader != self._settings.node:
             raise ActionTooLate("the Sentinels do not report this node as the master")
-        left_s = self._place.hold_s - holder_elapsed_s(self._choice.dated, self._clock.now())
-        if left_s <= 0:
-            raise ActionTooLate(f"too few Sentinels have confirmed the master in the last {self._place.hold_s:g} s")
-        return left_s
+        remaining_s = self._settings.hold_s - holder_elapsed_s(self._choice.confirmed_at, self._clock.now())
+        if remaining_s <= 0:
+            raise ActionTooLate(f"too few Sentinels have confirmed the master in the last {self._settings.hold_s:g} s")
+        return remaining_s
 
     def _permit(self) -> None:
-        self.left_s()
+        self.remaining_s()
 
     @property
     def guard(self) -> Guard:
@@ -108,7 +108,7 @@ class SentinelFollower:
         return Guard(self._permit)
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this node is the master's host now."""
         try:
             self._permit()
@@ -122,98 +122,98 @@ class SentinelFollower:
         """Reconcile the VIPs, endpoints and hooks with the verdict, until cancelled."""
         while True:
             self._changed.clear()
-            pause_s = await self._settle()
-            await wait_for_event(self._changed, pause_s)
+            delay_s = await self._reconcile()
+            await wait_for_event(self._changed, delay_s)
 
     async def close(self) -> None:
         """Stop making changes. An assigned VIP expires with its lifetime, unless a restarted agent renews it."""
-        if self._hooking is not None:
-            self._hooking.cancel()
-            await asyncio.gather(self._hooking, return_exceptions=True)
+        if self._hook_task is not None:
+            self._hook_task.cancel()
+            await asyncio.gather(self._hook_task, return_exceptions=True)
         if self.vips is not None:
             await self.vips.close()
-        if self.signposts is not None:
-            await self.signposts.close()
+        if self.endpoints is not None:
+            await self.endpoints.close()
 
-    async def _settle(self) -> float:
+    async def _reconcile(self) -> float:
         """Reconcile once, and return how long to wait before the next iteration."""
         choice = self._choice
-        leads = self.leads
-        if not leads and (choice is None or self._leader == self._place.node):
-            return await self._look()
-        self._turn_signposts(choice.epoch if leads and choice is not None else None)
+        is_leader = self.is_leader
+        if not is_leader and (choice is None or self._leader == self._settings.node):
+            return await self._poll_vips()
+        self._update_endpoints(choice.epoch if is_leader and choice is not None else None)
         try:
-            blocked = await self._raise() if leads else await self._drop()
+            is_blocked = await self._assign_vips() if is_leader else await self._remove_vips()
         except ActionTooLate:
-            return self._place.every_s
+            return self._settings.every_s
         except ActionError as error:
-            log.warning("route.failed", group=self._place.group, reason=str(error))
-            return FAILED_S
-        if blocked:
-            self._blocked += 1
-            return BLOCKED_S if self._blocked < SOON else BLOCKED_LONG_S
-        self._blocked = 0
-        if leads and choice is not None and self._arrived_epoch != choice.epoch:
-            self._arrived_epoch = choice.epoch
-            self._everything_points_here(choice.epoch)
-        self._tell_hooks(choice, leads=leads)
-        return await self._look()
+            log.warning("route.failed", group=self._settings.group, reason=str(error))
+            return ERROR_RETRY_S
+        if is_blocked:
+            self._blocked_attempts += 1
+            return BLOCKED_RETRY_S if self._blocked_attempts < MAX_FAST_RETRIES else BLOCKED_SLOW_RETRY_S
+        self._blocked_attempts = 0
+        if is_leader and choice is not None and self._routed_epoch != choice.epoch:
+            self._routed_epoch = choice.epoch
+            self._on_routed(choice.epoch)
+        self._start_due_hooks(choice, is_leader=is_leader)
+        return await self._poll_vips()
 
-    async def _look(self) -> float:
+    async def _poll_vips(self) -> float:
         if self.vips is not None:
-            await self.vips.look()
-        return self._place.every_s
+            await self.vips.poll()
+        return self._settings.every_s
 
-    async def _raise(self) -> bool:
+    async def _assign_vips(self) -> bool:
         """Renew and assign the VIPs. Return whether another host still responds on any of them."""
         if self.vips is None:
             return False
-        await self.vips.renew(self.left_s)
-        return bool(await self.vips.raise_all(self.guard, self.left_s))
+        await self.vips.renew(self.remaining_s)
+        return bool(await self.vips.assign_all(self.guard, self.remaining_s))
 
-    async def _drop(self) -> bool:
+    async def _remove_vips(self) -> bool:
         if self.vips is not None:
-            await self.vips.drop_all()
+            await self.vips.remove_all()
         return False
 
-    def _turn_signposts(self, epoch: int | None) -> None:
+    def _update_endpoints(self, epoch: int | None) -> None:
         """Point the endpoints to this node in `epoch`, or stop managing them if it is None."""
-        if self.signposts is None or epoch == self._led_epoch:
+        if self.endpoints is None or epoch == self._endpoints_epoch:
             return
-        self._led_epoch = epoch
+        self._endpoints_epoch = epoch
         if epoch is None:
-            self.signposts.rest()
+            self.endpoints.release()
         else:
-            self.signposts.point(epoch, self.guard)
+            self.endpoints.point_here(epoch, self.guard)
 
     # ------------------------------------------------------------------ hooks
 
-    def _tell_hooks(self, choice: Choice | None, *, leads: bool) -> None:
+    def _start_due_hooks(self, choice: Choice | None, *, is_leader: bool) -> None:
         """Start the hooks that are due. They run at least once per change of role, and `defeated` runs only after `elected`."""
-        told = self._remembered.told
-        if leads and choice is not None:
+        last_run = self._persistent_state.last_hook_run
+        if is_leader and choice is not None:
             occasion = (HookRole.ELECTED, choice.epoch)
-        elif told is not None and told.role is HookRole.ELECTED:
-            occasion = (HookRole.DEFEATED, told.epoch)
+        elif last_run is not None and last_run.role is HookRole.ELECTED:
+            occasion = (HookRole.DEFEATED, last_run.epoch)
         else:
             return
-        is_told = told is not None and (told.role, told.epoch) == occasion
-        is_busy = self._hooking is not None and not self._hooking.done()
-        if self._hooks and not is_told and not is_busy and self._failures.get(occasion, 0) < MAX_FAILED_HOOKS:
-            self._hooking = asyncio.create_task(self._run_hooks(*occasion), name=f"hooks of {self._place.group}")
+        has_run = last_run is not None and (last_run.role, last_run.epoch) == occasion
+        is_busy = self._hook_task is not None and not self._hook_task.done()
+        if self._hooks and not has_run and not is_busy and self._failures.get(occasion, 0) < MAX_FAILED_HOOKS:
+            self._hook_task = asyncio.create_task(self._run_hooks(*occasion), name=f"hooks of {self._settings.group}")
 
     async def _run_hooks(self, role: HookRole, epoch: int) -> None:
         """Run the hooks of one role in order. A failure ends the run, and the next iteration tries again."""
-        occasion = Occasion(self._place.group, epoch, Role(role.value), self._place.node)
+        occasion = HookEvent(self._settings.group, epoch, Role(role.value), self._settings.node)
         guard = self.guard if role is HookRole.ELECTED else Guard()
         try:
             for hook in self._hooks:
                 if hook.role is role:
                     await run_hook(hook.command, hook.timeout_s, occasion, guard)
-            await self._remembered.note_told(epoch, role)
+            await self._persistent_state.note_hook_run(epoch, role)
         except (ActionError, QuorateError) as error:
             self._failures[role, epoch] = self._failures.get((role, epoch), 0) + 1
-            self._hooks_ended(epoch, "", str(error))
+            self._on_hooks_finished(epoch, "", str(error))
         else:
-            self._hooks_ended(epoch, f"ran the hooks for {role.value}", "")
+            self._on_hooks_finished(epoch, f"ran the hooks for {role.value}", "")
             self._changed.set()  # the role may have changed meanwhile

@@ -8,40 +8,42 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from agent.configuration.address import host_and_port
-from agent.toolkit.names import LastKnown, UnresolvedName
+from agent.toolkit.names import FallbackResolver, UnresolvedName
 from checks.sentinel.facts import SentinelFacts
 
-PATIENCE_S = 0.3
+LOOKUP_TIMEOUT_S = 0.3
 """The deadline for all names in one reply. An unavailable name service must not make a Sentinel look unreachable."""
 
 
 class MemberNames:
     """Translates addresses to the form in which the configuration lists the members."""
 
-    def __init__(self, members: Iterable[str], resolver: LastKnown | None = None) -> None:
+    def __init__(self, members: Iterable[str], resolver: FallbackResolver | None = None) -> None:
         self._members = {address: host_and_port(address) for address in members}
-        self._resolver = resolver or LastKnown(patience_s=PATIENCE_S / 3)
+        self._resolver = resolver or FallbackResolver(timeout_s=LOOKUP_TIMEOUT_S / 3)
 
-    async def as_listed(self, facts: SentinelFacts) -> SentinelFacts:
+    async def normalise_facts(self, facts: SentinelFacts) -> SentinelFacts:
         """Return the same facts with the members' addresses as written in the configuration."""
-        said = {facts.master, *(each.address for each in facts.instances)}
-        listed = dict(zip(said, await asyncio.gather(*map(self.listed, said)), strict=True))
-        instances = tuple(replace(each, address=listed[each.address]) for each in facts.instances)
-        return replace(facts, master=listed[facts.master], instances=instances)
+        reported = {facts.master, *(instance.address for instance in facts.instances)}
+        normalised = dict(zip(reported, await asyncio.gather(*map(self.normalise, reported)), strict=True))
+        instances = tuple(replace(instance, address=normalised[instance.address]) for instance in facts.instances)
+        return replace(facts, master=normalised[facts.master], instances=instances)
 
-    async def listed(self, address: str) -> str:
+    async def normalise(self, address: str) -> str:
         """Return the configured address that resolves to the same host and port, or `address` if there is none or the lookup fails."""
         if address in self._members:
             return address
         with contextlib.suppress(TimeoutError, ValueError):
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(LOOKUP_TIMEOUT_S):
                 host, port = host_and_port(address)
-                near = {member: name for member, (name, number) in self._members.items() if number == port}
-                meant, *theirs = await asyncio.gather(*map(self._addresses, (host, *near.values())))  # a failing lookup is slow
-                return next((member for member, found in zip(near, theirs, strict=True) if meant & found), address)
+                same_port = {member: name for member, (name, member_port) in self._members.items() if member_port == port}
+                reported_ips, *member_ips = await asyncio.gather(
+                    *map(self._resolve, (host, *same_port.values()))
+                )  # a failing lookup is slow
+                return next((member for member, ips in zip(same_port, member_ips, strict=True) if reported_ips & ips), address)
         return address
 
-    async def _addresses(self, host: str) -> frozenset[str]:
+    async def _resolve(self, host: str) -> frozenset[str]:
         try:
             return frozenset(await self._resolver.resolve(host))
         except UnresolvedName:

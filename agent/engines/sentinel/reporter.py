@@ -34,37 +34,37 @@ class SentinelReporter:
         """Names the drill that has interrupted the group, if any."""
         self._leader: str | None = None
         self._epoch = 0
-        self._unled: Instant | None = None
+        self._outage_since: Instant | None = None
         """When the master went down or the failover began."""
-        self._writing: set[asyncio.Task[None]] = set()
+        self._write_tasks: set[asyncio.Task[None]] = set()
 
-    def judged(self, verdict: Verdict) -> None:
+    def on_verdict(self, verdict: Verdict) -> None:
         """Record a failover if the verdict has a new leader. The first known leader is not a change, because no failover was observed."""
         now = self._clock.now()
-        if verdict.situation is SentinelSituation.SWITCHING and self._unled is None:
-            self._unled = now
+        if verdict.situation is SentinelSituation.SWITCHING and self._outage_since is None:
+            self._outage_since = now
         choice = verdict.choice
         leader = verdict.leader
         if choice is None or leader is None:
             return
-        before = self._leader
+        previous = self._leader
         self._leader = leader
-        is_news = before not in (None, leader) and choice.epoch > self._epoch
+        has_changed = previous not in (None, leader) and choice.epoch > self._epoch
         self._epoch = max(self._epoch, choice.epoch)
-        if is_news:
-            self._tell(leader, before, choice.epoch, max(0.0, observer_elapsed_s(self._unled or now, now)))
-        if is_news or verdict.situation is not SentinelSituation.SWITCHING:
-            self._unled = None
+        if has_changed:
+            self._record_failover(leader, previous, choice.epoch, max(0.0, observer_elapsed_s(self._outage_since or now, now)))
+        if has_changed or verdict.situation is not SentinelSituation.SWITCHING:
+            self._outage_since = None
 
-    def _tell(self, leader: str, before: str | None, epoch: int, duration_s: float) -> None:
+    def _record_failover(self, leader: str, previous: str | None, epoch: int, duration_s: float) -> None:
         if leader == self._node:
             self._metrics.failover_ended(self._group, HistoryReason.SENTINEL, FailoverOutcome.DONE, duration_s)
         wall_s = self._clock.wall_s()
-        sentence = f"Sentinel promoted {leader} to replace {before}{self.drill_note()}"
-        entry = HistoryEntry(epoch, leader, before, HistoryReason.SENTINEL, wall_s - duration_s, wall_s, duration_s, None, None, sentence)
+        sentence = f"Sentinel promoted {leader} to replace {previous}{self.drill_note()}"
+        entry = HistoryEntry(epoch, leader, previous, HistoryReason.SENTINEL, wall_s - duration_s, wall_s, duration_s, None, None, sentence)
         task = asyncio.create_task(self._write(entry), name="write history")
-        self._writing.add(task)
-        task.add_done_callback(self._writing.discard)
+        self._write_tasks.add(task)
+        task.add_done_callback(self._write_tasks.discard)
 
     async def _write(self, entry: HistoryEntry) -> None:
         try:

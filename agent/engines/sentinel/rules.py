@@ -16,21 +16,21 @@ from enum import StrEnum
 from agent.decision.situation import SentinelSituation
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
-SPREAD_S = 5.0
+MAX_DISAGREEMENT_S = 5.0
 """How long Sentinels may report different masters. The result of a failover reaches all of them within 2 s."""
 
 
-REFUSAL_HOLDS_S = 300.0
+REJECTION_GRACE_S = 300.0
 """How long Sentinels that reject the agent still count for the last majority's master. This leaves time to fix a password file."""
 
 
-class Hearing(StrEnum):
+class PollOutcome(StrEnum):
     """The outcome of the last query to a Sentinel."""
 
-    ANSWERS = "answers"
-    REFUSES = "refuses"
+    RESPONDED = "answers"
+    REJECTED = "refuses"
     """The host is reachable, but the query failed: the process is not running, or the login is wrong."""
-    SILENT = "silent"
+    UNREACHABLE = "silent"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class RedisView:
     """Whether a replica's link to its master is up."""
     priority: int
     offset_bytes: int
-    heard_s: float
+    last_reply_s: float
     """The time since its last valid reply to that Sentinel."""
     is_stale: bool = False
     """Its link has been down for so long that Sentinel would not choose it."""
@@ -54,8 +54,8 @@ class SentinelView:
     """The last report of one Sentinel. `queried_at` is when the query was sent, and `since` when it first reported this master."""
 
     name: str
-    hearing: Hearing
-    asked: Instant
+    outcome: PollOutcome
+    queried_at: Instant
     since: Instant
     problem: str = ""
     """Why the query failed."""
@@ -79,8 +79,8 @@ class Choice:
 
     address: str
     epoch: int
-    dated: Instant
-    agreed: Instant
+    confirmed_at: Instant
+    majority_at: Instant
     """When a majority last reported it."""
 
 
@@ -102,109 +102,118 @@ def majority_of(sentinels: int) -> int:
     return sentinels // 2 + 1
 
 
-def judge(views: tuple[SentinelView, ...], members: Mapping[str, str], before: Choice | None, now: Instant) -> Verdict:
+def evaluate(views: tuple[SentinelView, ...], members: Mapping[str, str], previous: Choice | None, now: Instant) -> Verdict:
     """Return the verdict from all configured Sentinels.
 
     `members` maps addresses to nodes, and `previous` is the choice of the last verdict.
     """
-    choice = choose(views, before, now)
+    choice = choose(views, previous, now)
     leader = None if choice is None else members.get(choice.address)
     obstacles = tuple(_obstacles(views, choice, members))
-    situation, sentence = _named(views, choice, leader, now)
+    situation, sentence = _situation_of(views, choice, leader, now)
     return Verdict(situation, sentence, choice, leader, obstacles)
 
 
-def choose(views: tuple[SentinelView, ...], before: Choice | None, now: Instant) -> Choice | None:
+def choose(views: tuple[SentinelView, ...], previous: Choice | None, now: Instant) -> Choice | None:
     """Return the master that a majority reports, or else the previous one as long as no other can have been elected.
 
     A Sentinel that rejects the agent counts for that master only for REJECTION_GRACE_S. A wrong password proves that there is no partition,
     but it still hides a failover.
     """
-    answers = [view for view in views if view.hearing is Hearing.ANSWERS]
-    named = Counter(view.master for view in answers).most_common(1)
-    if named and named[0][1] >= majority_of(len(views)):
-        address = named[0][0]
-        agreed = now
-        epoch = max(view.epoch for view in answers if view.master == address)
-    elif before is not None:
-        address = before.address
-        epoch = before.epoch
-        agreed = before.agreed
+    responding = [view for view in views if view.outcome is PollOutcome.RESPONDED]
+    most_reported = Counter(view.master for view in responding).most_common(1)
+    if most_reported and most_reported[0][1] >= majority_of(len(views)):
+        address = most_reported[0][0]
+        majority_at = now
+        epoch = max(view.epoch for view in responding if view.master == address)
+    elif previous is not None:
+        address = previous.address
+        epoch = previous.epoch
+        majority_at = previous.majority_at
     else:
         return None
-    counts = {Hearing.REFUSES} if observer_elapsed_s(agreed, now) < REFUSAL_HOLDS_S else set[Hearing]()
-    with_it = [view for view in views if view.hearing in counts or (view.hearing is Hearing.ANSWERS and view.master == address)]
-    enough = len(views) - majority_of(len(views)) + 1
-    if len(with_it) < enough:
+    tolerated = {PollOutcome.REJECTED} if observer_elapsed_s(majority_at, now) < REJECTION_GRACE_S else set[PollOutcome]()
+    supporting = [view for view in views if view.outcome in tolerated or (view.outcome is PollOutcome.RESPONDED and view.master == address)]
+    required = len(views) - majority_of(len(views)) + 1
+    if len(supporting) < required:
         return None
-    dated = sorted((view.asked for view in with_it), key=lambda asked: asked.boot_ns, reverse=True)[enough - 1]
-    return Choice(address, epoch, dated, agreed)
+    confirmed_at = sorted((view.queried_at for view in supporting), key=lambda queried_at: queried_at.boot_ns, reverse=True)[required - 1]
+    return Choice(address, epoch, confirmed_at, majority_at)
 
 
-def _named(views: tuple[SentinelView, ...], choice: Choice | None, leader: str | None, now: Instant) -> tuple[SentinelSituation, str]:
+def _situation_of(
+    views: tuple[SentinelView, ...], choice: Choice | None, leader: str | None, now: Instant
+) -> tuple[SentinelSituation, str]:
     """Return the most severe situation that applies, and its message."""
-    answers = [view for view in views if view.hearing is Hearing.ANSWERS]
+    responding = [view for view in views if view.outcome is PollOutcome.RESPONDED]
     needed = majority_of(len(views))
-    if len(answers) < needed:
-        silent = "; ".join(view.problem for view in views if view.hearing is not Hearing.ANSWERS)
-        goes_on = (
+    if len(responding) < needed:
+        problems = "; ".join(view.problem for view in views if view.outcome is not PollOutcome.RESPONDED)
+        consequence = (
             "the master is unknown" if choice is None else (f"{choice.address} remains the master, because no other can have been elected")
         )
-        return SentinelSituation.UNHEARD, f"only {len(answers)} of {len(views)} Sentinels respond ({needed} required); {goes_on} ({silent})"
-    others = [view for view in answers if choice is None or view.master != choice.address]
-    if others and any(observer_elapsed_s(view.since, now) > SPREAD_S for view in others):
-        said = ", ".join(f"{view.name} reports {view.master}" for view in answers)
-        return SentinelSituation.DISAGREED, f"the Sentinels report different masters: {said}"
-    if choice is None or others or any(view.is_down or view.is_failing_over for view in answers):
-        newest = max(answers, key=lambda view: view.epoch)
+        return (
+            SentinelSituation.UNHEARD,
+            f"only {len(responding)} of {len(views)} Sentinels respond ({needed} required); {consequence} ({problems})",
+        )
+    dissenting = [view for view in responding if choice is None or view.master != choice.address]
+    if dissenting and any(observer_elapsed_s(view.since, now) > MAX_DISAGREEMENT_S for view in dissenting):
+        reports = ", ".join(f"{view.name} reports {view.master}" for view in responding)
+        return SentinelSituation.DISAGREED, f"the Sentinels report different masters: {reports}"
+    if choice is None or dissenting or any(view.is_down or view.is_failing_over for view in responding):
+        newest = max(responding, key=lambda view: view.epoch)
         return SentinelSituation.SWITCHING, (
             f"a failover is in progress; the latest reported master is {newest.master} (epoch {newest.epoch})"
         )
     if leader is None:
         sentence = f"the Sentinels report {choice.address} as the master, but no member has this address, so clients are not routed to it"
         return SentinelSituation.UNKNOWN_MASTER, sentence
-    return _cautioned(answers, len(views), f"{len(answers)} of {len(views)} Sentinels report {leader} ({choice.address}) as the master")
+    return _situation_when_agreed(
+        responding, len(views), f"{len(responding)} of {len(views)} Sentinels report {leader} ({choice.address}) as the master"
+    )
 
 
-def _cautioned(answers: list[SentinelView], listed: int, agreed: str) -> tuple[SentinelSituation, str]:
+def _situation_when_agreed(responding: list[SentinelView], listed: int, summary: str) -> tuple[SentinelSituation, str]:
     """Return the situation when all responding Sentinels report the same member. There may still be a warning."""
-    refused = [view for view in answers if view.refusal]
-    if len(answers) - len(refused) < majority_of(listed):
-        return SentinelSituation.NO_QUORUM, f"{agreed}; a failover cannot be authorised: {refused[0].refusal}"
-    tilted = [view.name for view in answers if view.is_tilted]
+    without_quorum = [view for view in responding if view.refusal]
+    if len(responding) - len(without_quorum) < majority_of(listed):
+        return SentinelSituation.NO_QUORUM, f"{summary}; a failover cannot be authorised: {without_quorum[0].refusal}"
+    tilted = [view.name for view in responding if view.is_tilted]
     if tilted:
-        return SentinelSituation.TILTED, f"{agreed}; Sentinels in TILT mode take no part in failovers for 30 s: {', '.join(tilted)}"
-    known = max(view.sentinels for view in answers)
+        return SentinelSituation.TILTED, f"{summary}; Sentinels in TILT mode take no part in failovers for 30 s: {', '.join(tilted)}"
+    known = max(view.sentinels for view in responding)
     if known != listed:
-        forget = ". Run SENTINEL RESET to remove dead ones" if known > listed else ""
-        return SentinelSituation.UNLISTED, f"{agreed}; the configuration lists {listed} Sentinels, but they know of {known}{forget}"
+        advice = ". Run SENTINEL RESET to remove dead ones" if known > listed else ""
+        return SentinelSituation.UNLISTED, f"{summary}; the configuration lists {listed} Sentinels, but they know of {known}{advice}"
     if listed % 2 == 0:
-        return SentinelSituation.EVEN, f"{agreed}; {listed} Sentinels tolerate no more failures than {listed - 1}. Use an odd number"
-    return SentinelSituation.AGREED, agreed
+        return SentinelSituation.EVEN, f"{summary}; {listed} Sentinels tolerate no more failures than {listed - 1}. Use an odd number"
+    return SentinelSituation.AGREED, summary
 
 
 # ------------------------------------------------------------------ failover forecast
 
 
-def newest_of(views: tuple[SentinelView, ...], choice: Choice | None) -> SentinelView | None:
+def newest_view(views: tuple[SentinelView, ...], choice: Choice | None) -> SentinelView | None:
     """Return the view whose list of instances is used: the most recent one that reports the chosen master."""
-    answers = [view for view in views if view.hearing is Hearing.ANSWERS and (choice is None or view.master == choice.address)]
-    return max(answers, key=lambda view: (view.epoch, view.asked.boot_ns), default=None)
+    responding = [view for view in views if view.outcome is PollOutcome.RESPONDED and (choice is None or view.master == choice.address)]
+    return max(responding, key=lambda view: (view.epoch, view.queried_at.boot_ns), default=None)
 
 
-def heirs(views: tuple[SentinelView, ...], choice: Choice | None, members: Mapping[str, str]) -> tuple[tuple[str, ...], dict[str, str]]:
+def rank_members(
+    views: tuple[SentinelView, ...], choice: Choice | None, members: Mapping[str, str]
+) -> tuple[tuple[str, ...], dict[str, str]]:
     """Return the eligible members in the order in which Sentinel would choose them, and the reason for each ineligible one."""
-    seen = newest_of(views, choice)
-    replicas = {} if seen is None or choice is None else {each.address: each for each in seen.instances}
+    view = newest_view(views, choice)
+    replicas = {} if view is None or choice is None else {instance.address: instance for instance in view.instances}
     rejected: dict[str, str] = {}
     eligible: list[tuple[int, int, str]] = []
     for address, node in members.items():
         if choice is not None and address == choice.address:
             continue
         replica = replicas.get(address)
-        why = _unfit(replica)
-        if why or replica is None:
-            rejected[node] = why
+        reason = _ineligibility(replica)
+        if reason or replica is None:
+            rejected[node] = reason
         else:
             eligible.append((replica.priority, -replica.offset_bytes, node))
     return tuple(node for *_, node in sorted(eligible)), rejected
@@ -212,11 +221,13 @@ def heirs(views: tuple[SentinelView, ...], choice: Choice | None, members: Mappi
 
 def candidates(views: tuple[SentinelView, ...], master: str) -> tuple[str, ...]:
     """Return the addresses of the replicas that any Sentinel could promote, including those that are not members."""
-    replicas = (each for view in views if view.hearing is Hearing.ANSWERS and view.master == master for each in view.instances)
-    return tuple(sorted({each.address for each in replicas if each.address != master and not _unfit(each)}))
+    replicas = (
+        instance for view in views if view.outcome is PollOutcome.RESPONDED and view.master == master for instance in view.instances
+    )
+    return tuple(sorted({instance.address for instance in replicas if instance.address != master and not _ineligibility(instance)}))
 
 
-def _unfit(replica: RedisView | None) -> str:
+def _ineligibility(replica: RedisView | None) -> str:
     if replica is None:
         return "no Sentinel lists it as a replica of this master"
     if replica.is_down:
@@ -227,12 +238,12 @@ def _unfit(replica: RedisView | None) -> str:
 
 
 def _obstacles(views: tuple[SentinelView, ...], choice: Choice | None, members: Mapping[str, str]) -> Iterator[str]:
-    answers = [view for view in views if view.hearing is Hearing.ANSWERS]
+    responding = [view for view in views if view.outcome is PollOutcome.RESPONDED]
     needed = majority_of(len(views))
-    able = [view for view in answers if not view.refusal and not view.is_tilted]
-    if len(answers) < needed:
-        yield f"only {len(answers)} of {len(views)} Sentinels respond ({needed} required)"
-    elif len(able) < needed:
-        yield next((view.refusal for view in answers if view.refusal), "too many Sentinels are in TILT mode")
-    if choice is not None and not heirs(views, choice, members)[0]:
+    usable = [view for view in responding if not view.refusal and not view.is_tilted]
+    if len(responding) < needed:
+        yield f"only {len(responding)} of {len(views)} Sentinels respond ({needed} required)"
+    elif len(usable) < needed:
+        yield next((view.refusal for view in responding if view.refusal), "too many Sentinels are in TILT mode")
+    if choice is not None and not rank_members(views, choice, members)[0]:
         yield "no replica is eligible for promotion"

@@ -22,8 +22,8 @@ from agent.toolkit.tls import TlsError
 from agent.toolkit.words import clean
 
 TIMEOUT_S = 2.0
-SURVEY_S = 20.0
-FIRST_WITH_WRITE_PAUSE = (6, 2)
+SURVEY_INTERVAL_S = 20.0
+MIN_WRITE_PAUSE_VERSION = (6, 2)
 SWITCHOVER_COMMANDS = ("CLIENT PAUSE 0 WRITE", "CLIENT UNPAUSE", "CLIENT KILL TYPE normal", "REPLICAOF NO ONE")
 
 
@@ -64,7 +64,7 @@ class RedisServers:
         """Survey the members until cancelled."""
         while True:
             await asyncio.gather(*map(self._survey, self._members))
-            await asyncio.sleep(SURVEY_S)
+            await asyncio.sleep(SURVEY_INTERVAL_S)
 
     async def _survey(self, address: str) -> None:
         await self.check_switchover(address)
@@ -91,9 +91,9 @@ class RedisServers:
         """
         async with self.session(address) as session:
             version = (await session.info()).get("redis_version", "")
-            if tuple(int(part) for part in version.split(".") if part.isdecimal()) < FIRST_WITH_WRITE_PAUSE:
+            if tuple(int(part) for part in version.split(".") if part.isdecimal()) < MIN_WRITE_PAUSE_VERSION:
                 return f"Redis {clean(version)} cannot pause writes. Upgrade it to 6.2 or later"
-            await session.do("MULTI")
+            await session.execute("MULTI")
             for command in SWITCHOVER_COMMANDS:
-                await session.do(*command.split())
+                await session.execute(*command.split())
         return ""

@@ -6,13 +6,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from agent.decision.view import EndpointView, RedisAccess, ServiceState, VipState, VipView
-from agent.engines.sentinel.rules import Hearing, RedisView, SentinelView, Verdict, heirs, newest_of
+from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView, Verdict, newest_view, rank_members
 from agent.reporting.access_warnings import access_warnings
 from agent.reporting.explanation import Explanation, RuleHeld
-from agent.reporting.serving import ServesAs
+from agent.reporting.serving import UsableRoles
 from agent.reporting.status import FenceStatus, GroupStatus, MemberStatus, Role, SentinelStatus, VipStatus, WritesStatus
-from agent.reporting.verdict import judged
-from agent.reporting.writes import Sighting, Writes
+from agent.reporting.verdict import with_verdict
+from agent.reporting.writes import WriteAvailability, WriteObservation
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
 
@@ -29,140 +29,143 @@ class SentinelSnapshot:
     witnesses: tuple[str, ...]
     views: tuple[SentinelView, ...]
     verdict: Verdict
-    routes: tuple[VipView, ...]
-    left_s: float | None
-    signposts: tuple[EndpointView, ...] = ()
+    vips: tuple[VipView, ...]
+    remaining_s: float | None
+    endpoints: tuple[EndpointView, ...] = ()
     switchover_loss: str = ""
     """Why a switchover from the current master would lose writes, and the remedy."""
     access: Mapping[str, RedisAccess] = field(default_factory=dict)
     """The ACL users and modules of each server, by address."""
 
 
-def status_of(sight: SentinelSnapshot, writes: Writes, now: Instant) -> GroupStatus:
+def status_of(snapshot: SentinelSnapshot, writes: WriteAvailability, now: Instant) -> GroupStatus:
     """Return the group's part of the status document."""
-    verdict = sight.verdict
+    verdict = snapshot.verdict
     status = GroupStatus(
-        name=sight.group,
+        name=snapshot.group,
         engine="sentinel",
         situation=verdict.situation.value,
         sentence=verdict.sentence,
         rule="follow-sentinel",
         leader=verdict.leader,
         epoch=None if verdict.choice is None else verdict.choice.epoch,
-        lease_remaining_s=_serving_s(sight),
+        lease_remaining_s=_serving_remaining_s(snapshot),
         lease_moved_s=None,
         paused=False,
         durability="async",
         sync_set=None,
         failover_possible=not verdict.obstacles,
         blocking=verdict.obstacles,
-        members=(*_members(sight), *(_witness(name) for name in sight.witnesses)),
+        members=(*_member_statuses(snapshot), *(_witness_status(name) for name in snapshot.witnesses)),
         votes=(),
         votes_needed=None,
         fences=FenceStatus((), (), watchdog_alive=False, armed_epoch=None, refused=""),
         intents=(),
-        sentinels=tuple(_sentinel(view, verdict, now) for view in sight.views),
-        writes=WritesStatus(writes.taken, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence),
-        heirs=heirs(sight.views, verdict.choice, sight.members)[0],
-        warnings=tuple(_warnings(sight)),
-        switchover_loses_writes=bool(sight.switchover_loss),
+        sentinels=tuple(_sentinel_status(view, verdict, now) for view in snapshot.views),
+        writes=WritesStatus(writes.accepts_writes, writes.node, max(0.0, observer_elapsed_s(writes.since, now)), writes.sentence),
+        heirs=rank_members(snapshot.views, verdict.choice, snapshot.members)[0],
+        warnings=tuple(_warnings(snapshot)),
+        switchover_loses_writes=bool(snapshot.switchover_loss),
     )
-    return judged(status, sight.node)
+    return with_verdict(status, snapshot.node)
 
 
-def _warnings(sight: SentinelSnapshot) -> Iterator[str]:
-    if sight.switchover_loss:
-        yield f"a switchover loses about 10 s of acknowledged writes, because {sight.switchover_loss}"
-    leader = sight.verdict.leader
-    access = {sight.members[address]: each for address, each in sight.access.items()}
+def _warnings(snapshot: SentinelSnapshot) -> Iterator[str]:
+    if snapshot.switchover_loss:
+        yield f"a switchover loses about 10 s of acknowledged writes, because {snapshot.switchover_loss}"
+    leader = snapshot.verdict.leader
+    access = {snapshot.members[address]: server_access for address, server_access in snapshot.access.items()}
     if leader is not None and leader in access:
-        eligible, _ = heirs(sight.views, sight.verdict.choice, sight.members)
+        eligible, _ = rank_members(snapshot.views, snapshot.verdict.choice, snapshot.members)
         yield from access_warnings(leader, access[leader], {name: access[name] for name in sorted(eligible) if name in access})
 
 
-def writes_of(sight: SentinelSnapshot, now: Instant) -> Sighting:
+def writes_of(snapshot: SentinelSnapshot, now: Instant) -> WriteObservation:
     """Return whether the master accepts writes, according to the Sentinels."""
-    master = next((member for member in _members(sight) if member.role is Role.LEADER), None)
+    master = next((member for member in _member_statuses(snapshot) if member.role is Role.LEADER), None)
     if master is None or master.state is ServiceState.UNKNOWN:
-        return Sighting(None, now, sight.verdict.sentence, taken=None)
+        return WriteObservation(None, now, snapshot.verdict.sentence, accepts_writes=None)
     is_up = master.state is ServiceState.PRIMARY
-    return Sighting(master.name, now, "" if is_up else master.problem, taken=is_up)
+    return WriteObservation(master.name, now, "" if is_up else master.problem, accepts_writes=is_up)
 
 
-def _serving_s(sight: SentinelSnapshot) -> float | None:
+def _serving_remaining_s(snapshot: SentinelSnapshot) -> float | None:
     """Return how long this node may still serve as the master's host.
 
     Return None if it is not the master's host, or the Sentinels cannot reach its Redis.
     """
-    seen = newest_of(sight.views, sight.verdict.choice)
-    down = {each.address for each in seen.instances if each.is_down} if seen is not None else set()
-    choice = sight.verdict.choice
-    return None if choice is None or choice.address in down else sight.left_s
+    view = newest_view(snapshot.views, snapshot.verdict.choice)
+    down = {instance.address for instance in view.instances if instance.is_down} if view is not None else set()
+    choice = snapshot.verdict.choice
+    return None if choice is None or choice.address in down else snapshot.remaining_s
 
 
-def _sentinel(view: SentinelView, verdict: Verdict, now: Instant) -> SentinelStatus:
-    answers = view.hearing is Hearing.ANSWERS
+def _sentinel_status(view: SentinelView, verdict: Verdict, now: Instant) -> SentinelStatus:
+    responds = view.outcome is PollOutcome.RESPONDED
     return SentinelStatus(
         name=view.name,
-        answers=answers,
-        agrees=answers and verdict.choice is not None and view.master == verdict.choice.address,
-        master=view.master if answers else None,
-        epoch=view.epoch if answers else None,
-        tilted=answers and view.is_tilted,
+        answers=responds,
+        agrees=responds and verdict.choice is not None and view.master == verdict.choice.address,
+        master=view.master if responds else None,
+        epoch=view.epoch if responds else None,
+        tilted=responds and view.is_tilted,
         problem=view.problem,
-        age_s=max(0.0, observer_elapsed_s(view.asked, now)),
+        age_s=max(0.0, observer_elapsed_s(view.queried_at, now)),
     )
 
 
-def _members(sight: SentinelSnapshot) -> tuple[MemberStatus, ...]:
-    seen = newest_of(sight.views, sight.verdict.choice)
-    instances = {} if seen is None else {each.address: each for each in seen.instances}
-    return tuple(_member(sight, node, instances.get(address)) for address, node in sorted(sight.members.items(), key=lambda item: item[1]))
+def _member_statuses(snapshot: SentinelSnapshot) -> tuple[MemberStatus, ...]:
+    view = newest_view(snapshot.views, snapshot.verdict.choice)
+    instances = {} if view is None else {instance.address: instance for instance in view.instances}
+    return tuple(
+        _member_status(snapshot, node, instances.get(address))
+        for address, node in sorted(snapshot.members.items(), key=lambda item: item[1])
+    )
 
 
-def _member(sight: SentinelSnapshot, node: str, redis: RedisView | None) -> MemberStatus:
-    leads = node == sight.verdict.leader
-    own = sight.routes if node == sight.node else ()
-    problem = _problem(redis, own, leads=leads, led=sight.verdict.leader is not None)
-    linked = redis is not None and redis.is_linked and not redis.is_down
+def _member_status(snapshot: SentinelSnapshot, node: str, redis: RedisView | None) -> MemberStatus:
+    is_leader = node == snapshot.verdict.leader
+    local_vips = snapshot.vips if node == snapshot.node else ()
+    problem = _problem(redis, local_vips, is_leader=is_leader, has_leader=snapshot.verdict.leader is not None)
+    is_linked = redis is not None and redis.is_linked and not redis.is_down
     return MemberStatus(
         name=node,
-        state=_state(redis, leads=leads),
-        role=Role.LEADER if leads else Role.STANDBY,
+        state=_state(redis, is_leader=is_leader),
+        role=Role.LEADER if is_leader else Role.STANDBY,
         position_text=None,
         lag_bytes=None,
-        receiving=linked and not leads,
-        upstream=None if leads else sight.verdict.leader,
+        receiving=is_linked and not is_leader,
+        upstream=None if is_leader else snapshot.verdict.leader,
         healthy=not problem,
         problem=problem,
-        heartbeat_age_s=None if redis is None else redis.heard_s,
-        routes=tuple(VipStatus(route.name, route.state, route.present, route.rival, route.sentence) for route in own),
-        signposts=sight.signposts if node == sight.node else (),
+        heartbeat_age_s=None if redis is None else redis.last_reply_s,
+        routes=tuple(VipStatus(vip.name, vip.state, vip.present, vip.conflicting_mac, vip.sentence) for vip in local_vips),
+        signposts=snapshot.endpoints if node == snapshot.node else (),
     )
 
 
-def _state(redis: RedisView | None, *, leads: bool) -> ServiceState:
+def _state(redis: RedisView | None, *, is_leader: bool) -> ServiceState:
     if redis is None:
         return ServiceState.UNKNOWN
     if redis.is_down:
         return ServiceState.DOWN
-    return ServiceState.PRIMARY if leads else ServiceState.STANDBY
+    return ServiceState.PRIMARY if is_leader else ServiceState.STANDBY
 
 
-def _problem(redis: RedisView | None, routes: tuple[VipView, ...], *, leads: bool, led: bool) -> str:
+def _problem(redis: RedisView | None, vips: tuple[VipView, ...], *, is_leader: bool, has_leader: bool) -> str:
     if redis is None:
         return "no Sentinel lists it as the master or one of its replicas"
     if redis.is_down:
         return "the Sentinels cannot reach it"
-    if leads:
-        return next((route.sentence or f"{route.name} is not assigned" for route in routes if route.state is not VipState.PRESENT), "")
-    held = [route.name for route in routes if route.present]
-    if held and led:
+    if is_leader:
+        return next((vip.sentence or f"{vip.name} is not assigned" for vip in vips if vip.state is not VipState.PRESENT), "")
+    held = [vip.name for vip in vips if vip.present]
+    if held and has_leader:
         return f"it holds {', '.join(held)} but is not the master's host"
     return "" if redis.is_linked else "its link to the master is down"
 
 
-def _witness(name: str) -> MemberStatus:
+def _witness_status(name: str) -> MemberStatus:
     """Return a witness's status. It runs no Redis, and the other nodes do not know whether its agent is running."""
     return MemberStatus(
         name=name,
@@ -178,29 +181,31 @@ def _witness(name: str) -> MemberStatus:
     )
 
 
-def explanation_of(sight: SentinelSnapshot) -> Explanation:
+def explanation_of(snapshot: SentinelSnapshot) -> Explanation:
     """Explain which replica Sentinel would promote now, and what would block a failover."""
-    verdict = sight.verdict
-    order, rejected = heirs(sight.views, verdict.choice, sight.members)
+    verdict = snapshot.verdict
+    order, rejected = rank_members(snapshot.views, verdict.choice, snapshot.members)
     return Explanation(
-        group=sight.group,
-        node=sight.node,
+        group=snapshot.group,
+        node=snapshot.node,
         situation=verdict.situation.value,
         rules=(RuleHeld("leader", "follow-sentinel", f"Sentinel manages the failover; {verdict.sentence}"),),
         failover_possible=not verdict.obstacles,
         heirs=order,
         rejected=tuple(sorted(rejected.items())),
         blocking=verdict.obstacles,
-        warnings=tuple(_warnings(sight)),
+        warnings=tuple(_warnings(snapshot)),
     )
 
 
-def serves_of(sight: SentinelSnapshot) -> ServesAs:
+def serves_of(snapshot: SentinelSnapshot) -> UsableRoles:
     """Return the role in which this node's Redis may serve: leader while Sentinel's choice is valid, or replica while its link is up."""
-    own = next((member for member in _members(sight) if member.name == sight.node), None)
-    if _serving_s(sight) is not None:
-        return ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the Sentinels report this node as the master")
-    if own is None or sight.verdict.leader is None or own.state is not ServiceState.STANDBY or not own.receiving:
-        why = "this node runs no Redis of this group" if own is None else own.problem or "the Sentinels have not reported a master"
-        return ServesAs(leader=False, replica=False, sync=False, lag_bytes=None, sentence=why)
-    return ServesAs(leader=False, replica=True, sync=False, lag_bytes=None, sentence=f"this node is a replica of {sight.verdict.leader}")
+    local = next((member for member in _member_statuses(snapshot) if member.name == snapshot.node), None)
+    if _serving_remaining_s(snapshot) is not None:
+        return UsableRoles(leader=True, replica=False, sync=False, lag_bytes=None, sentence="the Sentinels report this node as the master")
+    if local is None or snapshot.verdict.leader is None or local.state is not ServiceState.STANDBY or not local.receiving:
+        reason = "this node runs no Redis of this group" if local is None else local.problem or "the Sentinels have not reported a master"
+        return UsableRoles(leader=False, replica=False, sync=False, lag_bytes=None, sentence=reason)
+    return UsableRoles(
+        leader=False, replica=True, sync=False, lag_bytes=None, sentence=f"this node is a replica of {snapshot.verdict.leader}"
+    )

@@ -17,7 +17,7 @@ from actions.base import ActionError
 from actions.redis.session import RedisRefused
 from agent.configuration.address import host_and_port
 from agent.configuration.instances import Sentinel
-from agent.engines.sentinel.failover_request import ask_for_failover
+from agent.engines.sentinel.failover_request import request_failover
 from agent.engines.sentinel.rules import SentinelView, Verdict, candidates
 from agent.engines.sentinel.servers import RedisServers
 from agent.toolkit.clock import Clock
@@ -26,10 +26,10 @@ from agent.toolkit.instant import Instant, holder_elapsed_s
 from checks.redis.asking import PROBE_KEY
 
 PAUSE_S = 30.0
-CATCH_UP_S = 3.0
-SWITCHOVER_S = 60.0
+CATCH_UP_TIMEOUT_S = 3.0
+SWITCHOVER_TIMEOUT_S = 60.0
 """How long the Sentinels may take to report a new master."""
-SETTLE_S = 10.0
+STEP_TIMEOUT_S = 10.0
 """The deadline of each step after that."""
 POLL_S = 0.02
 PING_BYTES = 14
@@ -47,7 +47,7 @@ class SentinelGroup(Protocol):
     def views(self) -> tuple[SentinelView, ...]: ...
 
     @property
-    def is_restless(self) -> bool: ...
+    def is_failing_over(self) -> bool: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,50 +67,52 @@ class StreamPosition:
 class Switchover:
     """One switchover away from the master at the address `old_master`."""
 
-    def __init__(self, group: SentinelGroup, old: str, clock: Clock) -> None:
+    def __init__(self, group: SentinelGroup, old_master: str, clock: Clock) -> None:
         self._group = group
         self._servers = group.servers
-        self._old = old
+        self._old_master = old_master
         self._old_name = group.verdict.leader
         self._clock = clock
         self._loss = ""
-        self._paused: Instant | None = None
+        self._paused_at: Instant | None = None
         self._position: StreamPosition | None = None
         """The position of the last write before the pause."""
 
     async def begin(self) -> None:
         """Pause writes, and have a Sentinel start the failover. Raises CoordinationRefused if the master stays as it is."""
-        was_announced = bool(self._servers.switchover_loss.get(self._old))
-        self._loss = await self._servers.check_switchover(self._old)
+        was_announced = bool(self._servers.switchover_loss.get(self._old_master))
+        self._loss = await self._servers.check_switchover(self._old_master)
         if self._loss and not was_announced:
             raise CoordinationRefused(f"the switchover would lose writes, because {self._loss}. To accept the loss, request it again")
         try:
             if not self._loss:
                 await self._pause()
-            able = tuple(view.name for view in self._group.views if view.master == self._old and not view.is_tilted and not view.problem)
-            await ask_for_failover(self._group.settings, able)
+            usable = tuple(
+                view.name for view in self._group.views if view.master == self._old_master and not view.is_tilted and not view.problem
+            )
+            await request_failover(self._group.settings, usable)
         except (ActionError, CoordinationError) as error:
-            if self._paused is not None and (self._group.is_restless or self._new_master()):
+            if self._paused_at is not None and (self._group.is_failing_over or self._new_master()):
                 return  # Sentinel has started a failover of its own, so writes must stay paused
             await self._unpause()
             raise CoordinationRefused(str(error)) from None
 
     async def _pause(self) -> None:
         await self._await_replicas(await self._read_position())  # so that clients do not wait for a replica that lags
-        async with self._servers.session(self._old) as session:
-            self._paused = self._clock.now()
-            await session.do("CLIENT", "PAUSE", round(PAUSE_S * 1000), "WRITE")
+        async with self._servers.session(self._old_master) as session:
+            self._paused_at = self._clock.now()
+            await session.execute("CLIENT", "PAUSE", round(PAUSE_S * 1000), "WRITE")
         self._position = await self._read_position()
         await self._await_replicas(self._position)
 
     async def _unpause(self) -> None:
-        if self._paused is not None:
+        if self._paused_at is not None:
             with contextlib.suppress(ActionError):  # the pause also expires
-                async with self._servers.session(self._old) as session:
-                    await session.do("CLIENT", "UNPAUSE")
+                async with self._servers.session(self._old_master) as session:
+                    await session.execute("CLIENT", "UNPAUSE")
 
     async def _read_position(self) -> StreamPosition:
-        info = await self._servers.info(self._old)
+        info = await self._servers.info(self._old_master)
         if info.get("role") != "master":
             raise ActionError(f"{self._old_name} is no longer the master")
         return StreamPosition(info["master_replid"], int(info["master_repl_offset"]))
@@ -119,12 +121,12 @@ class Switchover:
         """Wait until every candidate has reached `position`, because Sentinel may choose any of them."""
 
         async def check() -> None:
-            for address in candidates(self._group.views, self._old):
+            for address in candidates(self._group.views, self._old_master):
                 if not position.is_reached_by(await self._servers.info(address)):
-                    raise ActionError(f"Redis at {address} did not catch up within {CATCH_UP_S:g} s")
+                    raise ActionError(f"Redis at {address} did not catch up within {CATCH_UP_TIMEOUT_S:g} s")
 
         try:
-            await self._retry(check, CATCH_UP_S)
+            await self._retry(check, CATCH_UP_TIMEOUT_S)
         except ActionError as error:
             raise ActionError(
                 f"Sentinel could promote a replica that lacks writes ({error}). Repair it, or set its replica-priority to 0"
@@ -132,33 +134,33 @@ class Switchover:
 
     async def finish(self) -> str:
         """Complete and verify the switchover, and return its result. Raises ActionError if it has failed or may have lost writes."""
-        await self._wait_until(lambda: bool(self._new_master()), SWITCHOVER_S)
-        new = self._new_master()
-        if not new:
-            raise ActionError(f"{self._old_name} is still the primary after {SWITCHOVER_S:g} s. See the logs of the Sentinels")
-        result = f"{self._group.verdict.leader or new} is now the primary"
+        await self._wait_until(lambda: bool(self._new_master()), SWITCHOVER_TIMEOUT_S)
+        new_master = self._new_master()
+        if not new_master:
+            raise ActionError(f"{self._old_name} is still the primary after {SWITCHOVER_TIMEOUT_S:g} s. See the logs of the Sentinels")
+        result = f"{self._group.verdict.leader or new_master} is now the primary"
         if self._loss:
             return f"{result}. The writes that {self._old_name} accepts for about 10 s more are lost, because {self._loss}"
         try:
-            await self._complete(new)
+            await self._complete(new_master)
         except ActionError as error:
             raise ActionError(f"{result}, but {error}") from None
         return f"{result}, and has every acknowledged write"
 
-    async def _complete(self, new: str) -> None:
-        announced = next((view.announced_master for view in self._group.views if view.master == new), "") or new
+    async def _complete(self, new_master: str) -> None:
+        announced = next((view.announced_master for view in self._group.views if view.master == new_master), "") or new_master
         has_pause_held = await self._has_pause_held()
         try:
-            await self._retry(partial(self._demote, announced), SETTLE_S)
+            await self._retry(partial(self._demote, announced), STEP_TIMEOUT_S)
         except ActionError as error:
             raise ActionError(f"{self._old_name} was not demoted, and writes that it still accepts are lost ({error})") from None
-        await self._wait_until(lambda: not self._group.is_restless, SETTLE_S)
-        if self._new_master() != new:
+        await self._wait_until(lambda: not self._group.is_failing_over, STEP_TIMEOUT_S)
+        if self._new_master() != new_master:
             raise ActionError("Sentinel has failed over again, so acknowledged writes may be lost")
-        await self._retry(partial(self._check_writable, new), SETTLE_S)
+        await self._retry(partial(self._check_writable, new_master), STEP_TIMEOUT_S)
         if not has_pause_held:
             raise ActionError(f"the pause on {self._old_name} ended too early, so acknowledged writes may be lost")
-        if self._position is None or not self._position.is_reached_by(await self._servers.info(new)):
+        if self._position is None or not self._position.is_reached_by(await self._servers.info(new_master)):
             raise ActionError(f"it lacks the last writes that {self._old_name} acknowledged")
         if self._group.verdict.leader is None:
             raise ActionError("it is not a member of the group, so clients are not routed to it")
@@ -168,12 +170,12 @@ class Switchover:
 
         Any client may end a pause. If the old master's position cannot be read, only the elapsed time counts.
         """
-        assert self._paused is not None
-        paused_s = holder_elapsed_s(self._paused, self._clock.now())
+        assert self._paused_at is not None
+        paused_s = holder_elapsed_s(self._paused_at, self._clock.now())
         with contextlib.suppress(ActionError):
             if self._position is not None:
-                pings, rest = divmod((await self._read_position()).offset_bytes - self._position.offset_bytes, PING_BYTES)
-                if rest or pings > paused_s + 1:
+                pings, remainder = divmod((await self._read_position()).offset_bytes - self._position.offset_bytes, PING_BYTES)
+                if remainder or pings > paused_s + 1:
                     return False
         return paused_s < PAUSE_S
 
@@ -182,38 +184,38 @@ class Switchover:
 
         Clients are disconnected before the pause ends, so that they send their waiting writes to the new master.
         """
-        async with self._servers.session(self._old) as session:
-            await session.do("REPLICAOF", *host_and_port(master))
-            await session.do("CLIENT", "KILL", "TYPE", "normal")
-            await session.do("CLIENT", "KILL", "TYPE", "pubsub")
-            await session.do("CLIENT", "UNPAUSE")
+        async with self._servers.session(self._old_master) as session:
+            await session.execute("REPLICAOF", *host_and_port(master))
+            await session.execute("CLIENT", "KILL", "TYPE", "normal")
+            await session.execute("CLIENT", "KILL", "TYPE", "pubsub")
+            await session.execute("CLIENT", "UNPAUSE")
             with contextlib.suppress(RedisRefused):  # Sentinel does not require a writable configuration file either
-                await session.do("CONFIG", "REWRITE")
+                await session.execute("CONFIG", "REWRITE")
 
     async def _check_writable(self, address: str) -> None:
         async with self._servers.session(address) as session:
             if (await session.info()).get("role") != "master":
                 raise ActionError("it reports that it is a replica")
             try:
-                await session.do("SETRANGE", PROBE_KEY, 0, "")  # a write that changes nothing
+                await session.execute("SETRANGE", PROBE_KEY, 0, "")  # a write that changes nothing
             except RedisRefused as error:
                 if error.code != "NOPERM":
                     raise ActionError(f"it rejects writes ({error})") from None
 
     def _new_master(self) -> str:
         choice = self._group.verdict.choice
-        return "" if choice is None or choice.address == self._old else choice.address
+        return "" if choice is None or choice.address == self._old_master else choice.address
 
-    async def _wait_until(self, condition: Callable[[], bool], limit_s: float) -> None:
-        began = self._clock.now()
+    async def _wait_until(self, condition: Callable[[], bool], timeout_s: float) -> None:
+        started_at = self._clock.now()
         while True:
-            if condition() or holder_elapsed_s(began, self._clock.now()) >= limit_s:
+            if condition() or holder_elapsed_s(started_at, self._clock.now()) >= timeout_s:
                 return
             await asyncio.sleep(POLL_S)
 
-    async def _retry(self, attempt: Callable[[], Awaitable[None]], limit_s: float) -> None:
-        began = self._clock.now()
-        while holder_elapsed_s(began, self._clock.now()) < limit_s:
+    async def _retry(self, attempt: Callable[[], Awaitable[None]], timeout_s: float) -> None:
+        started_at = self._clock.now()
+        while holder_elapsed_s(started_at, self._clock.now()) < timeout_s:
             with contextlib.suppress(ActionError):
                 return await attempt()
             await asyncio.sleep(POLL_S)

@@ -17,7 +17,7 @@ import structlog
 from agent.configuration.address import host_and_port
 from agent.configuration.instances import Sentinel
 from agent.engines.sentinel.names import MemberNames
-from agent.engines.sentinel.rules import Hearing, RedisView, SentinelView
+from agent.engines.sentinel.rules import PollOutcome, RedisView, SentinelView
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant
 from agent.toolkit.tls_options import TlsOptions
@@ -32,10 +32,10 @@ from checks.tls_trust import context_for
 
 log = structlog.get_logger()
 
-SWITCHED = "+switch-master"
-CHANNELS = (SWITCHED, "+promoted-slave", "+failover-end", "+config-update-from", "+reset-master", "+odown", "-odown", "+tilt", "-tilt")
+SWITCH_MASTER = "+switch-master"
+CHANNELS = (SWITCH_MASTER, "+promoted-slave", "+failover-end", "+config-update-from", "+reset-master", "+odown", "-odown", "+tilt", "-tilt")
 """The events that trigger an immediate poll."""
-UNREACHED = frozenset({Reason.TIMEOUT, Reason.UNREACHABLE, Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.LOCAL})
+UNREACHABLE_REASONS = frozenset({Reason.TIMEOUT, Reason.UNREACHABLE, Reason.UNRESOLVED, Reason.NO_ROUTE, Reason.LOCAL})
 """Failures after which the host may be on the other side of a partition."""
 TIMEOUT_S = 1.0
 """The deadline of a query, and of connecting together with the first query."""
@@ -53,110 +53,110 @@ class SentinelWatch:
         name: str,
         settings: Sentinel,
         clock: Clock,
-        changed: Callable[[], None],
-        switched: Callable[[str, str], None],
-        pause_s: Callable[[], float],
+        on_change: Callable[[], None],
+        on_switch: Callable[[str, str], None],
+        interval_s: Callable[[], float],
         names: MemberNames,
     ) -> None:
         host, port = host_and_port(name)
         self._target = target_at(host, port, tls=settings.tls is not None)
         self._settings = settings
         self._clock = clock
-        self._changed = changed
-        self._switched = switched
-        self._pause_s = pause_s
+        self._on_change = on_change
+        self._on_switch = on_switch
+        self._interval_s = interval_s
         self._names = names
-        self._woken = asyncio.Event()
-        self._asked = clock.now()
-        self.view = SentinelView(name, Hearing.SILENT, self._asked, self._asked, "not queried yet")
+        self._wakeup = asyncio.Event()
+        self._queried_at = clock.now()
+        self.view = SentinelView(name, PollOutcome.UNREACHABLE, self._queried_at, self._queried_at, "not queried yet")
 
     def wake(self) -> None:
         """Poll the Sentinel now."""
-        self._woken.set()
+        self._wakeup.set()
 
     async def run(self) -> None:
         """Poll the Sentinel, and reconnect after each failure, until cancelled."""
         while True:
             try:
-                await self._converse()
-            except ProbeFailed as failed:
-                self._fail(failed.failure)
+                await self._poll_connection()
+            except ProbeFailed as failure:
+                self._fail(failure.failure)
             except TimeoutError:
                 self._fail(Failure(Reason.TIMEOUT, f"{self._target.name} did not respond within {TIMEOUT_S:g} s"))
             except OSError as error:
                 self._fail(explain_os_error(error, self._target.name))
-            await self._rest(self._settings.every)
+            await self._sleep(self._settings.every)
 
-    async def _rest(self, pause_s: float) -> None:
+    async def _sleep(self, interval_s: float) -> None:
         """Wait for an event, for at most `interval_s`. An event that arrived during a query is not lost."""
-        await wait_for_event(self._woken, pause_s)
-        self._woken.clear()
+        await wait_for_event(self._wakeup, interval_s)
+        self._wakeup.clear()
 
     # ------------------------------------------------------------------ one connection
 
-    async def _converse(self) -> None:
+    async def _poll_connection(self) -> None:
         """Connect, subscribe, and poll until that fails."""
         login = login_of(self._settings)
         context = context_of(self._settings.tls)
         progress = Progress(RunLog())
-        self._asked = self._clock.now()
-        async with contextlib.AsyncExitStack() as both:
+        self._queried_at = self._clock.now()
+        async with contextlib.AsyncExitStack() as stack:
             async with asyncio.timeout(TIMEOUT_S):
-                talk = await both.enter_async_context(connected(self._target, login, context, progress))
-                await self._ask(talk)
-                ear = await both.enter_async_context(connected(self._target, login, context, progress))
-                (heard,) = await ear.ask_together(("SUBSCRIBE", *CHANNELS))
-            if isinstance(heard, Refused):
-                log.warning("sentinel.not_heard", reason=f"{heard}; polling every {self._settings.every:g} s without a subscription")
-            listener = asyncio.create_task(self._listen(ear), name=f"hears {self.view.name}")
+                session = await stack.enter_async_context(connected(self._target, login, context, progress))
+                await self._query(session)
+                subscriber = await stack.enter_async_context(connected(self._target, login, context, progress))
+                (reply,) = await subscriber.pipeline(("SUBSCRIBE", *CHANNELS))
+            if isinstance(reply, Refused):
+                log.warning("sentinel.not_heard", reason=f"{reply}; polling every {self._settings.every:g} s without a subscription")
+            listener = asyncio.create_task(self._listen(subscriber), name=f"hears {self.view.name}")
             try:
                 while not listener.done():
-                    await self._rest(self._pause_s())
+                    await self._sleep(self._interval_s())
                     async with asyncio.timeout(TIMEOUT_S):
-                        await self._ask(talk)
+                        await self._query(session)
                 await listener
             finally:
                 listener.cancel()
                 await asyncio.gather(listener, return_exceptions=True)
 
-    async def _listen(self, ear: Session) -> None:
+    async def _listen(self, subscriber: Session) -> None:
         while True:
-            message = await ear.hear()
+            message = await subscriber.read_reply()
             if isinstance(message, list) and len(message) == 3 and message[0] == "message":
-                address = switched_to(message[2], self._settings.master) if message[1] == SWITCHED else None
+                address = parse_switch_master(message[2], self._settings.master) if message[1] == SWITCH_MASTER else None
                 if address is not None:
-                    self._switched(self.view.name, await self._names.listed(address))
+                    self._on_switch(self.view.name, await self._names.normalise(address))
                 self.wake()
 
-    async def _ask(self, talk: Session) -> None:
-        self._asked = self._clock.now()
-        facts = await read_facts(talk, self._settings.master)
-        listed = await self._names.as_listed(facts)
-        self.view = replace(view_of(listed, self.view, self._asked), announced_master=facts.master)
-        self._changed()
+    async def _query(self, session: Session) -> None:
+        self._queried_at = self._clock.now()
+        facts = await read_facts(session, self._settings.master)
+        normalised = await self._names.normalise_facts(facts)
+        self.view = replace(view_of(normalised, self.view, self._queried_at), announced_master=facts.master)
+        self._on_change()
 
     def _fail(self, failure: Failure) -> None:
-        hearing = Hearing.SILENT if failure.reason in UNREACHED else Hearing.REFUSES
-        self.view = replace(self.view, hearing=hearing, asked=self._asked, problem=failure.sentence)
-        self._changed()
+        outcome = PollOutcome.UNREACHABLE if failure.reason in UNREACHABLE_REASONS else PollOutcome.REJECTED
+        self.view = replace(self.view, outcome=outcome, queried_at=self._queried_at, problem=failure.sentence)
+        self._on_change()
 
 
-def switched_to(text: object, master: str) -> str | None:
+def parse_switch_master(text: object, master: str) -> str | None:
     """Return the new address in a `+switch-master` message, or None if it is about another master.
 
     The message consists of the master's name, the old host and port, and the new host and port.
     """
-    words = text.split() if isinstance(text, str) else []
-    return address_of(words[3], words[4]) if len(words) == 5 and words[0] == master else None
+    fields = text.split() if isinstance(text, str) else []
+    return address_of(fields[3], fields[4]) if len(fields) == 5 and fields[0] == master else None
 
 
-def view_of(facts: SentinelFacts, before: SentinelView, asked: Instant) -> SentinelView:
+def view_of(facts: SentinelFacts, previous: SentinelView, queried_at: Instant) -> SentinelView:
     """Convert a Sentinel's facts into the view that the rules use. `previous` is its last view."""
     return SentinelView(
-        name=before.name,
-        hearing=Hearing.ANSWERS,
-        asked=asked,
-        since=before.since if before.master == facts.master else asked,
+        name=previous.name,
+        outcome=PollOutcome.RESPONDED,
+        queried_at=queried_at,
+        since=previous.since if previous.master == facts.master else queried_at,
         master=facts.master,
         epoch=facts.epoch,
         is_down=facts.is_down,
@@ -165,7 +165,16 @@ def view_of(facts: SentinelFacts, before: SentinelView, asked: Instant) -> Senti
         sentinels=facts.sentinels,
         refusal=facts.refusal,
         instances=tuple(
-            RedisView(i.address, i.is_down, i.is_linked, i.priority, i.offset_bytes, i.heard_s, i.is_stale) for i in facts.instances
+            RedisView(
+                instance.address,
+                instance.is_down,
+                instance.is_linked,
+                instance.priority,
+                instance.offset_bytes,
+                instance.heard_s,
+                instance.is_stale,
+            )
+            for instance in facts.instances
         ),
     )
 

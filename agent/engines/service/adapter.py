@@ -21,8 +21,8 @@ from pathlib import Path
 import structlog
 
 from actions.base import ActionError, Guard
-from actions.program import Rights
-from actions.program_service import begin, rights_of, tell, until_open
+from actions.program import Credentials
+from actions.program_service import privileges_for, run_service_command, start_program, wait_for_port
 from agent.configuration.engine_section import service_of
 from agent.configuration.instances import Service as Section
 from agent.configuration.model import Configuration
@@ -31,27 +31,27 @@ from agent.decision.lease import Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.instances import log_of
 from agent.engines.service.container import ServiceContainer, container_of
-from agent.engines.service.health import YOUNG_S, Health
-from agent.engines.service.place import autostart_of, fault_of, is_known, may_come, place_of, strike_during
-from agent.engines.service.rules import NOWHERE
+from agent.engines.service.health import STARTUP_GRACE_S, Health
+from agent.engines.service.place import autostart_problem, has_pending_start, is_systemd_responding, kill_during, start_error_of, target_of
+from agent.engines.service.rules import FIXED_POSITION
 from agent.toolkit.clock import Clock, SystemClock
 from agent.toolkit.instant import Instant, observer_elapsed_s
 from agent.toolkit.machine import boot_id
-from agent.watchdog.deadline import Kind, Target
-from agent.watchdog.places import pids_of, strike_place
+from agent.watchdog.deadline import Target, TargetKind
+from agent.watchdog.places import kill_target, pids_of
 from agent.watchdog.process import start_ticks
 from checks.base import Status
 
 log = structlog.get_logger()
 
 POLL_S = 0.01
-APPEARS_S = 1.0
+APPEAR_TIMEOUT_S = 1.0
 """How long the processes may take to appear in their directory or cgroup, after a start command or systemd has returned."""
-VAIN_S = 0.5
+FAILED_FENCE_DELAY_S = 0.5
 """The minimum duration of a failed fence, because it is retried at once."""
-STUCK_BLOWS = 50
+KILLS_BEFORE_DOCKER = 50
 """After this many failed kill attempts (0.1 s), Docker is asked to kill the container. SIGKILL may not wake a paused one."""
-LOOKS = 3
+EMPTY_SCANS_REQUIRED = 3
 """This many consecutive empty scans prove that no process is left. One scan may miss a child whose parent was just exiting."""
 
 
@@ -61,118 +61,123 @@ class ServiceAdapter:
     `container` is the container that it runs in, if any.
     """
 
-    def __init__(self, section: Section, place: Target | None, mark: Path, clock: Clock, container: ServiceContainer | None = None) -> None:
+    def __init__(
+        self, section: Section, target: Target | None, marker: Path, clock: Clock, container: ServiceContainer | None = None
+    ) -> None:
         self._section = section
         self._container = container
-        self._place = place
-        self._mark = mark
+        self._target = target
+        self._marker = marker
         self._clock = clock
         self._is_everywhere = section.runs == "everywhere"
-        is_killed = place is not None and not self._is_everywhere
-        self.data_dir = Path(place.data_dir) if place is not None and is_killed else None
-        self.guarded_as = Kind(place.kind) if place is not None and is_killed else Kind.ADDRESSES
-        self.owner_uid = os.getuid() if place is None else place.uid
+        is_killed = target is not None and not self._is_everywhere
+        self.data_dir = Path(target.data_dir) if target is not None and is_killed else None
+        self.guarded_as = TargetKind(target.kind) if target is not None and is_killed else TargetKind.ADDRESSES
+        self.owner_uid = os.getuid() if target is None else target.uid
         self._is_ready = False
         """Whether `start` has put it on standby, and nothing has happened to it since."""
-        self._is_led: bool | None = None
+        self._is_promoted: bool | None = None
         """Whether this node was promoted, or None if this agent process does not know.
 
         With `runs: everywhere` the marker file then decides.
         """
-        self._may_come = section.unit is not None and not self._is_everywhere and self._is_marked()
+        self._has_pending_start = section.unit is not None and not self._is_everywhere and self._has_marker()
         """Whether systemd may still start it, because a start failed or an earlier agent process did not see it finish."""
-        self._fault = ""
+        self._start_error = ""
         """Why this node must not run the service, according to the last `start`."""
         self._has_checked_autostart = section.unit is None
-        self._astray = ""
+        self._unfenceable_reason = ""
         """Why fencing cannot be confirmed: the service may be running where no fence finds it. Only an agent restart clears this."""
-        self._begun: Instant | None = None
+        self._started_at: Instant | None = None
         """When it was last started for a promotion, or None if it has been stopped or fenced since."""
-        self._seen: tuple[tuple[int, int], ...] = ()
+        self._known_processes: tuple[tuple[int, int], ...] = ()
         """Its processes (pid, start time) at the last poll since that start."""
         self._children: list[subprocess.Popen[bytes]] = []
         """The children that this agent process has started and not reaped. The last one may be running."""
-        only_there = not self._is_everywhere
-        self._health = Health(section.health, only_there, section.start_timeout, section.rest, section.failover_after)
+        only_active = not self._is_everywhere
+        self._health = Health(section.health, only_active, section.start_timeout, section.rest, section.failover_after)
 
     # ------------------------------------------------------------------ status
 
-    def hear(self, check: str, status: Status, sentence: str) -> bool:
+    def on_check_result(self, check: str, status: Status, sentence: str) -> bool:
         """Record the status of a check. Return whether the check concerns this service."""
-        return self._health.hear(check, status, sentence)
+        return self._health.on_check_result(check, status, sentence)
 
     async def read(self, timeout_s: float) -> ServiceView:  # noqa: ARG002 - the service is not queried
         if self._container is not None:
-            await self._container.look()
-        runs = self._runs()
-        if self._container is not None and not self._container.is_known and not runs:
-            return ServiceView(ServiceState.UNKNOWN, position=NOWHERE, sealed=True, unwell=self._container.fault)
-        if self._astray:  # it counts as active, so that no other node starts a second instance
-            return ServiceView(ServiceState.PRIMARY, position=NOWHERE, sealed=True, unwell=self._astray)
-        if self._is_led and not runs and not self._is_everywhere:
-            self._is_led = False
-            if self._is_young():
-                self._health.failed(self._clock.now(), "the service exited immediately after starting")
-        if self._may_come and not runs:  # this gets it fenced, which cancels the start job
+            await self._container.poll()
+        is_running = self._is_running()
+        if self._container is not None and not self._container.is_known and not is_running:
+            return ServiceView(ServiceState.UNKNOWN, position=FIXED_POSITION, sealed=True, unhealthy_reason=self._container.start_error)
+        if self._unfenceable_reason:  # it counts as active, so that no other node starts a second instance
+            return ServiceView(ServiceState.PRIMARY, position=FIXED_POSITION, sealed=True, unhealthy_reason=self._unfenceable_reason)
+        if self._is_promoted and not is_running and not self._is_everywhere:
+            self._is_promoted = False
+            if self._has_just_started():
+                self._health.record_start_failure(self._clock.now(), "the service exited immediately after starting")
+        if self._has_pending_start and not is_running:  # this gets it fenced, which cancels the start job
             return ServiceView(
-                ServiceState.CRASHED, position=NOWHERE, sealed=True, sentence="systemd may still have a start job pending for the service"
+                ServiceState.CRASHED,
+                position=FIXED_POSITION,
+                sealed=True,
+                sentence="systemd may still have a start job pending for the service",
             )
-        if runs is not self._is_everywhere:  # it exited by itself, or was started from outside
+        if is_running is not self._is_everywhere:  # it exited by itself, or was started from outside
             self._is_ready = False
-        is_active = runs and (not self._is_everywhere or self._leads())
+        is_active = is_running and (not self._is_everywhere or self._is_active_here())
         inactive_state = ServiceState.STANDBY if self._is_ready else ServiceState.DOWN
         state = ServiceState.PRIMARY if is_active else inactive_state
-        container = "" if self._container is None else self._container.unwell(is_active=is_active)
-        unwell = self._fault or container or self._health.unwell(self._clock.now(), is_active=is_active)
+        container_problem = "" if self._container is None else self._container.problem(is_active=is_active)
+        unwell = self._start_error or container_problem or self._health.problem(self._clock.now(), is_active=is_active)
         return ServiceView(
             state,
-            position=NOWHERE,
+            position=FIXED_POSITION,
             sealed=True,  # only an agent that holds the lease activates it
-            unwell=unwell,
-            refuses_writes=unwell if is_active else "",
+            unhealthy_reason=unwell,
+            write_refusal=unwell if is_active else "",
         )
 
     @property
     def target(self) -> Target | None:
-        return self._place
+        return self._target
 
     def main_pid(self) -> int | None:
         return next(iter(self._pids()), None)
 
-    def _runs(self) -> bool:
-        return self._place is None or bool(self._pids()) or (self._container is not None and self._container.runs_unseen)
+    def _is_running(self) -> bool:
+        return self._target is None or bool(self._pids()) or (self._container is not None and self._container.is_running_invisibly)
 
     def _pids(self) -> tuple[int, ...]:
-        ended = [child for child in self._children if child.poll() is not None]
-        self._children = [child for child in self._children if child not in ended]
-        pids = () if self._place is None else pids_of(self._place)
-        if not pids and not self._is_everywhere and self._place is not None and self._place.kind == Kind.FOLDER:
-            known = (*self._seen, *named(tuple(child.pid for child in self._children)))
-            left_well = self._is_young() and any(child.returncode == 0 for child in ended)  # it went into the background
-            if left_well or any(map(lives_elsewhere, known)):
-                self._lose()
-        self._seen = () if self._begun is None else tuple(named(pids))
+        exited = [child for child in self._children if child.poll() is not None]
+        self._children = [child for child in self._children if child not in exited]
+        pids = () if self._target is None else pids_of(self._target)
+        if not pids and not self._is_everywhere and self._target is not None and self._target.kind == TargetKind.FOLDER:
+            known = (*self._known_processes, *with_start_times(tuple(child.pid for child in self._children)))
+            has_daemonised = self._has_just_started() and any(child.returncode == 0 for child in exited)  # it went into the background
+            if has_daemonised or any(map(is_running_elsewhere, known)):
+                self._mark_unfenceable()
+        self._known_processes = () if self._started_at is None else tuple(with_start_times(pids))
         return pids
 
-    def _lose(self) -> None:
+    def _mark_unfenceable(self) -> None:
         where = self._section.unit or self._section.directory
-        self._astray = (
+        self._unfenceable_reason = (
             f"the service is running outside {where}, where fencing cannot find it. Stop it manually, correct the configuration, "
             "then restart this agent"
         )
 
-    def _is_young(self) -> bool:
-        return self._begun is not None and observer_elapsed_s(self._begun, self._clock.now()) < YOUNG_S
+    def _has_just_started(self) -> bool:
+        return self._started_at is not None and observer_elapsed_s(self._started_at, self._clock.now()) < STARTUP_GRACE_S
 
-    def _leads(self) -> bool:
-        if self._is_led is None:
-            self._is_led = self._is_marked()
-        return self._is_led
+    def _is_active_here(self) -> bool:
+        if self._is_promoted is None:
+            self._is_promoted = self._has_marker()
+        return self._is_promoted
 
-    def _is_marked(self) -> bool:
+    def _has_marker(self) -> bool:
         """Return whether the marker file exists and was written since the last boot."""
         try:
-            return self._mark.read_text(encoding="ascii") == boot_id()
+            return self._marker.read_text(encoding="ascii") == boot_id()
         except OSError:
             return False
 
@@ -181,16 +186,16 @@ class ServiceAdapter:
     async def start(self, guard: Guard) -> None:
         """Put the service on standby. With `runs: everywhere`, this starts it."""
         if self._container is not None:
-            await self._container.ask()
+            await self._container.refresh()
         else:
-            self._fault = await asyncio.to_thread(fault_of, self._section, self._place)
-        if fault := self._fault or (self._container.fault if self._container is not None else ""):
+            self._start_error = await asyncio.to_thread(start_error_of, self._section, self._target)
+        if fault := self._start_error or (self._container.start_error if self._container is not None else ""):
             raise ActionError(fault)
         if not self._has_checked_autostart:  # only a warning: refusing to lead would not keep systemd from starting the unit
             self._has_checked_autostart = True
-            if reason := await asyncio.to_thread(autostart_of, self._section):
+            if reason := await asyncio.to_thread(autostart_problem, self._section):
                 log.warning("unit.starts_without_lease", reason=reason)
-        if self._is_everywhere and not self._runs():
+        if self._is_everywhere and not self._is_running():
             await guard.step("start")
             await self._start()
         self._is_ready = True
@@ -198,28 +203,28 @@ class ServiceAdapter:
     async def stop(self, guard: Guard) -> Position | None:
         """Deactivate the service. With `runs: leader` it is stopped, and killed if that takes too long."""
         await guard.step("stop")
-        self._forget()
+        self._demote()
         if self._is_everywhere:
-            return NOWHERE
+            return FIXED_POSITION
         try:
             async with asyncio.timeout(self._section.stop_timeout):
-                await self._ask_to_end()
-                while self._runs():  # noqa: ASYNC110 - there is no event to wait for
+                await self._request_stop()
+                while self._is_running():  # noqa: ASYNC110 - there is no event to wait for
                     await asyncio.sleep(POLL_S)
-            if self._astray:
-                raise ActionError(self._astray)
+            if self._unfenceable_reason:
+                raise ActionError(self._unfenceable_reason)
         except (TimeoutError, ActionError):
             await self._kill(self._section.stop_timeout)
             return None
-        return NOWHERE
+        return FIXED_POSITION
 
     async def fence(self, guard: Guard) -> None:  # noqa: ARG002 - always permitted, and no step is journaled
-        self._forget()
+        self._demote()
         if not self._is_everywhere:
             await self._kill(self._section.stop_timeout)
 
     async def stop_receiving(self, guard: Guard) -> Position:  # noqa: ARG002 - there is nothing to stop
-        return NOWHERE
+        return FIXED_POSITION
 
     async def follow(self, leader: str, guard: Guard) -> None:
         """Do nothing, because there is no replication."""
@@ -227,22 +232,22 @@ class ServiceAdapter:
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
         raise ActionError("a service without data cannot be rewound or reinitialised")
 
-    async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
+    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
         guard.permit()
         await guard.step("promote")
         if self._is_everywhere:
-            self._is_led = True
+            self._is_promoted = True
             with contextlib.suppress(OSError):  # on a full disk, a restarted agent just promotes again
-                self._mark.write_text(boot_id(), encoding="ascii")
+                self._marker.write_text(boot_id(), encoding="ascii")
         else:
-            self._begun = self._clock.now()
+            self._started_at = self._clock.now()
             try:
                 await self._start()
             except ActionError as error:
-                self._health.failed(self._clock.now(), str(error))
+                self._health.record_start_failure(self._clock.now(), str(error))
                 raise
             self._is_ready = False
-            self._is_led = True
+            self._is_promoted = True
         try:
             guard.permit()
         except ActionError:
@@ -265,137 +270,139 @@ class ServiceAdapter:
 
     # ------------------------------------------------------------------ processes
 
-    def _forget(self) -> None:
-        self._is_ready = self._is_led = False
-        self._begun = None
-        if not self._may_come:
-            self._unmark()
+    def _demote(self) -> None:
+        self._is_ready = self._is_promoted = False
+        self._started_at = None
+        if not self._has_pending_start:
+            self._remove_marker()
 
-    def _unmark(self) -> None:
+    def _remove_marker(self) -> None:
         with contextlib.suppress(OSError):  # a restarted agent then fences once more than necessary
-            self._mark.unlink(missing_ok=True)
+            self._marker.unlink(missing_ok=True)
 
     async def _start(self) -> None:
         """Start the service, and wait until it runs and accepts connections on its port, if it has one. Raises ActionError."""
         section = self._section
-        rights = self._rights()
+        credentials = self._credentials()
         if section.unit is not None:
             await self._start_unit(section.unit)
         elif self._container is not None:
             await self._container.start(section.start_timeout)
         elif section.start is not None:
-            await tell(section.start, section.start_timeout, rights)
+            await run_service_command(section.start, section.start_timeout, credentials)
         elif section.program is not None:
             assert section.directory is not None
             log_file = log_of(section.directory)
-            self._children.append(await asyncio.to_thread(begin, section.program, section.directory, log_file, rights))
+            self._children.append(await asyncio.to_thread(start_program, section.program, section.directory, log_file, credentials))
         else:
             raise ActionError("the service is not running, and no way to start it is configured")
-        if not await self._appears():
-            await self._end_unseen()
-            raise ActionError(self._astray or "the service was started but is not running")
+        if not await self._wait_until_running():
+            await self._stop_unlocated()
+            raise ActionError(self._unfenceable_reason or "the service was started but is not running")
         if section.port is not None:
-            await until_open("127.0.0.1", section.port, section.start_timeout)
-            if not self._runs():
+            await wait_for_port("127.0.0.1", section.port, section.start_timeout)
+            if not self._is_running():
                 raise ActionError("the service was started but has exited")
-        self._health.started(self._clock.now())
+        self._health.record_start(self._clock.now())
 
     async def _start_unit(self, unit: str) -> None:
         command = ("systemctl", "start", unit)
         if self._is_everywhere:
-            await tell(command, self._section.start_timeout, {})
+            await run_service_command(command, self._section.start_timeout, {})
             return
-        if not await asyncio.to_thread(is_known, unit):
+        if not await asyncio.to_thread(is_systemd_responding, unit):
             raise ActionError("systemd is not responding")  # no start was requested, so none can be pending
         try:
-            self._mark.write_text(boot_id(), encoding="ascii")
+            self._marker.write_text(boot_id(), encoding="ascii")
         except OSError as error:
-            raise ActionError(f"cannot write {self._mark}: {error.strerror}") from None
+            raise ActionError(f"cannot write {self._marker}: {error.strerror}") from None
         try:
-            await tell(command, self._section.start_timeout, {})
+            await run_service_command(command, self._section.start_timeout, {})
         except BaseException:  # this includes cancellation by a fence
-            self._may_come = True
+            self._has_pending_start = True
             raise
-        self._settle()
+        self._clear_pending_start()
 
     async def _stop_unit(self, unit: str) -> None:
         """Stop the unit, which also cancels a pending start job."""
         try:
-            await tell(("systemctl", "stop", unit), self._section.stop_timeout, {})
+            await run_service_command(("systemctl", "stop", unit), self._section.stop_timeout, {})
         except ActionError:
-            if not self._may_come or await asyncio.to_thread(may_come, unit):  # a user who may not stop it could not start it either
+            if not self._has_pending_start or await asyncio.to_thread(
+                has_pending_start, unit
+            ):  # a user who may not stop it could not start it either
                 raise
-        self._settle()
+        self._clear_pending_start()
 
-    def _settle(self) -> None:
-        self._may_come = False
-        self._unmark()
+    def _clear_pending_start(self) -> None:
+        self._has_pending_start = False
+        self._remove_marker()
 
-    async def _appears(self) -> bool:
+    async def _wait_until_running(self) -> bool:
         """Return whether its processes are found. Those that a command or systemd started may need a moment to appear."""
-        is_begun_by_others = self._section.start is not None or self._section.unit is not None
+        is_started_indirectly = self._section.start is not None or self._section.unit is not None
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(APPEARS_S if is_begun_by_others else 0):
-                while not self._runs():  # noqa: ASYNC110 - there is no event to wait for
+            async with asyncio.timeout(APPEAR_TIMEOUT_S if is_started_indirectly else 0):
+                while not self._is_running():  # noqa: ASYNC110 - there is no event to wait for
                     await asyncio.sleep(POLL_S)
-        return self._runs()
+        return self._is_running()
 
-    async def _end_unseen(self) -> None:
+    async def _stop_unlocated(self) -> None:
         """Stop a service that was started but is not where a fence would find it. Finding no process then proves nothing."""
         if self._is_everywhere or self._container is not None:  # for a container, Docker and the kernel agree that it exited
             return
         try:
-            await self._ask_to_end()
+            await self._request_stop()
         except ActionError:
-            self._lose()
+            self._mark_unfenceable()
         if self._section.start is not None:  # systemd knows what it stops, and a program is our child, but a command cannot be trusted
-            self._lose()
+            self._mark_unfenceable()
 
-    async def _ask_to_end(self) -> None:
+    async def _request_stop(self) -> None:
         section = self._section
         if section.unit is not None:
             await self._stop_unit(section.unit)
         elif self._container is not None:
             await self._container.stop(section.stop_timeout)
         elif section.stop is not None:
-            await tell(section.stop, section.stop_timeout, self._rights())
+            await run_service_command(section.stop, section.stop_timeout, self._credentials())
         else:  # an earlier agent process may have started it
             await asyncio.to_thread(terminate, self._pids() or tuple(child.pid for child in self._children))
 
-    async def _kill(self, within_s: float) -> None:
+    async def _kill(self, timeout_s: float) -> None:
         """Kill the service's processes until none is left. Raises ActionError if any remain after `timeout_s`."""
-        if self._place is None:
+        if self._target is None:
             return
-        clean = blows = 0
+        empty_scans = attempts = 0
         try:
-            async with asyncio.timeout(within_s):
-                while clean < LOOKS:
-                    clean = 0 if strike_place(self._place) else clean + 1
-                    blows += 1
-                    if blows == STUCK_BLOWS and self._container is not None:
+            async with asyncio.timeout(timeout_s):
+                while empty_scans < EMPTY_SCANS_REQUIRED:
+                    empty_scans = 0 if kill_target(self._target) else empty_scans + 1
+                    attempts += 1
+                    if attempts == KILLS_BEFORE_DOCKER and self._container is not None:
                         with contextlib.suppress(ActionError):
                             await self._container.engine.kill(self._container.name)
                     await asyncio.sleep(POLL_S / 5)
         except TimeoutError:
             raise ActionError(f"processes of the service are still running after SIGKILL: {', '.join(map(str, self._pids()))}") from None
         except OSError as error:
-            await asyncio.sleep(VAIN_S)
+            await asyncio.sleep(FAILED_FENCE_DELAY_S)
             raise ActionError(f"cannot kill the processes of the service: {error.strerror}") from None
         self._pids()
         try:
             if self._container is not None:
-                await self._container.settle_kill()
-            if self._may_come:
-                await strike_during(self._place, self._ask_to_end())
-                await self._kill(within_s)  # kill whatever systemd had started by then
-            if self._astray:
-                raise ActionError(self._astray)
+                await self._container.complete_kill()
+            if self._has_pending_start:
+                await kill_during(self._target, self._request_stop())
+                await self._kill(timeout_s)  # kill whatever systemd had started by then
+            if self._unfenceable_reason:
+                raise ActionError(self._unfenceable_reason)
         except ActionError:
-            await asyncio.sleep(VAIN_S)
+            await asyncio.sleep(FAILED_FENCE_DELAY_S)
             raise
 
-    def _rights(self) -> Rights:
-        return rights_of(self._section.os_user)
+    def _credentials(self) -> Credentials:
+        return privileges_for(self._section.os_user)
 
 
 def terminate(pids: tuple[int, ...]) -> None:
@@ -407,14 +414,14 @@ def terminate(pids: tuple[int, ...]) -> None:
             return
 
 
-def named(pids: tuple[int, ...]) -> Iterator[tuple[int, int]]:
+def with_start_times(pids: tuple[int, ...]) -> Iterator[tuple[int, int]]:
     """Yield the pid and start time of each process that still exists."""
     for pid in pids:
         with contextlib.suppress(OSError):
             yield pid, start_ticks(pid)
 
 
-def lives_elsewhere(process: tuple[int, int]) -> bool:
+def is_running_elsewhere(process: tuple[int, int]) -> bool:
     """Return whether this process, which has left the service's directory, is still running. An exiting process is not."""
     pid, ticks = process
     try:
@@ -426,8 +433,8 @@ def lives_elsewhere(process: tuple[int, int]) -> bool:
 def plain_service(configuration: Configuration, group: str, node: str) -> ServiceAdapter:
     """Build the adapter of the instance that `node` runs for `group`."""
     section = service_of(configuration.groups[group], node)
-    folder = configuration.state_dir / node
+    directory = configuration.state_dir / node
     budget_s = configuration.groups[group].lease.fence_budget
-    container = container_of(section, folder / f"{group}.cgroup", budget_s)
-    place = place_of(section, budget_s) if container is None else container.place
-    return ServiceAdapter(section, place, folder / f"{group}.leads", SystemClock(), container)
+    container = container_of(section, directory / f"{group}.cgroup", budget_s)
+    target = target_of(section, budget_s) if container is None else container.target
+    return ServiceAdapter(section, target, directory / f"{group}.leads", SystemClock(), container)

@@ -14,15 +14,15 @@ from pathlib import Path
 from actions.base import ActionError
 from actions.docker_engine import Container, ContainerState, DockerEngine
 from agent.configuration.instances import Service as Section
-from agent.engines.service.place import MOUNTS, cgroup_root, slice_folder, strike_during
-from agent.watchdog.deadline import Kind, Target
-from agent.watchdog.places import may_kill, pids_of
+from agent.engines.service.place import MOUNTS, cgroup_root, kill_during, slice_directory
+from agent.watchdog.deadline import Target, TargetKind
+from agent.watchdog.places import can_kill, pids_of
 
-ANSWER_S = 2.0
+DOCKER_TIMEOUT_S = 2.0
 """The deadline of a request to Docker."""
-LOOK_S = 0.1
+POLL_WAIT_S = 0.1
 """How long a poll of the service waits for Docker. After that, Docker's last reply is used."""
-ROOT = 0
+ROOT_UID = 0
 """A container's processes are treated as root's, so killing them needs privileges."""
 NO_POLICY = frozenset({"", "no"})
 UNUSABLE = frozenset({ContainerState.DEAD, ContainerState.REMOVING})
@@ -31,22 +31,22 @@ UNUSABLE = frozenset({ContainerState.DEAD, ContainerState.REMOVING})
 class ServiceContainer:
     """One container, by name. `link` is the symbolic link to its control group."""
 
-    def __init__(self, name: str, engine: DockerEngine, link: Path, fence_budget_s: float, *, is_alone: bool) -> None:
+    def __init__(self, name: str, engine: DockerEngine, link: Path, fence_budget_s: float, *, is_leader_only: bool) -> None:
         self.name = name
         self.engine = engine
-        self.place = Target(str(link), ROOT, fence_budget_s, kind=Kind.CGROUP.value)
+        self.target = Target(str(link), ROOT_UID, fence_budget_s, kind=TargetKind.CGROUP.value)
         self._link = link
-        self._is_alone = is_alone
-        self._asking: asyncio.Task[None] | None = None
-        self._seen: Container | None = None
+        self._is_leader_only = is_leader_only
+        self._refresh_task: asyncio.Task[None] | None = None
+        self._last_inspected: Container | None = None
         """Docker's last reply, or None if this agent process has received none."""
-        self._silence = ""
+        self._docker_error = ""
         """Why the last request to Docker failed, or "" if it succeeded."""
-        self._usurper = ""
+        self._conflict = ""
         """The message if two containers count as this service."""
-        self._elsewhere = ""
+        self._invisible_reason = ""
         """Why the container's processes are not visible on this host. Only an agent restart clears this."""
-        self._shown = ""
+        self._last_visible_id = ""
         """The ID of the last container whose processes were visible here. If none is left, that container has exited."""
 
     # ------------------------------------------------------------------ status
@@ -54,167 +54,172 @@ class ServiceContainer:
     @property
     def is_known(self) -> bool:
         """Whether Docker has reported which container has this name. Until then, an empty control group proves nothing."""
-        return self._seen is not None
+        return self._last_inspected is not None
 
     @property
-    def runs_unseen(self) -> bool:
+    def is_running_invisibly(self) -> bool:
         """Whether Docker reports it as running although its processes are not visible here."""
-        return bool(self._elsewhere) and self._seen is not None and self._seen.has_processes
+        return bool(self._invisible_reason) and self._last_inspected is not None and self._last_inspected.has_processes
 
     @property
-    def fault(self) -> str:
+    def start_error(self) -> str:
         """Why this node must not start the container and what to do about it, according to Docker's last reply. Empty if it may."""
         name = self.name
-        seen = self._seen
-        if seen is None:
-            return self._silence
-        if seen.state is ContainerState.MISSING:
+        container = self._last_inspected
+        if container is None:
+            return self._docker_error
+        if container.state is ContainerState.MISSING:
             return f"container {name} does not exist. Create it without starting it"
-        if seen.state in UNUSABLE:
-            return f"container {name} is {seen.state}. Remove it and create it again"
-        if not self._is_alone:
+        if container.state in UNUSABLE:
+            return f"container {name} is {container.state}. Remove it and create it again"
+        if not self._is_leader_only:
             return ""
-        if seen.restart_policy not in NO_POLICY:
-            cause = f"container {name} has restart policy {seen.restart_policy}, so Docker would restart it after fencing"
+        if container.restart_policy not in NO_POLICY:
+            cause = f"container {name} has restart policy {container.restart_policy}, so Docker would restart it after fencing"
             return f"{cause}. Run: docker update --restart=no {name}"
-        if seen.is_removed_at_end:
+        if container.is_auto_removed:
             return f"container {name} was created with --rm, so it would be removed when it first stops. Create it again without --rm"
-        if self._elsewhere:
-            return self._elsewhere
-        if not may_kill(self.place):
+        if self._invisible_reason:
+            return self._invisible_reason
+        if not can_kill(self.target):
             return f"container {name} cannot be fenced. Give the agent and the watchdog CAP_KILL, or run them as root"
         return ""
 
-    def unwell(self, *, is_active: bool) -> str:
+    def problem(self, *, is_active: bool) -> str:
         """Return why another member should lead, or "". Without Docker a running container keeps running, but none can be started."""
-        if self._seen is not None and self._seen.state is ContainerState.PAUSED:
+        if self._last_inspected is not None and self._last_inspected.state is ContainerState.PAUSED:
             return f"container {self.name} is paused. To resume it, run: docker unpause {self.name}"
-        if is_active and self._seen is None:
-            return self._usurper
-        return self._usurper or self.fault or ("" if is_active else self._silence)
+        if is_active and self._last_inspected is None:
+            return self._conflict
+        return self._conflict or self.start_error or ("" if is_active else self._docker_error)
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Start a refresh in the background, and wait briefly for it."""
-        if self._asking is None or self._asking.done():
-            self._asking = asyncio.create_task(self._ask())
-        await asyncio.wait({self._asking}, timeout=LOOK_S)
+        if self._refresh_task is None or self._refresh_task.done():
+            self._refresh_task = asyncio.create_task(self._try_refresh())
+        await asyncio.wait({self._refresh_task}, timeout=POLL_WAIT_S)
 
-    async def _ask(self) -> None:
+    async def _try_refresh(self) -> None:
         with contextlib.suppress(ActionError):
-            await self.ask()
+            await self.refresh()
 
-    async def ask(self) -> None:
+    async def refresh(self) -> None:
         """Inspect the container now, and point the link to its control group. Raises ActionError."""
         try:
-            seen = await self.engine.look(self.name)
-            if seen.state is not ContainerState.MISSING:
-                await self._follow(seen)
+            container = await self.engine.inspect(self.name)
+            if container.state is not ContainerState.MISSING:
+                await self._update_link(container)
         except ActionError as error:
-            self._silence = str(error)
+            self._docker_error = str(error)
             raise
         except OSError as error:
-            self._silence = f"cannot update {self._link}: {error.strerror}"
-            raise ActionError(self._silence) from None
-        self._seen = seen
-        self._silence = ""
+            self._docker_error = f"cannot update {self._link}: {error.strerror}"
+            raise ActionError(self._docker_error) from None
+        self._last_inspected = container
+        self._docker_error = ""
 
     async def close(self) -> None:
         """Cancel a refresh that is in progress."""
-        if self._asking is not None:
-            self._asking.cancel()
-            await asyncio.wait({self._asking})
+        if self._refresh_task is not None:
+            self._refresh_task.cancel()
+            await asyncio.wait({self._refresh_task})
 
     # ------------------------------------------------------------------ actions
 
     async def start(self, timeout_s: float) -> None:
         """Start the container, and verify that a fence can find its processes. Raises ActionError."""
-        await self.ask()
-        if self.fault:
-            raise ActionError(self.fault)
+        await self.refresh()
+        if self.start_error:
+            raise ActionError(self.start_error)
         if self._has_ended_unnoticed():
             await self.engine.stop(self.name, timeout_s)  # waits until Docker notices the exit; it starts nothing before that
         await self.engine.start(self.name, timeout_s)
-        await self.ask()
-        if self.fault:  # only now is it known where its processes are
+        await self.refresh()
+        if self.start_error:  # only now is it known where its processes are
             await self.engine.kill(self.name)
-            raise ActionError(self.fault)
+            raise ActionError(self.start_error)
 
     async def stop(self, grace_s: float) -> None:
         """Stop the container with its stop signal, and with SIGKILL after `grace_s`. Raises ActionError."""
         await self.engine.stop(self.name, grace_s)
-        await self.ask()
+        await self.refresh()
 
-    async def settle_kill(self) -> None:
+    async def complete_kill(self) -> None:
         """Have Docker kill the container if killing its visible processes was not enough. Raises ActionError unless Docker confirms it.
 
         This applies to a container whose processes are not visible here, and to one that Docker would restart.
         """
-        seen = self._seen
-        if seen is not None and seen.restart_policy in NO_POLICY and not self._elsewhere:
+        container = self._last_inspected
+        if container is not None and container.restart_policy in NO_POLICY and not self._invisible_reason:
             return
-        await strike_during(self.place, self.engine.kill(self.name))  # Docker waits for a container that it is restarting
-        await self.ask()
-        if self.runs_unseen:
+        await kill_during(self.target, self.engine.kill(self.name))  # Docker waits for a container that it is restarting
+        await self.refresh()
+        if self.is_running_invisibly:
             raise ActionError(f"Docker reports that {self.name} is still running")
 
     # ------------------------------------------------------------------ control group
 
-    async def _follow(self, seen: Container) -> None:
+    async def _update_link(self, container: Container) -> None:
         """Point the link to the container's control group, unless the current one still has processes of another container."""
-        here = self._link.readlink() if self._link.is_symlink() else None
-        wanted = group_of_process(seen.pid, seen.identity) if seen.has_processes else None
-        if wanted is not None:
-            self._shown = seen.identity
-        elif seen.has_processes and seen.identity != self._shown and await self._still_runs(seen):
-            self._elsewhere = (
+        current_cgroup = self._link.readlink() if self._link.is_symlink() else None
+        cgroup = cgroup_of_process(container.pid, container.container_id) if container.has_processes else None
+        if cgroup is not None:
+            self._last_visible_id = container.container_id
+        elif container.has_processes and container.container_id != self._last_visible_id and await self._is_still_running(container):
+            self._invisible_reason = (
                 f"the watchdog cannot fence container {self.name} because its processes are not visible here (Docker is on "
                 "another host, or the agent has its own cgroup namespace). Run the agent, the watchdog and Docker on one host"
             )
-        if wanted is None and here is not None and seen.identity in str(here):
+        if cgroup is None and current_cgroup is not None and container.container_id in str(current_cgroup):
             return
-        if wanted is None:
-            wanted = usual_group(seen, has_systemd=await self.engine.has_systemd_cgroups())
-        self._usurper = ""
-        if wanted != here and pids_of(self.place):
-            self._usurper = f"a new container is named {self.name}, but the previous one is still running. Stop one of them"
-        elif wanted != here:
-            fresh = self._link.with_name(f"{self._link.name}.new")
-            fresh.unlink(missing_ok=True)
-            fresh.symlink_to(wanted)
-            fresh.replace(self._link)
+        if cgroup is None:
+            cgroup = default_cgroup(container, has_systemd=await self.engine.has_systemd_cgroups())
+        self._conflict = ""
+        if cgroup != current_cgroup and pids_of(self.target):
+            self._conflict = f"a new container is named {self.name}, but the previous one is still running. Stop one of them"
+        elif cgroup != current_cgroup:
+            new_link = self._link.with_name(f"{self._link.name}.new")
+            new_link.unlink(missing_ok=True)
+            new_link.symlink_to(cgroup)
+            new_link.replace(self._link)
 
     def _has_ended_unnoticed(self) -> bool:
         """Return whether Docker's last reply names a process that is gone. Docker learns of an exit later than the kernel."""
-        seen = self._seen
-        return seen is not None and seen.has_processes and seen.identity == self._shown and not pids_of(self.place)
+        container = self._last_inspected
+        return (
+            container is not None
+            and container.has_processes
+            and container.container_id == self._last_visible_id
+            and not pids_of(self.target)
+        )
 
-    async def _still_runs(self, seen: Container) -> bool:
+    async def _is_still_running(self, container: Container) -> bool:
         """Return whether Docker still reports the same process. One that has just exited is not visible either."""
-        return (await self.engine.look(self.name)).pid == seen.pid
+        return (await self.engine.inspect(self.name)).pid == container.pid
 
 
 def container_of(section: Section, link: Path, fence_budget_s: float) -> ServiceContainer | None:
     """Return the container that the service is configured to run in, or None if there is none."""
     if section.container is None:
         return None
-    engine = DockerEngine(section.docker_host, ANSWER_S)
-    return ServiceContainer(section.container, engine, link, fence_budget_s, is_alone=section.runs == "leader")
+    engine = DockerEngine(section.docker_host, DOCKER_TIMEOUT_S)
+    return ServiceContainer(section.container, engine, link, fence_budget_s, is_leader_only=section.runs == "leader")
 
 
-def group_of_process(pid: int, identity: str, proc: Path = Path("/proc")) -> Path | None:
+def cgroup_of_process(pid: int, container_id: str, proc: Path = Path("/proc")) -> Path | None:
     """Return the control group of a container's main process, or None if this host's process with that pid is not the container's."""
     try:
         lines = (proc / str(pid) / "cgroup").read_text(encoding="utf-8").splitlines()
     except OSError:
         return None
     path = next((line.removeprefix("0::/") for line in lines if line.startswith("0::/")), "")
-    return cgroup_root(MOUNTS) / path if identity in path and not path.startswith("..") else None
+    return cgroup_root(MOUNTS) / path if container_id in path and not path.startswith("..") else None
 
 
-def usual_group(seen: Container, *, has_systemd: bool) -> Path:
+def default_cgroup(container: Container, *, has_systemd: bool) -> Path:
     """Return the control group that Docker will use for a stopped container. It covers the time from its start to the next poll."""
     root = cgroup_root(MOUNTS)
-    parent = seen.cgroup_parent
+    parent = container.cgroup_parent
     if not has_systemd:
-        return root / (parent.strip("/") or "docker") / seen.identity
-    return slice_folder(root, parent or "system.slice") / f"docker-{seen.identity}.scope"
+        return root / (parent.strip("/") or "docker") / container.container_id
+    return slice_directory(root, parent or "system.slice") / f"docker-{container.container_id}.scope"

@@ -7,16 +7,16 @@ import asyncio
 from agent.configuration.engine_section import service_of
 from agent.configuration.model import Configuration
 from agent.engines.contract import Findings
-from agent.engines.service.place import autostart_of, facts_of, unit_fault
+from agent.engines.service.place import autostart_problem, read_unit_facts, unit_problem
 
 
-async def judge(configuration: Configuration, group: str, node: str) -> Findings:
+async def validate(configuration: Configuration, group: str, node: str) -> Findings:
     section = service_of(configuration.groups[group], node)
     key = f"groups.{group}.service.unit"
     if section.unit is None or section.runs == "everywhere":
         return Findings()
-    facts = await asyncio.to_thread(facts_of, section.unit)
+    facts = await asyncio.to_thread(read_unit_facts, section.unit)
     if not facts:
-        return Findings(cautions=(f"{key}: cannot verify {section.unit} because systemd is not responding",))
-    faults = (unit_fault(section.unit, facts), await asyncio.to_thread(autostart_of, section))
-    return Findings(tuple(f"{key}: {fault}" for fault in faults if fault))
+        return Findings(warnings=(f"{key}: cannot verify {section.unit} because systemd is not responding",))
+    problems = (unit_problem(section.unit, facts), await asyncio.to_thread(autostart_problem, section))
+    return Findings(tuple(f"{key}: {problem}" for problem in problems if problem))

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agent.decision.engine_contract import Rejoin
+from agent.decision.engine_contract import RejoinStep
 from agent.decision.lease import LeaseRecord, Position
 from agent.decision.view import MemberView, ServiceView
 
-NOWHERE = Position(1, 0)
+FIXED_POSITION = Position(1, 0)
 """The position that every member always has."""
 
 
@@ -27,13 +27,13 @@ class ServiceEngine:
         del lsn
         return False
 
-    def rejoin(self, own: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> Rejoin:  # noqa: ARG002
+    def rejoin(self, service: ServiceView, leader: MemberView, record: LeaseRecord, node: str) -> RejoinStep:  # noqa: ARG002
         """Return FOLLOW, because a member without data cannot diverge."""
-        return Rejoin.FOLLOW
+        return RejoinStep.FOLLOW
 
     def divergence(self, member: MemberView, record: LeaseRecord) -> str:  # noqa: ARG002
         """Return "", because a member without data cannot diverge."""
         return ""
 
-    def loss(self, own: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
+    def loss(self, service: ServiceView, others: Mapping[str, MemberView | None], record: LeaseRecord) -> None:
         """Report no loss, because there is no data."""

@@ -11,118 +11,120 @@ import asyncio
 from dataclasses import replace
 
 from agent.decision import failsafe
-from agent.decision.command import AskPromises
-from agent.decision.failsafe import PromiseReply, Question
-from agent.decision.lease import Tenure
-from agent.group.commands.lease import hand_over
+from agent.decision.command import RequestPromises
+from agent.decision.failsafe import PromiseReply, PromiseRequest
+from agent.decision.lease import HeldLease
+from agent.group.commands.lease import arm_fences
 from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused, PeerError
 from agent.toolkit.instant import Instant, has_passed
 
-SHORTEST_TIMEOUT_S = 0.2
+MIN_TIMEOUT_S = 0.2
 
 
-async def ask_promises(tools: ExecutorContext, command: AskPromises) -> str:
+async def request_promises(context: ExecutorContext, command: RequestPromises) -> str:
     """Run one round of failsafe requests. Raises `CoordinationRefused` if too few voters acknowledge, or the lease has ended."""
-    tenure = _alive(tools, command.epoch)
-    asked = tools.clock.now()
-    if tenure is None:
+    held_lease = _valid_lease(context, command.epoch)
+    sent_at = context.clock.now()
+    if held_lease is None:
         raise CoordinationRefused(f"this node no longer holds a valid lease for epoch {command.epoch}")
-    question = failsafe.question_of(tenure, tools.clock.nonce(), command.wrote_to, command.awaits)
-    if tools.knowledge.went_back and not failsafe.voters_asked(tenure) and not is_unanimous(tools, (), []):
-        tools.knowledge.tenure = replace(tenure, asked=asked)  # so that the next round waits for the usual interval
+    request = failsafe.build_request(held_lease, context.clock.nonce(), command.wrote_to, command.awaited_standbys)
+    if context.runtime_state.went_back and not failsafe.voters_to_contact(held_lease) and not is_unanimous(context, (), []):
+        context.runtime_state.held_lease = replace(held_lease, last_round_at=sent_at)  # so that the next round waits for the usual interval
         raise CoordinationRefused("the coordinator's data went back in time, and not every node is a voter")
-    tools.knowledge.tenure = failsafe.with_round(tenure, asked)
-    _refuse_when_forgotten(tools, tenure)
-    await _move_deadline(tools, tenure)  # a single voter needs no other acknowledgement
-    refusals = await _ask_all(tools, question, failsafe.voters_asked(tenure), asked)
-    after = tools.knowledge.tenure
-    if after is None or after.epoch != tenure.epoch or after.promised is None or after.promised == tenure.promised:
+    context.runtime_state.held_lease = failsafe.with_round(held_lease, sent_at)
+    _refuse_if_state_lost(context, held_lease)
+    await _arm_if_extended(context, held_lease)  # a single voter needs no other acknowledgement
+    refusals = await _request_from_all(context, request, failsafe.voters_to_contact(held_lease), sent_at)
+    current = context.runtime_state.held_lease
+    if current is None or current.epoch != held_lease.epoch or current.extended_at is None or current.extended_at == held_lease.extended_at:
         raise CoordinationRefused(f"too few failsafe acknowledgements ({'; '.join(refusals) or 'the lease ended in the meantime'})")
-    counted, needed = failsafe.count_of(after)
-    return f"failsafe acknowledgements: {counted} received, {needed} required"
+    received, required = failsafe.promise_count(current)
+    return f"failsafe acknowledgements: {received} received, {required} required"
 
 
-def _refuse_when_forgotten(tools: ExecutorContext, tenure: Tenure) -> None:
+def _refuse_if_state_lost(context: ExecutorContext, held_lease: HeldLease) -> None:
     """Refuse failsafe mode after a loss of the state directory. An earlier renewal with different voters may still commit."""
-    if tenure.dated is None and tools.remembered.state.lost:
+    if held_lease.confirmed_sent_at is None and context.persistent_state.state.lost:
         raise CoordinationRefused("the state directory was lost, so the current voters are unknown until a lease renewal commits")
 
 
-async def _ask_all(tools: ExecutorContext, question: Question, voters: tuple[str, ...], asked: Instant) -> list[str]:
+async def _request_from_all(context: ExecutorContext, request: PromiseRequest, voters: tuple[str, ...], sent_at: Instant) -> list[str]:
     """Send the request to all voters, and record each acknowledgement as it arrives. Return one message for each refusal."""
-    timeout_s = max(SHORTEST_TIMEOUT_S, tools.knowledge.group.renew_s)
-    tasks = [asyncio.create_task(_ask(tools, voter, question, timeout_s), name=f"ask {voter}") for voter in voters]
+    timeout_s = max(MIN_TIMEOUT_S, context.runtime_state.group.renew_s)
+    tasks = [asyncio.create_task(_request_from(context, voter, request, timeout_s), name=f"ask {voter}") for voter in voters]
     refusals: list[str] = []
-    conditional: list[str] = []
+    conditional_voters: list[str] = []
     try:
-        for next_answer in asyncio.as_completed(tasks):
-            voter, refusal, is_conditional = await next_answer
+        for next_reply in asyncio.as_completed(tasks):
+            voter, refusal, is_conditional = await next_reply
             if refusal:
                 refusals.append(f"{voter}: {refusal}")
-            elif is_conditional or tools.knowledge.went_back:
-                conditional.append(voter)
+            elif is_conditional or context.runtime_state.went_back:
+                conditional_voters.append(voter)
             else:
-                await _count(tools, question.epoch, voter, asked)
+                await _record_promise(context, request.epoch, voter, sent_at)
     finally:
         for task in tasks:
             task.cancel()
-    if is_unanimous(tools, voters, refusals):
-        for voter in conditional:
-            await _count(tools, question.epoch, voter, asked)
+    if is_unanimous(context, voters, refusals):
+        for voter in conditional_voters:
+            await _record_promise(context, request.epoch, voter, sent_at)
     return refusals
 
 
-def is_unanimous(tools: ExecutorContext, voters: tuple[str, ...], refusals: list[str]) -> bool:
+def is_unanimous(context: ExecutorContext, voters: tuple[str, ...], refusals: list[str]) -> bool:
     """Return whether every node has acknowledged, including any that is configured but not yet recorded as a voter."""
-    return not refusals and {*tools.knowledge.group.voters} <= {*voters, tools.knowledge.node}
+    return not refusals and {*context.runtime_state.group.voters} <= {*voters, context.runtime_state.node}
 
 
-async def announce_recovery(tools: ExecutorContext) -> None:
+async def announce_recovery(context: ExecutorContext) -> None:
     """Notify the nodes that a recovery assumed to be down. They may be using another coordinator, and would elect a leader there."""
-    knowledge = tools.knowledge
-    tenure = tools.knowledge.tenure
-    recovery = None if tenure is None else tenure.record.last_recovery
-    if tenure is None or recovery is None or _alive(tools, tenure.epoch) is None:
+    runtime_state = context.runtime_state
+    held_lease = context.runtime_state.held_lease
+    recovery = None if held_lease is None else held_lease.record.last_recovery
+    if held_lease is None or recovery is None or _valid_lease(context, held_lease.epoch) is None:
         return
-    notice = replace(failsafe.question_of(tenure, tools.clock.nonce()), recovered_epoch=recovery.epoch)
-    heard = {} if knowledge.reading is None else knowledge.reading.members
-    informed = {name for name, member in heard.items() if name not in knowledge.group.voters and member.highest_epoch >= recovery.epoch}
-    nodes = (node for node in tenure.record.left_out if node in knowledge.group.nodes and node not in informed)
-    await asyncio.gather(*(_ask(tools, node, notice, max(SHORTEST_TIMEOUT_S, knowledge.group.renew_s)) for node in nodes))
+    notice = replace(failsafe.build_request(held_lease, context.clock.nonce()), recovered_epoch=recovery.epoch)
+    members = {} if runtime_state.reading is None else runtime_state.reading.members
+    informed = {
+        name for name, member in members.items() if name not in runtime_state.group.voters and member.highest_epoch >= recovery.epoch
+    }
+    nodes = (node for node in held_lease.record.excluded_nodes if node in runtime_state.group.nodes and node not in informed)
+    await asyncio.gather(*(_request_from(context, node, notice, max(MIN_TIMEOUT_S, runtime_state.group.renew_s)) for node in nodes))
 
 
-async def _ask(tools: ExecutorContext, voter: str, question: Question, timeout_s: float) -> tuple[str, str, bool]:
+async def _request_from(context: ExecutorContext, voter: str, request: PromiseRequest, timeout_s: float) -> tuple[str, str, bool]:
     """Send the request to one voter. Return the voter, its reason for refusing or "", and whether its acknowledgement is conditional."""
-    if tools.peers is None:
+    if context.peers is None:
         return voter, "no peer key is configured (api.peer_key_file)", False
     try:
-        answer: PromiseReply = await tools.peers.ask_promise(voter, question, timeout_s)
+        reply: PromiseReply = await context.peers.request_promise(voter, request, timeout_s)
     except PeerError as error:
         return voter, str(error), False
-    if not answer.fits(question, voter):
+    if not reply.is_reply_to(request, voter):
         return voter, "the reply does not match the request or comes from another node", False
-    return voter, "" if answer.promised else answer.reason or "refused without a reason", answer.is_conditional
+    return voter, "" if reply.promised else reply.reason or "refused without a reason", reply.is_conditional
 
 
-async def _count(tools: ExecutorContext, epoch: int, voter: str, asked: Instant) -> None:
+async def _record_promise(context: ExecutorContext, epoch: int, voter: str, sent_at: Instant) -> None:
     """Record an acknowledgement. It counts only in its own epoch, before the deadline, and if no release has been sent since."""
-    tenure = _alive(tools, epoch)
-    if tenure is not None:
-        tools.knowledge.tenure = failsafe.with_promise(tenure, voter, asked)
-        await _move_deadline(tools, tenure)
+    held_lease = _valid_lease(context, epoch)
+    if held_lease is not None:
+        context.runtime_state.held_lease = failsafe.with_promise(held_lease, voter, sent_at)
+        await _arm_if_extended(context, held_lease)
 
 
-async def _move_deadline(tools: ExecutorContext, before: Tenure) -> None:
+async def _arm_if_extended(context: ExecutorContext, previous: HeldLease) -> None:
     """Pass the lease's deadline to the fences if it has changed."""
-    after = tools.knowledge.tenure
-    if after is not None and after.deadline != before.deadline:
-        await hand_over(tools)
+    current = context.runtime_state.held_lease
+    if current is not None and current.deadline != previous.deadline:
+        await arm_fences(context)
 
 
-def _alive(tools: ExecutorContext, epoch: int) -> Tenure | None:
+def _valid_lease(context: ExecutorContext, epoch: int) -> HeldLease | None:
     """Return the lease that this node holds for `epoch`, or None if there is none, it has expired or it is being released."""
-    tenure = tools.knowledge.tenure
-    if tenure is None or tenure.epoch != epoch or tenure.vacating or tenure.deadline is None:
+    held_lease = context.runtime_state.held_lease
+    if held_lease is None or held_lease.epoch != epoch or held_lease.is_releasing or held_lease.deadline is None:
         return None
-    return None if has_passed(tenure.deadline, tools.clock.now()) else tenure
+    return None if has_passed(held_lease.deadline, context.clock.now()) else held_lease

@@ -17,23 +17,23 @@ from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
 
 
-async def write_receipt(tools: ExecutorContext, command: WriteReceipt) -> str:
+async def write_receipt(context: ExecutorContext, command: WriteReceipt) -> str:
     """Confirm that the local service is fenced, for the pending fencing waits that the command names."""
-    knowledge = tools.knowledge
+    runtime_state = context.runtime_state
     epoch = max(debt.epoch for debt in command.debts)
-    _refuse_unless_over(tools, epoch)
-    await tools.remembered.note_seen(knowledge.high.epoch, knowledge.high.sequence)
-    _refuse_unless_over(tools, epoch)
-    receipt = Receipt(epoch, knowledge.incarnation, tuple(debt.nonce for debt in command.debts))
-    key = receipt_key(knowledge.group.name, knowledge.node)
-    await commit(tools, (Operation(Verb.CAS, key, index=command.over_index, value=encode(receipt)),))
+    _refuse_unless_fenced(context, epoch)
+    await context.persistent_state.note_seen(runtime_state.highest_seen.epoch, runtime_state.highest_seen.sequence)
+    _refuse_unless_fenced(context, epoch)
+    receipt = Receipt(epoch, runtime_state.incarnation, tuple(debt.nonce for debt in command.debts))
+    key = receipt_key(runtime_state.group.name, runtime_state.node)
+    await commit(context, (Operation(Verb.CAS, key, index=command.expected_index, value=encode(receipt)),))
     return f"confirmed that the local service is fenced for epoch {epoch}"
 
 
-def _refuse_unless_over(tools: ExecutorContext, epoch: int) -> None:
+def _refuse_unless_fenced(context: ExecutorContext, epoch: int) -> None:
     """Check again that the service is fenced. Something that could make it writable may have started since the decision."""
-    knowledge = tools.knowledge
-    proven = knowledge.service.state in (ServiceState.DOWN, ServiceState.STANDBY)
-    busy = any(flight.command.resource is Resource.SERVICE for flight in knowledge.in_flight.values())
-    if knowledge.tenure is not None or busy or not proven or knowledge.high.epoch <= epoch:
+    runtime_state = context.runtime_state
+    is_read_only = runtime_state.service.state in (ServiceState.DOWN, ServiceState.STANDBY)
+    has_service_command = any(in_flight.command.resource is Resource.SERVICE for in_flight in runtime_state.in_flight.values())
+    if runtime_state.held_lease is not None or has_service_command or not is_read_only or runtime_state.highest_seen.epoch <= epoch:
         raise CoordinationRefused(f"can no longer confirm that the local service is fenced for epoch {epoch}")

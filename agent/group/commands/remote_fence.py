@@ -11,13 +11,13 @@ from agent.group.tools import ExecutorContext
 from agent.toolkit.errors import CoordinationRefused
 
 
-async def fence_remotely(tools: ExecutorContext, command: FenceRemotely) -> str:
+async def fence_remotely(context: ExecutorContext, command: FenceRemotely) -> str:
     """Fence the service on the node that the command names, unless that node has become the leader again."""
-    reading = tools.knowledge.reading
+    reading = context.runtime_state.reading
     record = None if reading is None else reading.lease.record
-    if tools.remote_fence is None:
+    if context.remote_fence is None:
         raise ActionError("no remote fence is configured")
     if record is not None and record.holder == command.node and record.epoch != command.led_epoch:
         raise CoordinationRefused(f"{command.node} is the leader again in epoch {record.epoch}")
-    said = await tools.remote_fence.fence(command.node, command.led_epoch)
-    return f"remotely fenced {command.node}, the leader of epoch {command.led_epoch}: {said}"
+    result = await context.remote_fence.fence(command.node, command.led_epoch)
+    return f"remotely fenced {command.node}, the leader of epoch {command.led_epoch}: {result}"

@@ -20,19 +20,19 @@ from agent.decision.memory import Memory
 from agent.decision.view import View
 from agent.toolkit.codec import CodecError, dumps, loads
 from agent.toolkit.errors import UsageError
-from agent.toolkit.files import StorageError, private_folder, replace_file
+from agent.toolkit.files import StorageError, make_private_dir, replace_file
 from agent.toolkit.instant import Instant
-from agent.toolkit.threads import LateAnswer, Ticket, Worker
+from agent.toolkit.threads import JobTimeout, Ticket, Worker
 from agent.toolkit.words import size_text
 
 MAX_FILES = 500
 MAX_BYTES = 1 << 20
 WRITE_TIMEOUT_S = 2.0
-QUIET_S = 1.0
+IDLE_DELAY_S = 1.0
 MAX_PENDING = 100
 """Once half this many records are pending, they are written without waiting for an idle period."""
 
-_NAME = re.compile(r"(\d{8})-[a-z0-9_-]+\.json")
+_FILE_NAME = re.compile(r"(\d{8})-[a-z0-9_-]+\.json")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,10 +73,10 @@ def load_record(path: Path) -> DecisionRecord:
         raise UsageError(f"{path}: {error.strerror or error}") from error
     except CodecError as error:
         reason = " ".join(str(error).split())
-        raise UsageError(f"{path} is not a decision record{_other_version(content)}: {reason}") from error
+        raise UsageError(f"{path} is not a decision record{_version_hint(content)}: {reason}") from error
 
 
-def _other_version(content: bytes) -> str:
+def _version_hint(content: bytes) -> str:
     """Return a hint for the error message if an unreadable record was written by another version, or "" otherwise."""
     with contextlib.suppress(CodecError):
         raw = loads(dict[str, object], content)
@@ -89,8 +89,8 @@ def _other_version(content: bytes) -> str:
 class RecordRing:
     """The most recent decision records of one node. Create it with `open`."""
 
-    def __init__(self, folder: Path, files: list[Path]) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, files: list[Path]) -> None:
+        self._directory = directory
         self._files = files
         self._pending: deque[DecisionRecord] = deque(maxlen=MAX_PENDING)
         self._added = asyncio.Event()
@@ -98,17 +98,17 @@ class RecordRing:
         self._worker = Worker("quorate-records")
 
     @classmethod
-    def open(cls, state_folder: Path) -> RecordRing:
+    def open(cls, state_dir: Path) -> RecordRing:
         """Open the ring, continuing after the existing records. It blocks, so call it only at startup. Raises `StorageError`."""
-        folder = private_folder(state_folder / "records")
-        return cls(folder, sorted(file for file in folder.iterdir() if _NAME.fullmatch(file.name)))
+        directory = make_private_dir(state_dir / "records")
+        return cls(directory, sorted(file for file in directory.iterdir() if _FILE_NAME.fullmatch(file.name)))
 
     def add(self, record: DecisionRecord) -> None:
         """Write the record once no other has arrived for IDLE_DELAY_S. Encoding holds the GIL, which would slow down a failover."""
         self._pending.append(record)
         self._added.set()
         if self._writer is None or self._writer.done():
-            self._writer = asyncio.create_task(self._write_when_quiet(), name="write decision records")
+            self._writer = asyncio.create_task(self._write_when_idle(), name="write decision records")
 
     async def flush(self) -> None:
         """Write all pending records now."""
@@ -122,12 +122,12 @@ class RecordRing:
         await self.flush()
         self._worker.stop()
 
-    async def _write_when_quiet(self) -> None:
+    async def _write_when_idle(self) -> None:
         while self._pending:
             with contextlib.suppress(TimeoutError):
                 while len(self._pending) < MAX_PENDING // 2:
                     self._added.clear()
-                    await asyncio.wait_for(self._added.wait(), QUIET_S)
+                    await asyncio.wait_for(self._added.wait(), IDLE_DELAY_S)
             await self.flush()
 
     async def _try_to_write(self, record: DecisionRecord) -> bool:
@@ -135,7 +135,7 @@ class RecordRing:
         try:
             with contextlib.suppress(StorageError, CodecError, OSError):
                 await self._worker.run(lambda ticket: self._write(record, ticket), WRITE_TIMEOUT_S)
-        except LateAnswer:
+        except JobTimeout:
             return False
         return True
 
@@ -143,7 +143,7 @@ class RecordRing:
         content = dumps(record, indent=1)
         ticket.claim()
         number = int(self._files[-1].name[:8]) + 1 if self._files else 1
-        path = self._folder / f"{number:08d}-{record.view.group.name}.json"
+        path = self._directory / f"{number:08d}-{record.view.group.name}.json"
         if len(content) > MAX_BYTES:
             return
         while len(self._files) >= MAX_FILES:

@@ -21,19 +21,19 @@ class Recorder:
         self._memory = Memory()
         self._signature: tuple[str, ...] = ()
 
-    def decided(self, view: View, decision: Decision, now: Instant) -> None:
+    def on_decision(self, view: View, decision: Decision, now: Instant) -> None:
         """Record the decision if its state or its commands, apart from renewals, differ from those of the previous decision."""
         memory = self._memory
         self._memory = decision.memory
-        commands = tuple(c for c in decision.commands if not isinstance(c, RenewLease))
-        signature = (decision.situation.value, *(c.stored_as for c in commands))
+        commands = tuple(command for command in decision.commands if not isinstance(command, RenewLease))
+        signature = (decision.situation.value, *(command.stored_as for command in commands))
         if signature == self._signature:
             return
         self._signature = signature
-        self._ring.add(record_of(memory, view, now, decision, self._clock.wall_s()))
+        self._ring.add(build_record(memory, view, now, decision, self._clock.wall_s()))
 
 
-def record_of(memory: Memory, view: View, now: Instant, decision: Decision, wall_s: float) -> DecisionRecord:
+def build_record(memory: Memory, view: View, now: Instant, decision: Decision, wall_s: float) -> DecisionRecord:
     """Return the record of one decision's input and output."""
     return DecisionRecord(
         wall_s=wall_s,

@@ -16,11 +16,11 @@ from pathlib import Path
 
 from agent.toolkit.clock import Clock
 from agent.toolkit.codec import CodecError, dumps, loads
-from agent.toolkit.files import StorageError, failed, private_folder, sync_folder, write_all
-from agent.toolkit.threads import LateAnswer, Ticket, Worker
+from agent.toolkit.files import StorageError, make_private_dir, sync_directory, write_all, write_error
+from agent.toolkit.threads import JobTimeout, Ticket, Worker
 
 MAX_BYTES = 1 << 20
-MAX_TEXT = 500
+MAX_TEXT_LENGTH = 500
 WRITE_TIMEOUT_S = 5.0
 
 
@@ -82,24 +82,24 @@ class Journal:
         self._incarnation = incarnation
         self._clock = clock
         self._worker = Worker("quorate-journal")
-        self._turn = asyncio.Lock()
-        self._open: dict[str, JournalEntry] = {}
+        self._lock = asyncio.Lock()
+        self._unfinished: dict[str, JournalEntry] = {}
         self._fd = -1
         self._size = 0
 
     @classmethod
-    def open(cls, folder: Path, incarnation: str, clock: Clock) -> Journal:
+    def open(cls, directory: Path, incarnation: str, clock: Clock) -> Journal:
         """Open the journal in `directory`, and remove a torn last line. It blocks, so call it only at startup. Raises `StorageError`."""
-        journal = cls(private_folder(folder) / "journal.jsonl", incarnation, clock)
+        journal = cls(make_private_dir(directory) / "journal.jsonl", incarnation, clock)
         try:
-            journal._start()
+            journal._load()
         except OSError as error:
-            raise failed(journal._path, error) from error
+            raise write_error(journal._path, error) from error
         return journal
 
     def unfinished(self) -> tuple[JournalEntry, ...]:
         """Return the commands that have not ended, oldest first. Those of another incarnation were interrupted by a crash."""
-        return tuple(self._open.values())
+        return tuple(self._unfinished.values())
 
     async def begin(self, command: str, epoch: int, group: str) -> str:
         """Record that a command is about to run, and return the ID of its entry."""
@@ -110,12 +110,12 @@ class Journal:
     async def step(self, entry: str, name: str) -> None:
         """Record that a step is about to run. Does nothing if `entry` is empty, as for a command that must not depend on the disk."""
         if entry:
-            await self._add(Stepping(entry, self._clock.wall_s(), name[:MAX_TEXT]))
+            await self._add(Stepping(entry, self._clock.wall_s(), name[:MAX_TEXT_LENGTH]))
 
     async def end(self, entry: str, outcome: JournalOutcome, sentence: str) -> None:
         """Record the command's outcome. Does nothing if `entry` is empty."""
         if entry:
-            await self._add(Ended(entry, self._clock.wall_s(), outcome, sentence[:MAX_TEXT]))
+            await self._add(Ended(entry, self._clock.wall_s(), outcome, sentence[:MAX_TEXT_LENGTH]))
 
     async def close(self) -> None:
         """Close the file."""
@@ -127,16 +127,16 @@ class Journal:
     # ------------------------------------------------------------------ appending
 
     async def _add(self, line: JournalLine) -> None:
-        if not isinstance(line, Begun) and line.entry not in self._open:
+        if not isinstance(line, Begun) and line.entry not in self._unfinished:
             raise ValueError(f"no command {line.entry} was begun, or it has ended")
-        async with self._turn:
+        async with self._lock:
             try:
                 await self._worker.run(lambda ticket: self._append(line, ticket), WRITE_TIMEOUT_S)
-            except LateAnswer:
+            except JobTimeout:
                 raise StorageError(f"timed out after {WRITE_TIMEOUT_S:g} s writing {self._path}") from None
             except OSError as error:
-                raise failed(self._path, error) from error
-            _apply(self._open, line)
+                raise write_error(self._path, error) from error
+            _apply(self._unfinished, line)
 
     def _append(self, line: JournalLine, ticket: Ticket) -> None:
         content = dumps(line) + b"\n"
@@ -152,42 +152,42 @@ class Journal:
         self._size += len(content)
 
     def _rotate(self) -> None:
-        carried = b"".join(dumps(line) + b"\n" for line in _lines_of(self._open.values()))
-        draft = self._path.with_suffix(".new")
-        fd = os.open(draft, os.O_CREAT | os.O_TRUNC | os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC, 0o600)
+        unfinished_lines = b"".join(dumps(line) + b"\n" for line in _to_lines(self._unfinished.values()))
+        temp_path = self._path.with_suffix(".new")
+        fd = os.open(temp_path, os.O_CREAT | os.O_TRUNC | os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC, 0o600)
         try:
-            write_all(fd, carried)
+            write_all(fd, unfinished_lines)
             os.fsync(fd)
             self._path.replace(self._path.with_suffix(".old"))
-            draft.replace(self._path)
-            sync_folder(self._path.parent)
+            temp_path.replace(self._path)
+            sync_directory(self._path.parent)
         except OSError:
             os.close(fd)
             raise
         os.close(self._fd)
         self._fd = fd
-        self._size = len(carried)
+        self._size = len(unfinished_lines)
 
     # ------------------------------------------------------------------ startup
 
-    def _start(self) -> None:
+    def _load(self) -> None:
         if not self._path.exists() and self._path.with_suffix(".old").exists():
             # a crash between the two renames of a rotation: the old file still holds everything
             self._path.with_suffix(".old").replace(self._path)
         self._fd = os.open(self._path, os.O_CREAT | os.O_RDWR | os.O_APPEND | os.O_CLOEXEC, 0o600)
         content = self._path.read_bytes()
-        whole = content.rfind(b"\n") + 1
-        if whole != len(content):
-            os.ftruncate(self._fd, whole)
+        complete_size = content.rfind(b"\n") + 1
+        if complete_size != len(content):
+            os.ftruncate(self._fd, complete_size)
             os.fsync(self._fd)
-        sync_folder(self._path.parent)
-        self._size = whole
-        for text in content[:whole].splitlines():
+        sync_directory(self._path.parent)
+        self._size = complete_size
+        for text in content[:complete_size].splitlines():
             try:
                 line = loads(JournalLine, text)
             except CodecError:
                 continue  # skip a corrupt line; its command is then unknown, or appears unfinished
-            _apply(self._open, line)
+            _apply(self._unfinished, line)
 
 
 def _apply(entries: dict[str, JournalEntry], line: JournalLine) -> None:
@@ -200,7 +200,7 @@ def _apply(entries: dict[str, JournalEntry], line: JournalLine) -> None:
         entries.pop(line.entry, None)
 
 
-def _lines_of(entries: Iterable[JournalEntry]) -> Iterable[JournalLine]:
+def _to_lines(entries: Iterable[JournalEntry]) -> Iterable[JournalLine]:
     for entry in entries:
         yield entry.begun
         for step in entry.steps:

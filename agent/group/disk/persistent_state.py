@@ -10,15 +10,15 @@ from typing import Protocol
 
 from agent.decision import failsafe
 from agent.decision.command import HookRole
-from agent.decision.failsafe import KeptPromise
+from agent.decision.failsafe import StoredPromise
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import LeaseRecord, Tenure
+from agent.decision.lease import HeldLease, LeaseRecord
 from agent.decision.view import LastHookRun
 from agent.group.disk.state_folder import GroupState, OwnPromotion, SentVote, TakeoverIntent, Writer
-from agent.toolkit.files import PerhapsWritten, StorageError
+from agent.toolkit.files import StorageError, WriteOutcomeUnknown
 
 
-class Folder(Protocol):
+class StateStorage(Protocol):
     """Storage for the groups' states, implemented in state_folder.py."""
 
     @property
@@ -33,14 +33,14 @@ class PersistentGroupState:
     _is_in_doubt = False
     """Whether the disk may hold a different state than `state`, because a write has an unknown outcome."""
 
-    def __init__(self, folder: Folder, group: str) -> None:
-        self._folder = folder
+    def __init__(self, storage: StateStorage, group: str) -> None:
+        self._storage = storage
         self._group = group
-        self._turn = asyncio.Lock()
-        self.state: GroupState = folder.load(group)
-        self._promises: tuple[object, ...] | None = None
+        self._lock = asyncio.Lock()
+        self.state: GroupState = storage.load(group)
+        self._saved_guarantees: tuple[object, ...] | None = None
 
-    async def note_seen(self, epoch: int, sequence: int, promises: tuple[object, ...] | None = None) -> None:
+    async def note_seen(self, epoch: int, sequence: int, guarantees: tuple[object, ...] | None = None) -> None:
         """Save the high-water mark. It is synced to disk only if the epoch is new or `guarantees` have changed.
 
         Those changes must survive a crash so that a restore of the coordinator is detected. A store from before a change of the sync set
@@ -51,32 +51,32 @@ class PersistentGroupState:
         highest = self.state.highest
         if mark <= highest:
             return
-        differs = promises is not None and promises != self._promises
-        await self._save(lambda state: _seen(state, mark), durable=epoch > highest.epoch or differs)
-        if differs:
-            self._promises = promises
+        has_changed = guarantees is not None and guarantees != self._saved_guarantees
+        await self._save(lambda state: _with_seen_record(state, mark), durable=epoch > highest.epoch or has_changed)
+        if has_changed:
+            self._saved_guarantees = guarantees
 
     async def note_store(self, identity: str) -> None:
         """Save the identity of the coordinator's store."""
         await self._save(lambda state: replace(state, coordinator=identity))
 
-    async def adopt_store(self, identity: str, recovered_epoch: int, forgets_below: int) -> None:
+    async def adopt_store(self, identity: str, recovered_epoch: int, forget_below_epoch: int) -> None:
         """Save the store that a recovery has chosen. Drop votes and takeovers against epochs below `forget_below_epoch`.
 
         Those were sent to another store.
         """
         site = self.state.site
 
-        def adopted(state: GroupState) -> GroupState:
+        def adopt(state: GroupState) -> GroupState:
             if state.site != site:
                 return state
-            vote = None if state.vote is None or state.vote.epoch < forgets_below else state.vote
-            takeover = None if state.takeover is None or state.takeover.epoch <= forgets_below else state.takeover
+            vote = None if state.vote is None or state.vote.epoch < forget_below_epoch else state.vote
+            takeover = None if state.takeover is None or state.takeover.epoch <= forget_below_epoch else state.takeover
             return replace(
                 state, coordinator=identity, recovered_epoch=max(state.recovered_epoch, recovered_epoch), vote=vote, takeover=takeover
             )
 
-        await self._save(adopted)
+        await self._save(adopt)
 
     async def note_move_consent(self, epoch: int) -> None:
         """Record that this node is about to consent to a move that begins `epoch`. An epoch of 0 records that the move has failed."""
@@ -97,47 +97,49 @@ class PersistentGroupState:
         """
         intent = TakeoverIntent(record.epoch, over_index)
         await self._save(
-            lambda state: replace(state, takeover=intent, promise=None, kept_records=failsafe.kept_with(state.kept_records, record))
+            lambda state: replace(
+                state, takeover=intent, promise=None, kept_records=failsafe.records_to_store_before(state.kept_records, record)
+            )
         )
 
     async def note_vote(self, vote: SentVote) -> None:
         """Record that a vote is about to be sent. A `down` vote also clears the expired promise that would have forbidden it."""
         await self._save(lambda state: replace(state, vote=vote, promise=None if vote.down else state.promise))
 
-    async def vote_committed(self, vote: SentVote) -> None:
+    async def note_vote_committed(self, vote: SentVote) -> None:
         """Record that the vote has committed, unless another one has been sent since."""
         await self._save(lambda state: replace(state, vote=vote) if state.vote == replace(vote, settled=False) else state)
 
-    async def vote_read(self, sent: SentVote, read: SentVote) -> None:
+    async def note_vote_read(self, sent: SentVote, read: SentVote) -> None:
         """Replace the vote that was sent with the one that was read back, unless another one has been sent since."""
         await self._save(lambda state: replace(state, vote=read) if state.vote == sent else state)
 
-    async def note_promise(self, promise: KeptPromise) -> None:
+    async def note_promise(self, promise: StoredPromise) -> None:
         """Record that a promise is about to be given. Repeating it needs no write, because a restart makes it binding again in full."""
         highest = HighWaterMark(promise.epoch, 0)
-        await self._save(lambda state: replace(_raised(state, highest), promise=promise))
+        await self._save(lambda state: replace(_with_high_water_mark(state, highest), promise=promise))
 
-    async def loss_is_over(self) -> None:
+    async def clear_lost_mark(self) -> None:
         """Record that no vote, takeover or promise from before the loss of the state directory can count any more."""
         await self._save(lambda state: replace(state, lost=False))
 
     async def note_record(self, record: LeaseRecord) -> None:
         """Record that a lease record is about to be sent. This writes to disk only if its voters or timeouts are new."""
-        await self._save(lambda state: replace(state, kept_records=failsafe.kept_with(state.kept_records, record)))
+        await self._save(lambda state: replace(state, kept_records=failsafe.records_to_store_before(state.kept_records, record)))
 
-    async def record_confirmed(self, tenure: Tenure) -> None:
+    async def note_record_confirmed(self, held_lease: HeldLease) -> None:
         """Record that `held_lease.record` has committed, and drop the records that were sent before it."""
-        await self._save(lambda state: replace(state, kept_records=failsafe.kept_after(state.kept_records, tenure)))
+        await self._save(lambda state: replace(state, kept_records=failsafe.records_to_store_after(state.kept_records, held_lease)))
 
     async def note_promotion(self, epoch: int, timeline: int) -> None:
         """Record that a promotion is about to begin, or that its timeline is now known."""
-        mine = OwnPromotion(epoch, timeline)
+        promotion = OwnPromotion(epoch, timeline)
 
-        def with_it(state: GroupState) -> GroupState:
-            kept = tuple(p for p in state.own_promotions if p.epoch != epoch or p.timeline < timeline)
-            return state if mine in state.own_promotions else replace(state, own_promotions=(*kept, mine))
+        def add_promotion(state: GroupState) -> GroupState:
+            others = tuple(past for past in state.own_promotions if past.epoch != epoch or past.timeline < timeline)
+            return state if promotion in state.own_promotions else replace(state, own_promotions=(*others, promotion))
 
-        await self._save(with_it)
+        await self._save(add_promotion)
 
     async def forget_promotions(self) -> None:
         """Forget this node's promotions after its data was replaced by a copy. Timelines with those numbers are now the leader's."""
@@ -147,55 +149,55 @@ class PersistentGroupState:
         """Record that the service was the primary before the bootstrap. Once it is stopped, nothing else shows whose data counts."""
         await self._save(lambda state: replace(state, took_writes=True))
 
-    async def note_shared(self, shared: str) -> str:
+    async def note_shared_settings(self, shared: str) -> str:
         """Save the summary of the currently configured shared settings, and return the previous one. A failed write is ignored."""
         with contextlib.suppress(StorageError):
             await self._save(lambda state: state if state.shared == shared else replace(state, shared=shared, shared_before=state.shared))
         return self.state.shared_before
 
-    async def note_told(self, epoch: int, role: HookRole) -> None:
+    async def note_hook_run(self, epoch: int, role: HookRole) -> None:
         """Record that the hooks for this epoch and role have run successfully."""
         await self._save(lambda state: replace(state, told=LastHookRun(epoch, role)))
 
     @property
-    def told(self) -> LastHookRun | None:
+    def last_hook_run(self) -> LastHookRun | None:
         """The epoch and role for which the hooks last ran."""
         return self.state.told
 
     @property
     def own_timelines(self) -> tuple[tuple[int, int], ...]:
-        return tuple((p.epoch, p.timeline) for p in self.state.own_promotions)
+        return tuple((past.epoch, past.timeline) for past in self.state.own_promotions)
 
     @property
-    def is_of_this_boot(self) -> bool:
+    def is_from_this_boot(self) -> bool:
         """Whether the state was written during the current boot."""
-        return not self.state.lost and self.state.writer is not None and self.state.writer.boot == self._folder.writer.boot
+        return not self.state.lost and self.state.writer is not None and self.state.writer.boot == self._storage.writer.boot
 
     async def _save(self, change: Callable[[GroupState], GroupState], *, durable: bool = True) -> None:
         """Apply and save one change at a time, so that none is lost. An unchanged state is written only if the disk may differ from it.
 
         For example, a vote whose write timed out may still have reached the disk, and erased an earlier promise there.
         """
-        async with self._turn:
+        async with self._lock:
             state = change(self.state)
             in_doubt = self._is_in_doubt
             if state == self.state and not (in_doubt and durable):
                 return
             self._is_in_doubt = in_doubt or durable
             try:
-                await self._folder.save(self._group, state, durable)
+                await self._storage.save(self._group, state, durable)
             except StorageError as error:
-                self._is_in_doubt = in_doubt or isinstance(error, PerhapsWritten)
+                self._is_in_doubt = in_doubt or isinstance(error, WriteOutcomeUnknown)
                 raise
             self.state = state
             self._is_in_doubt = in_doubt and not durable
 
 
-def _seen(state: GroupState, mark: HighWaterMark) -> GroupState:
+def _with_seen_record(state: GroupState, mark: HighWaterMark) -> GroupState:
     """Raise the high-water mark, and drop a pending takeover whose epoch has been reached. It has then committed, or it never will."""
-    done = state.takeover is not None and mark.epoch >= state.takeover.epoch
-    return replace(_raised(state, mark), takeover=None if done else state.takeover)
+    is_takeover_decided = state.takeover is not None and mark.epoch >= state.takeover.epoch
+    return replace(_with_high_water_mark(state, mark), takeover=None if is_takeover_decided else state.takeover)
 
 
-def _raised(state: GroupState, mark: HighWaterMark) -> GroupState:
+def _with_high_water_mark(state: GroupState, mark: HighWaterMark) -> GroupState:
     return replace(state, highest=max(state.highest, mark), joined_epoch=state.joined_epoch or state.highest.epoch or mark.epoch)

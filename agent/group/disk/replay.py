@@ -19,9 +19,9 @@ from agent.toolkit.words import shorten
 
 MAX_DIFFERENCES = 50
 """More differences than this add no information."""
-MAX_SHOWN = 120
+MAX_VALUE_LENGTH = 120
 """The number of characters of a value that a difference shows."""
-MESSAGES = frozenset({"cause", "evidence", "sentence"})
+MESSAGE_FIELDS = frozenset({"cause", "evidence", "sentence"})
 """Fields that are not compared, because their wording may change between versions."""
 
 
@@ -29,12 +29,12 @@ MESSAGES = frozenset({"cause", "evidence", "sentence"})
 class Difference:
     """One difference between two decisions: its path, the recorded value and the replayed value."""
 
-    place: str
+    path: str
     recorded: str
     replayed: str
 
     def __str__(self) -> str:
-        return f"{self.place}: recorded {self.recorded}, now {self.replayed}"
+        return f"{self.path}: recorded {self.recorded}, now {self.replayed}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,14 +61,14 @@ def _differences(record: DecisionRecord, decision: Decision) -> Iterator[Differe
         yield Difference("situation", record.situation, decision.situation.value)
     rules = rule_names(decision)
     if record.situation and record.rules != rules:
-        yield Difference("rules", _listed(record.rules), _listed(rules))
-    then = command_names(record.commands)
-    now = command_names(decision.commands)
-    if then != now:
-        yield Difference("commands", _listed(then), _listed(now))
+        yield Difference("rules", _format_names(record.rules), _format_names(rules))
+    recorded_names = command_names(record.commands)
+    replayed_names = command_names(decision.commands)
+    if recorded_names != replayed_names:
+        yield Difference("commands", _format_names(recorded_names), _format_names(replayed_names))
         return
-    for name, recorded, replayed in zip(now, record.commands, decision.commands, strict=True):
-        yield from _places(name, to_json(recorded), to_json(replayed))
+    for name, recorded, replayed in zip(replayed_names, record.commands, decision.commands, strict=True):
+        yield from _json_differences(name, to_json(recorded), to_json(replayed))
 
 
 def command_names(commands: tuple[Command, ...]) -> tuple[str, ...]:
@@ -76,21 +76,21 @@ def command_names(commands: tuple[Command, ...]) -> tuple[str, ...]:
     return tuple(command.stored_as for command in commands)
 
 
-def _places(path: str, then: Json, now: Json) -> Iterator[Difference]:
+def _json_differences(path: str, recorded: Json, replayed: Json) -> Iterator[Difference]:
     """Yield the differences between two JSON values, each at the deepest possible path."""
-    if isinstance(then, dict) and isinstance(now, dict):
-        for key in sorted((then.keys() | now.keys()) - MESSAGES):
-            yield from _places(f"{path}.{key}", then.get(key), now.get(key))
-    elif isinstance(then, list) and isinstance(now, list) and len(then) == len(now):
-        for number, (one, other) in enumerate(zip(then, now, strict=True)):
-            yield from _places(f"{path}[{number}]", one, other)
-    elif then != now:
-        yield Difference(path, _shown(then), _shown(now))
+    if isinstance(recorded, dict) and isinstance(replayed, dict):
+        for key in sorted((recorded.keys() | replayed.keys()) - MESSAGE_FIELDS):
+            yield from _json_differences(f"{path}.{key}", recorded.get(key), replayed.get(key))
+    elif isinstance(recorded, list) and isinstance(replayed, list) and len(recorded) == len(replayed):
+        for number, (recorded_item, replayed_item) in enumerate(zip(recorded, replayed, strict=True)):
+            yield from _json_differences(f"{path}[{number}]", recorded_item, replayed_item)
+    elif recorded != replayed:
+        yield Difference(path, _format_value(recorded), _format_value(replayed))
 
 
-def _listed(names: tuple[str, ...]) -> str:
+def _format_names(names: tuple[str, ...]) -> str:
     return ", ".join(names) or "none"
 
 
-def _shown(value: Json) -> str:
-    return "nothing" if value is None else shorten(repr(value), MAX_SHOWN)
+def _format_value(value: Json) -> str:
+    return "nothing" if value is None else shorten(repr(value), MAX_VALUE_LENGTH)

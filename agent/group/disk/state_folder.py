@@ -23,21 +23,21 @@ from typing import Any
 
 import structlog
 
-from agent.decision.failsafe import KeptPromise
-from agent.decision.high_water_mark import NOWHERE, HighWaterMark, Seen
+from agent.decision.failsafe import StoredPromise
+from agent.decision.high_water_mark import INITIAL_MARK, HighWaterMark, TimedMark
 from agent.decision.lease import LeaseRecord
 from agent.decision.lease_record import Acknowledged
 from agent.decision.view import LastHookRun
 from agent.toolkit.codec import CodecError, dumps, loads, to_json
 from agent.toolkit.errors import AlreadyRunning
-from agent.toolkit.files import PerhapsWritten, StorageError, failed, private_folder, reason_of, replace_file
-from agent.toolkit.threads import LateAnswer, Ticket, Worker
+from agent.toolkit.files import StorageError, WriteOutcomeUnknown, make_private_dir, reason_of, replace_file, write_error
+from agent.toolkit.threads import JobTimeout, Ticket, Worker
 
 log = structlog.get_logger()
 
 MAX_PROMOTIONS = 1000
 SAVE_TIMEOUT_S = 5.0
-HEIGHT_TIMEOUT_S = 0.2
+HIGH_WATER_TIMEOUT_S = 0.2
 """The timeout for saving only the high-water mark. Each renewal waits for it before arming the watchdog, and a disk may hang."""
 NEWER_FIELDS = ("joined_epoch", "recovered_epoch", "site", "move_epoch", "acknowledged", "overrides")
 """The fields of a state and of its lease records that version 0.1 does not know."""
@@ -83,7 +83,7 @@ class Writer:
 class GroupState:
     """A node's persistent state for one group."""
 
-    highest: HighWaterMark = NOWHERE
+    highest: HighWaterMark = INITIAL_MARK
     coordinator: str | None = None
     """Identity of the store in which `highest` was seen."""
     vote: SentVote | None = None
@@ -94,7 +94,7 @@ class GroupState:
     session: str | None = None
     lost: bool = False
     """The saved state was lost. A vote and a takeover count as outstanding until the caller has ruled them out and clears this."""
-    promise: KeptPromise | None = None
+    promise: StoredPromise | None = None
     """The failsafe acknowledgement given to a leader. It is binding again for its full period after each restart of the agent."""
     kept_records: tuple[LeaseRecord, ...] = ()
     """On a leader, its confirmed record and the later ones with different voters or timeouts. Failsafe mode must satisfy them all."""
@@ -116,66 +116,66 @@ class GroupState:
     """The process that wrote this state, or None if it has never been saved."""
 
 
-class StateFolder:
+class StateDirectory:
     """One node's state directory, locked by this process. Create it with `open`."""
 
-    def __init__(self, path: Path, writer: Writer, lock: int) -> None:
+    def __init__(self, path: Path, writer: Writer, lock_fd: int) -> None:
         self.path = path
         self.writer = writer
         """The current process, which is recorded in each saved state."""
-        self._lock = lock
+        self._lock_fd = lock_fd
         self._worker = Worker("quorate-state")
-        self._refusal = ""
-        self._begun_anew: dict[str, str] = {}
+        self._write_error = ""
+        self._reset_messages: dict[str, str] = {}
 
     @property
     def problems(self) -> tuple[str, ...]:
         """Messages for the operator: the current write error, if any, and each group whose state was reset at startup."""
-        write_errors = (self._refusal,) if self._refusal else ()
-        return (*write_errors, *self._begun_anew.values())
+        write_errors = (self._write_error,) if self._write_error else ()
+        return (*write_errors, *self._reset_messages.values())
 
     @classmethod
-    def open(cls, path: Path, writer: Writer) -> StateFolder:
+    def open(cls, path: Path, writer: Writer) -> StateDirectory:
         """Lock the directory, creating it with mode 0700 if necessary. Raises `AlreadyRunning` or `StorageError`.
 
         It blocks, so call it only at startup.
         """
-        private_folder(path)
-        lock = _take_lock(path / "agent.lock")
+        make_private_dir(path)
+        lock_fd = _lock_directory(path / "agent.lock")
         try:
-            private_folder(path / "groups")
+            make_private_dir(path / "groups")
         except StorageError:
-            os.close(lock)
+            os.close(lock_fd)
             raise
-        return cls(path, writer, lock)
+        return cls(path, writer, lock_fd)
 
     def load(self, group: str) -> GroupState:
         """Load a group's state. A state copied from another machine counts as lost. It blocks, so call it only at startup."""
-        height = self._read_height(group)
+        high_water = self._read_high_water(group)
         try:
             state = loads(GroupState, self._file(group).read_bytes())
             joined_epoch = max(state.joined_epoch, self._read_joined_epoch(group))
         except FileNotFoundError:
-            return GroupState(highest=height, lost=True)
+            return GroupState(highest=high_water, lost=True)
         except (OSError, CodecError):
-            self._begin_anew(group, "is corrupt")
-            return GroupState(highest=height, lost=True)
-        state = replace(state, highest=max(state.highest, height), joined_epoch=joined_epoch)
+            self._report_reset(group, "is corrupt")
+            return GroupState(highest=high_water, lost=True)
+        state = replace(state, highest=max(state.highest, high_water), joined_epoch=joined_epoch)
         state = replace(state, kept_records=self._with_acknowledged(group, state.kept_records))
         if state.writer is None or state.writer.machine != self.writer.machine:
-            self._begin_anew(group, "was written on another machine")
+            self._report_reset(group, "was written on another machine")
             return replace(state, lost=True, session=None)
         return state
 
-    def last_seen(self, group: str) -> Seen | None:
+    def last_seen(self, group: str) -> TimedMark | None:
         """Return the high-water mark that a previous run of the agent saved, and when. It blocks, so call it only at startup."""
         with contextlib.suppress(OSError):
-            return Seen(self._read_height(group), self._height_file(group).stat().st_mtime)
+            return TimedMark(self._read_high_water(group), self._high_water_file(group).stat().st_mtime)
         return None
 
-    def _begin_anew(self, group: str, cause: str) -> None:
-        self._begun_anew[group] = f"the saved state of group {group} {cause} and was reset"
-        log.warning("state.lost", group=group, reason=self._begun_anew[group])
+    def _report_reset(self, group: str, cause: str) -> None:
+        self._reset_messages[group] = f"the saved state of group {group} {cause} and was reset"
+        log.warning("state.lost", group=group, reason=self._reset_messages[group])
 
     async def save(self, group: str, state: GroupState, durable: bool) -> bool:
         """Save the state, and return whether it was written.
@@ -184,46 +184,46 @@ class StateFolder:
         """
         if durable:
             state = replace(state, writer=self.writer, own_promotions=state.own_promotions[-MAX_PROMOTIONS:])
-            await self._write(self._file(group), _encode(state), durable, first=lambda: self._write_separate_fields(group, state))
+            await self._write(self._file(group), _encode(state), durable, before_write=lambda: self._write_separate_fields(group, state))
             return True
         try:
-            await self._write(self._height_file(group), dumps(state.highest), durable)
+            await self._write(self._high_water_file(group), dumps(state.highest), durable)
         except StorageError:
             return False
         return True
 
-    async def _write(self, file: Path, content: bytes, durable: bool, first: Callable[[], None] = lambda: None) -> None:
-        timeout_s = SAVE_TIMEOUT_S if durable else HEIGHT_TIMEOUT_S
+    async def _write(self, file: Path, content: bytes, durable: bool, before_write: Callable[[], None] = lambda: None) -> None:
+        timeout_s = SAVE_TIMEOUT_S if durable else HIGH_WATER_TIMEOUT_S
 
         def write(ticket: Ticket) -> None:
             ticket.claim()
-            first()
+            before_write()
             replace_file(file, content, durable)
 
         try:
             await self._worker.run(write, timeout_s)
-        except LateAnswer as late:
+        except JobTimeout as timeout:
             sentence = f"timed out after {timeout_s:g} s writing {file}"
             if durable:  # the short timeout of the high-water mark can expire on a disk that is merely busy
-                self._note_refusal(f"timed out after {timeout_s:g} s")
-            raise (StorageError(sentence) if late.undone else PerhapsWritten(sentence)) from None
+                self._note_write_error(f"timed out after {timeout_s:g} s")
+            raise (StorageError(sentence) if timeout.was_cancelled else WriteOutcomeUnknown(sentence)) from None
         except StorageError as error:
-            self._note_refusal(reason_of(error))
+            self._note_write_error(reason_of(error))
             raise
-        self._note_refusal("")
+        self._note_write_error("")
 
-    def _note_refusal(self, reason: str) -> None:
+    def _note_write_error(self, reason: str) -> None:
         """Log when writes start failing and when they succeed again, rather than on every renewal."""
-        refusal = f"cannot write to the state directory ({reason})" if reason else ""
-        if refusal and refusal != self._refusal:
-            log.error("state.refused", path=str(self.path), reason=refusal)
-        elif self._refusal and not refusal:
+        message = f"cannot write to the state directory ({reason})" if reason else ""
+        if message and message != self._write_error:
+            log.error("state.refused", path=str(self.path), reason=message)
+        elif self._write_error and not message:
             log.info("state.written", path=str(self.path))
-        self._refusal = refusal
+        self._write_error = message
 
-    def _read_height(self, group: str) -> HighWaterMark:
+    def _read_high_water(self, group: str) -> HighWaterMark:
         try:
-            return loads(HighWaterMark, self._height_file(group).read_bytes())
+            return loads(HighWaterMark, self._high_water_file(group).read_bytes())
         except (OSError, CodecError):
             return HighWaterMark()
 
@@ -255,14 +255,14 @@ class StateFolder:
     def close(self) -> None:
         """Unlock the directory."""
         self._worker.stop()
-        if self._lock >= 0:
-            os.close(self._lock)
-            self._lock = -1
+        if self._lock_fd >= 0:
+            os.close(self._lock_fd)
+            self._lock_fd = -1
 
     def _file(self, group: str) -> Path:
         return self.path / "groups" / f"{group}.json"
 
-    def _height_file(self, group: str) -> Path:
+    def _high_water_file(self, group: str) -> Path:
         return self.path / "groups" / f"{group}.height.json"
 
     def _joined_file(self, group: str) -> Path:
@@ -276,28 +276,28 @@ def _encode(state: GroupState) -> bytes:
     """Encode the state file, omitting the fields that have their own files and the newer fields that are not in use."""
     records = tuple(replace(record, acknowledged=None) for record in state.kept_records)
     fields: Any = to_json(replace(state, joined_epoch=0, kept_records=records))
-    for each in (fields, *fields["kept_records"]):
+    for json_object in (fields, *fields["kept_records"]):
         for name in NEWER_FIELDS:
-            if not each.get(name):
-                each.pop(name, None)
+            if not json_object.get(name):
+                json_object.pop(name, None)
     return json.dumps(fields, separators=(",", ":")).encode()
 
 
-def _take_lock(path: Path) -> int:
+def _lock_directory(path: Path) -> int:
     try:
-        lock = os.open(path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
+        lock_fd = os.open(path, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
     except OSError as error:
-        raise failed(path, error) from error
+        raise write_error(path, error) from error
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        os.ftruncate(lock, 0)
-        os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
+        fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        os.ftruncate(lock_fd, 0)
+        os.pwrite(lock_fd, f"{os.getpid()}\n".encode(), 0)
     except BlockingIOError:
-        holder = os.pread(lock, 32, 0).decode("ascii", "replace").strip()
-        os.close(lock)
-        who = f"pid {holder}" if holder else "pid unknown"
-        raise AlreadyRunning(f"another agent ({who}) is using the state directory {path.parent}") from None
+        holder = os.pread(lock_fd, 32, 0).decode("ascii", "replace").strip()
+        os.close(lock_fd)
+        owner = f"pid {holder}" if holder else "pid unknown"
+        raise AlreadyRunning(f"another agent ({owner}) is using the state directory {path.parent}") from None
     except OSError as error:
-        os.close(lock)
-        raise failed(path, error) from error
-    return lock
+        os.close(lock_fd)
+        raise write_error(path, error) from error
+    return lock_fd

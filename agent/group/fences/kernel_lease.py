@@ -28,19 +28,19 @@ from agent.configuration.model import Configuration
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import Instant, remaining_s
-from agent.toolkit.threads import LateAnswer, Ticket, Worker
+from agent.toolkit.threads import JobTimeout, Ticket, Worker
 
 log = structlog.get_logger()
 
 T = TypeVar("T")
 
-LATE_MS = 50
+MAX_OVERRUN_MS = 50
 """A port that would close more than this after the deadline is closed at once. Time passed between reading the clock and arming."""
-ATTEMPTS = 3
+MAX_ATTEMPTS = 3
 TIMEOUT_S = 0.5
 
 
-def _nothing() -> None:
+def _no_op() -> None:
     """Do nothing. This is the default callback."""
 
 
@@ -49,11 +49,11 @@ class PortControl(Protocol):
 
     def read(self) -> PortFilter: ...
     def close(self) -> None: ...
-    def open_for(self, left_ms: int) -> None: ...
-    def open_standing(self) -> None: ...
-    def renew(self, left_ms: int) -> None: ...
-    def undo(self) -> None: ...
-    def hang_up(self) -> None: ...
+    def open_for(self, remaining_ms: int) -> None: ...
+    def open_permanently(self) -> None: ...
+    def renew(self, remaining_ms: int) -> None: ...
+    def uninstall(self) -> None: ...
+    def disconnect(self) -> None: ...
 
 
 class Runner(Protocol):
@@ -73,17 +73,17 @@ class KernelLease:
         clock: Clock,
         *,
         required: bool,
-        on_cut: Callable[[], None] = _nothing,
+        on_expired: Callable[[], None] = _no_op,
         worker: Runner | None = None,
     ) -> None:
         self._group = group
         self._port = port
         self._clock = clock
         self._required = required
-        self._on_cut = on_cut
+        self._on_expired = on_expired
         self._worker = worker or Worker(f"port of {group}")
-        self._turn = asyncio.Lock()
-        self.stands = False
+        self._lock = asyncio.Lock()
+        self.is_working = False
         """Whether the packet filter carried out the last request."""
         self.epoch: int | None = None
         """The epoch for which the port is armed, as read back. None if the port is closed, is open permanently, or its state is unknown."""
@@ -92,192 +92,192 @@ class KernelLease:
 
     # ------------------------------------------------------------------ public operations
 
-    async def begin(self) -> None:
+    async def install(self) -> None:
         """Install the rules with the port closed, unless they exist. Rules that a previous run of the agent left are not changed."""
-        await self._do(self._put_in_place, None)
+        await self._run(self._install, None)
 
     async def arm(self, epoch: int, deadline: Instant) -> None:
         """Open the port until the deadline. If there is a watchdog, it must have acknowledged that deadline."""
-        await self._do(lambda: self._lease(deadline), epoch)
+        await self._run(lambda: self._arm(deadline), epoch)
 
-    async def stand(self, still: Callable[[], bool] = lambda: True) -> None:
+    async def open_permanently(self, is_still_wanted: Callable[[], bool] = lambda: True) -> None:
         """Open the port without a deadline, provided that `is_still_wanted` returns True once earlier operations have finished."""
-        await self._do(self._open_standing, None, still)
+        await self._run(self._open_permanently, None, is_still_wanted)
 
-    async def close(self, still: Callable[[], bool] = lambda: True) -> None:
+    async def close(self, is_still_wanted: Callable[[], bool] = lambda: True) -> None:
         """Close the port to clients, provided that `is_still_wanted` returns True once earlier operations have finished."""
-        await self._do(self._shut, None, still)
+        await self._run(self._close_port, None, is_still_wanted)
 
-    async def hang_up(self) -> None:
+    async def disconnect(self) -> None:
         """Stop the thread and close the connection to the kernel. The rules stay as they are, and an armed deadline still applies."""
-        async with self._turn:
-            with contextlib.suppress(LateAnswer):
-                await self._worker.run(lambda _: self._port.hang_up(), TIMEOUT_S)
+        async with self._lock:
+            with contextlib.suppress(JobTimeout):
+                await self._worker.run(lambda _: self._port.disconnect(), TIMEOUT_S)
             self._worker.stop()
 
     # ------------------------------------------------------------------ serialised execution
 
-    async def _do(self, work: Callable[[], bool], epoch: int | None, still: Callable[[], bool] = lambda: True) -> None:
+    async def _run(self, work: Callable[[], bool], epoch: int | None, is_still_wanted: Callable[[], bool] = lambda: True) -> None:
         """Run `work` in the thread and record the result. `work` returns whether the port had already closed by itself."""
-        async with self._turn:
-            if not still():
+        async with self._lock:
+            if not is_still_wanted():
                 return
-            before = self.epoch
-            self.epoch = before if before == epoch else None  # during a renewal, the previous deadline still applies
+            previous_epoch = self.epoch
+            self.epoch = previous_epoch if previous_epoch == epoch else None  # during a renewal, the previous deadline still applies
             try:
-                was_cut = await self._worker.run(lambda ticket: self._claimed(ticket, work), TIMEOUT_S)
-            except (ActionError, LateAnswer) as error:
+                had_expired = await self._worker.run(lambda ticket: self._claim_and_run(ticket, work), TIMEOUT_S)
+            except (ActionError, JobTimeout) as error:
                 self.epoch = None
-                await self._not_done(error)
+                await self._handle_failure(error)
                 return
             self.epoch = epoch
-            self._note("")
-        if was_cut and before is not None:
+            self._set_problem("")
+        if had_expired and previous_epoch is not None:
             log.warning(
                 "port.cut",
                 group=self._group,
                 reason="the kernel fence closed the client port because its lease expired before it was renewed",
             )
-            self._on_cut()
+            self._on_expired()
 
     @staticmethod
-    def _claimed(ticket: Ticket, work: Callable[[], bool]) -> bool:
+    def _claim_and_run(ticket: Ticket, work: Callable[[], bool]) -> bool:
         ticket.claim()
         return work()
 
-    async def _not_done(self, error: ActionError | LateAnswer) -> None:
+    async def _handle_failure(self, error: ActionError | JobTimeout) -> None:
         """Handle a failed operation.
 
         Faulty rules would block the clients of a healthy primary. Unless this fence is required, they are removed, and the watchdog fences
         alone.
         """
-        if isinstance(error, LateAnswer):
-            self._note(f"the packet filter did not respond within {TIMEOUT_S:g} s", keeps_standing=not self.problem)
+        if isinstance(error, JobTimeout):
+            self._set_problem(f"the packet filter did not respond within {TIMEOUT_S:g} s", keep_working=not self.problem)
         elif isinstance(error, ActionTooLate):
             log.warning("port.closed", group=self._group, reason=str(error))
-            self._note("")
+            self._set_problem("")
         else:
-            await self._give_way(str(error))
+            await self._report_and_uninstall(str(error))
 
-    async def _give_way(self, sentence: str) -> None:
-        self._note(sentence)
+    async def _report_and_uninstall(self, sentence: str) -> None:
+        self._set_problem(sentence)
         if not self._required:
             try:
-                await self._worker.run(lambda _: self._port.undo(), TIMEOUT_S)
-            except (ActionError, LateAnswer) as error:
+                await self._worker.run(lambda _: self._port.uninstall(), TIMEOUT_S)
+            except (ActionError, JobTimeout) as error:
                 log.warning("port.stuck", group=self._group, reason=str(error))
 
-    def _note(self, problem: str, *, keeps_standing: bool = False) -> None:
+    def _set_problem(self, problem: str, *, keep_working: bool = False) -> None:
         """Record the current problem, or "" for none. `keep_working` tolerates a single timeout, while the armed deadline still applies."""
         if problem and problem != self.problem:
             log.warning("port.unleased", group=self._group, reason=problem)
-        self.stands = not problem or (keeps_standing and self.stands)
+        self.is_working = not problem or (keep_working and self.is_working)
         self.problem = problem
 
     # ------------------------------------------------------------------ operations that run in the thread
 
-    def _put_in_place(self) -> bool:
+    def _install(self) -> bool:
         if self._port.read().state is PortFilterState.MISSING:
             self._port.close()
         return False
 
-    def _shut(self) -> bool:
-        before = self._port.read().state
-        if before is not PortFilterState.CLOSED:
+    def _close_port(self) -> bool:
+        previous_state = self._port.read().state
+        if previous_state is not PortFilterState.CLOSED:
             self._port.close()
-        return before is PortFilterState.CLOSED
+        return previous_state is PortFilterState.CLOSED
 
-    def _open_standing(self) -> bool:
-        before = self._port.read().state
-        if before is not PortFilterState.STANDING:
-            self._port.open_standing()
-        return before is PortFilterState.CLOSED
+    def _open_permanently(self) -> bool:
+        previous_state = self._port.read().state
+        if previous_state is not PortFilterState.PERMANENT:
+            self._port.open_permanently()
+        return previous_state is PortFilterState.CLOSED
 
-    def _lease(self, deadline: Instant) -> bool:
+    def _arm(self, deadline: Instant) -> bool:
         """Arm the port, then read it back and check it against the clock, so that a stall in between cannot leave it open too long.
 
         An expired port is not renewed. It is opened again in a separate step, from a new reading of the clock.
         """
         try:
-            return self._try_to_lease(deadline)
+            return self._try_to_arm(deadline)
         except ActionTooLate:
             self._port.close()
             raise
 
-    def _try_to_lease(self, deadline: Instant) -> bool:
-        was_cut = False
+    def _try_to_arm(self, deadline: Instant) -> bool:
+        had_expired = False
         try:
-            self._port.renew(self._left_ms(deadline))
+            self._port.renew(self._remaining_ms(deadline))
         except PortExpired:
-            was_cut = self._port.read().state is PortFilterState.CLOSED
-        for _ in range(ATTEMPTS):
+            had_expired = self._port.read().state is PortFilterState.CLOSED
+        for _ in range(MAX_ATTEMPTS):
             if self._closes_in_time(deadline):
-                return was_cut
-            self._port.open_for(self._left_ms(deadline))
+                return had_expired
+            self._port.open_for(self._remaining_ms(deadline))
         if not self._closes_in_time(deadline):
             raise ActionTooLate("could not arm the kernel fence in time, so the client port is closed")
-        return was_cut
+        return had_expired
 
     def _closes_in_time(self, deadline: Instant) -> bool:
         """Return whether the port will close by the deadline. If it would close too late, close it now."""
-        door = self._port.read()
-        in_time = door.left_ms is not None and door.left_ms - self._left_ms(deadline) <= LATE_MS
-        if door.is_open and not in_time:
+        port_filter = self._port.read()
+        in_time = port_filter.remaining_ms is not None and port_filter.remaining_ms - self._remaining_ms(deadline) <= MAX_OVERRUN_MS
+        if port_filter.is_open and not in_time:
             self._port.close()
         return in_time
 
-    def _left_ms(self, deadline: Instant) -> int:
+    def _remaining_ms(self, deadline: Instant) -> int:
         """Return the time left until the deadline, rounded down so that it never exceeds it."""
         return int(remaining_s(deadline, self._clock.now()) * 1000)
 
 
-def kernel_lease_of(
-    configuration: Configuration, spec: GroupSpec, node: str, clock: Clock, on_cut: Callable[[], None] = _nothing
+def build_kernel_lease(
+    configuration: Configuration, spec: GroupSpec, node: str, clock: Clock, on_expired: Callable[[], None] = _no_op
 ) -> tuple[KernelLease | None, str]:
     """Return the kernel lease for the port of `node`'s instance. If it is wanted but unavailable, return None and the reason.
 
     `auto` uses none with the local coordinator, because its clients connect over the loopback interface, which is never blocked.
     """
-    wanted = configuration.groups[spec.name].fence
-    local = configuration.coordination.local is not None
-    is_disabled = local if wanted == "auto" else FenceLayer.KERNEL not in wanted
+    fence_setting = configuration.groups[spec.name].fence
+    is_local = configuration.coordination.local is not None
+    is_disabled = is_local if fence_setting == "auto" else FenceLayer.KERNEL not in fence_setting
     if is_disabled:
         return None, ""
     try:
-        door = port_of(configuration, spec, node)
+        port = build_port(configuration, spec, node)
     except ValueError as error:
         return None, f"the packet filter needs IP addresses, not host names ({error})"
-    if door is None:
+    if port is None:
         return None, "the service has no port that can be blocked"
-    return KernelLease(spec.name, door, clock, required=wanted != "auto", on_cut=on_cut), ""
+    return KernelLease(spec.name, port, clock, required=fence_setting != "auto", on_expired=on_expired), ""
 
 
-def port_of(configuration: Configuration, spec: GroupSpec, node: str) -> Port | None:
+def build_port(configuration: Configuration, spec: GroupSpec, node: str) -> Port | None:
     """Return the packet filter control for the port of `node`'s instance, or None if it has no port.
 
     Raises ValueError if a node's address is a host name, because fencing must never wait for DNS.
     """
     group = configuration.groups[spec.name]
     peers = tuple(ip_address(configuration.nodes[name].address) for name in spec.nodes if name != node)
-    port = instance_of(group, node).shut_port
+    port = instance_of(group, node).fenced_port
     if port is None:
         return None
     return Port(spec.name, node, port, peers, tuple(ip_interface(vip.address).ip for vip in vips_of(group)))
 
 
-def take_away(configuration: Configuration, spec: GroupSpec, node: str) -> str:
+def remove_stale_rules(configuration: Configuration, spec: GroupSpec, node: str) -> str:
     """Remove the rules that an earlier configuration installed, because nothing would open the port again.
 
     Return the name of their table if this user cannot remove it, or "" otherwise.
     """
     with contextlib.suppress(ActionError, ValueError):
-        door = port_of(configuration, spec, node)
-        if door is None:
+        port = build_port(configuration, spec, node)
+        if port is None:
             return ""
         try:
-            door.undo()
+            port.uninstall()
         except ActionError:
-            return door.table
+            return port.table
         finally:
-            door.hang_up()
+            port.disconnect()
     return ""

@@ -16,10 +16,10 @@ def may_start_watchdog(environment: Mapping[str, str]) -> bool:
     return environment.get("QUORATE_WATCHDOG") != "unit"
 
 
-def device_of(configuration: Configuration, node: str) -> UseDevice:
+def watchdog_device(configuration: Configuration, node: str) -> UseDevice:
     """Return the hardware watchdog device that resets this node's machine, or NO_DEVICE."""
-    wanted = configuration.nodes[node].watchdog
-    return NO_DEVICE if wanted is None else UseDevice(str(wanted.device), round(wanted.timeout))
+    settings = configuration.nodes[node].watchdog
+    return NO_DEVICE if settings is None else UseDevice(str(settings.device), round(settings.timeout))
 
 
 def needs_watchdog(configuration: Configuration, node: str) -> bool:

@@ -13,7 +13,7 @@ from actions.command import run_program
 from actions.docker_engine import DockerEngine
 from actions.http_exchange import Request, send
 from agent.configuration.model import RemoteFence
-from agent.configuration.remote_fence import filled
+from agent.configuration.remote_fence import fill_placeholders
 
 
 class RemoteFencer:
@@ -30,18 +30,20 @@ class RemoteFencer:
             raise ActionError(f"node {node} is not in the configuration")
 
         def fill(text: str) -> str:
-            return filled(text, node, address, epoch)
+            return fill_placeholders(text, node, address, epoch)
 
-        given = self._fence
+        settings = self._fence
         timeout_s = self._fence.timeout
-        if given.docker is not None:
-            container = given.docker.containers.get(node)
+        if settings.docker is not None:
+            container = settings.docker.containers.get(node)
             if container is None:
                 raise ActionError(f"remote_fence has no container for {node}")
-            return await DockerEngine(fill(given.docker.engine), timeout_s, given.docker.client_tls).kill(container)
-        if given.exec is not None:
-            return await run_program(tuple(fill(word) for word in given.exec), timeout_s)
-        if given.http is None:
+            return await DockerEngine(fill(settings.docker.engine), timeout_s, settings.docker.client_tls).kill(container)
+        if settings.exec is not None:
+            return await run_program(tuple(fill(arg) for arg in settings.exec), timeout_s)
+        if settings.http is None:
             raise ActionError("remote_fence has no fencing method")
-        request = Request(given.http.method, fill(given.http.url), fill(given.http.body), given.http.headers_file, given.http.client_tls)
+        request = Request(
+            settings.http.method, fill(settings.http.url), fill(settings.http.body), settings.http.headers_file, settings.http.client_tls
+        )
         return await send("the remote fence", request, timeout_s)

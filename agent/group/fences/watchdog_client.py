@@ -20,29 +20,29 @@ from pathlib import Path
 from typing import TypeVar
 
 import agent
-from agent.toolkit.capabilities import FOR_THE_WATCHDOG, lent
+from agent.toolkit.capabilities import WATCHDOG_CAPABILITIES, inherited_by_children
 from agent.toolkit.clock import Clock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant, observer_elapsed_s, remaining_s
 from agent.toolkit.machine import boot_id
 from agent.toolkit.waiting import shielded
 from agent.watchdog import protocol
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 from agent.watchdog.protocol import Reply, Request
 
 START_TIMEOUT_S = 3.0
 TIMEOUT_S = 2.0
-AGAIN_S = 1.0
+RECHECK_TIMEOUT_S = 1.0
 """After a timeout, the time that the watchdog has to answer a new handshake."""
-HELD_UP_S = 0.1
+STALL_THRESHOLD_S = 0.1
 """If a timeout fires this much too late, the agent itself was stalled, and the watchdog is not to blame."""
-POLL_S = 0.01
-LARGEST_LOG = 256 * 1024
+POLL_INTERVAL_S = 0.01
+MAX_LOG_BYTES = 256 * 1024
 NO_DEVICE = protocol.UseDevice("", 0)
-KEPT_ENVIRONMENT = ("PATH", "LD_LIBRARY_PATH", "LANG")
+INHERITED_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "LANG")
 """The only environment variables that a spawned watchdog inherits. It gets no secrets and no notification socket."""
 
-_Answer = TypeVar("_Answer", bound=Reply)
+_ReplyT = TypeVar("_Answer", bound=Reply)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,18 +64,18 @@ class WatchdogClient:
         self._clock = clock
         self._socket: socket.socket | None = None
         self._pending: asyncio.Future[bytes] | None = None
-        self._turn = asyncio.Lock()
-        self._child: int | None = None
+        self._request_lock = asyncio.Lock()
+        self._child_pid: int | None = None
         self._greeting: protocol.Greeting | None = None
-        self._is_doubted = False
+        self._has_timed_out = False
         """Whether the watchdog failed to answer the last request."""
-        self._greeting_again: asyncio.Task[None] | None = None
+        self._recheck_task: asyncio.Task[None] | None = None
         self.on_death: Callable[[], None] | None = None
 
     @property
     def alive(self) -> bool:
         """Whether a watchdog has completed the handshake and is still connected, or is being rechecked after a timeout."""
-        return self._greeting_again is not None or (self._socket is not None and self._greeting is not None)
+        return self._recheck_task is not None or (self._socket is not None and self._greeting is not None)
 
     @property
     def greeting(self) -> protocol.Greeting | None:
@@ -92,61 +92,61 @@ class WatchdogClient:
         if self.alive:
             return
         self._reap()
-        end = self._clock.now().after(START_TIMEOUT_S)
+        deadline = self._clock.now().after(START_TIMEOUT_S)
         connection = self._try_connect()
         if connection is None and spawn:
-            await asyncio.to_thread(self._start)
-            while connection is None and remaining_s(end, self._clock.now()) > 0:
-                await asyncio.sleep(POLL_S)
+            await asyncio.to_thread(self._spawn_watchdog)
+            while connection is None and remaining_s(deadline, self._clock.now()) > 0:
+                await asyncio.sleep(POLL_INTERVAL_S)
                 connection = self._try_connect()
         if connection is None:
-            raise WatchdogError(f"cannot connect to a watchdog in {self._state_dir}{self._last_words() if spawn else ''}")
-        self._use(connection)
-        await self._greet()
+            raise WatchdogError(f"cannot connect to a watchdog in {self._state_dir}{self._last_log_line() if spawn else ''}")
+        self._attach(connection)
+        await self._handshake()
 
-    def _use(self, connection: socket.socket) -> None:
+    def _attach(self, connection: socket.socket) -> None:
         self._socket = connection
-        asyncio.get_running_loop().add_reader(connection, self._readable)
+        asyncio.get_running_loop().add_reader(connection, self._on_readable)
 
     def _try_connect(self) -> socket.socket | None:
         """Connect to the socket, or return None. The path goes through /proc, because a socket path is limited to 107 bytes."""
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
-        folder = -1
+        dir_fd = -1
         try:
-            folder = os.open(self._state_dir, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
-            connection.connect(f"/proc/self/fd/{folder}/{protocol.SOCKET}")
+            dir_fd = os.open(self._state_dir, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+            connection.connect(f"/proc/self/fd/{dir_fd}/{protocol.SOCKET_FILE}")
         except OSError:
             connection.close()
             return None
         finally:
-            if folder >= 0:
-                os.close(folder)
+            if dir_fd >= 0:
+                os.close(dir_fd)
         return connection
 
-    async def _greet(self) -> None:
+    async def _handshake(self) -> None:
         try:
-            greeting = await self._ask(protocol.Hello(), protocol.Greeting, TIMEOUT_S)
-            self._check(greeting)
+            greeting = await self._request(protocol.Hello(), protocol.Greeting, TIMEOUT_S)
+            self._check_greeting(greeting)
         except WatchdogError:
-            self._hang_up()
+            self._disconnect()
             raise
         self._greeting = greeting
-        await self._settle_device(greeting)
+        await self._configure_device(greeting)
 
-    async def _settle_device(self, greeting: protocol.Greeting) -> None:
+    async def _configure_device(self, greeting: protocol.Greeting) -> None:
         """Make the watchdog use the configured device, or none. An unusable device is reported, and the watchdog still fences."""
         if not self._device.path and not greeting.device:
             return
-        refused = ""
+        device_error = ""
         try:
-            await self._ask(self._device, protocol.Done, TIMEOUT_S)
+            await self._request(self._device, protocol.Done, TIMEOUT_S)
         except WatchdogError as error:
-            refused = str(error)
-        greeting = await self._ask(protocol.Hello(), protocol.Greeting, TIMEOUT_S)
-        self._greeting = greeting._replace(device=greeting.device or refused)
+            device_error = str(error)
+        greeting = await self._request(protocol.Hello(), protocol.Greeting, TIMEOUT_S)
+        self._greeting = greeting._replace(device=greeting.device or device_error)
 
     @staticmethod
-    def _check(greeting: protocol.Greeting) -> None:
+    def _check_greeting(greeting: protocol.Greeting) -> None:
         """Raise WatchdogError unless the protocol, boot and time namespace match. Deadlines are comparable only if the last two do."""
         if greeting.protocol != protocol.VERSION:
             raise WatchdogError(
@@ -159,48 +159,48 @@ class WatchdogClient:
                 f"the watchdog (pid {greeting.pid}) runs in a different time namespace, so its clocks differ from the agent's"
             )
 
-    def _start(self) -> None:
+    def _spawn_watchdog(self) -> None:
         """Start the watchdog in its own session, with only a log file for its output."""
-        log = self._state_dir / protocol.LOG
+        log_file = self._state_dir / protocol.LOG_FILE
         program = Path(agent.__file__).with_name("__main__.py")
         command = [sys.executable, "-I", "-S", str(program), "watchdog", "--state-dir", str(self._state_dir.absolute())]
         try:
-            if log.exists() and log.stat().st_size > LARGEST_LOG:
-                log.replace(log.with_suffix(".log.old"))
-            environment = {name: os.environ[name] for name in KEPT_ENVIRONMENT if name in os.environ}
+            if log_file.exists() and log_file.stat().st_size > MAX_LOG_BYTES:
+                log_file.replace(log_file.with_suffix(".log.old"))
+            environment = {name: os.environ[name] for name in INHERITED_VARIABLES if name in os.environ}
             spawn = partial(
                 os.posix_spawn,
                 sys.executable,
                 setsigmask=(),
                 file_actions=[
                     (os.POSIX_SPAWN_OPEN, 0, "/dev/null", os.O_RDONLY, 0),
-                    (os.POSIX_SPAWN_OPEN, 2, str(log), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600),
+                    (os.POSIX_SPAWN_OPEN, 2, str(log_file), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600),
                     (os.POSIX_SPAWN_DUP2, 2, 1),
                 ],
             )
-            with lent(FOR_THE_WATCHDOG):
+            with inherited_by_children(WATCHDOG_CAPABILITIES):
                 try:
-                    self._child = spawn(command, environment, setsid=True)
+                    self._child_pid = spawn(command, environment, setsid=True)
                 except NotImplementedError:  # a Python built against an old C library
                     detach = "import os, sys; os.setsid(); os.execv(sys.argv[1], sys.argv[1:])"
-                    self._child = spawn([sys.executable, "-I", "-S", "-c", detach, *command], environment)
+                    self._child_pid = spawn([sys.executable, "-I", "-S", "-c", detach, *command], environment)
         except OSError as error:
             raise WatchdogError(f"cannot start the watchdog: {error.strerror} ({error.filename or self._state_dir})") from error
 
-    def _last_words(self) -> str:
+    def _last_log_line(self) -> str:
         with contextlib.suppress(OSError):
-            lines = (self._state_dir / protocol.LOG).read_bytes()[-1000:].decode("utf-8", "replace").splitlines()
+            lines = (self._state_dir / protocol.LOG_FILE).read_bytes()[-1000:].decode("utf-8", "replace").splitlines()
             return f"; its last log line is: {lines[-1]}" if lines else ""
         return ""
 
     def _reap(self) -> bool:
         """Reap the watchdog if this agent started it and it has exited. Return whether that child is still running."""
-        if self._child is None:
+        if self._child_pid is None:
             return False
         with contextlib.suppress(ChildProcessError):
-            if os.waitpid(self._child, os.WNOHANG)[0] == 0:
+            if os.waitpid(self._child_pid, os.WNOHANG)[0] == 0:
                 return True
-        self._child = None
+        self._child_pid = None
         return False
 
     # ------------------------------------------------------------------ requests
@@ -212,155 +212,157 @@ class WatchdogClient:
         uid: int,
         fence_budget_s: float,
         addresses: tuple[str, ...] = (),
-        kind: Kind = Kind.POSTGRES,
-        first: Armed | None = None,
+        kind: TargetKind = TargetKind.POSTGRES,
+        initial: Armed | None = None,
     ) -> None:
         """Register a service. The watchdog holds it read-only from now on, and fences it when its deadline passes. Idempotent.
 
         `addresses`, such as `192.0.2.100/24`, are removed from this host once the service is fenced. `kind` determines how `data_dir` is
         interpreted. `initial` is the deadline of a service that already accepts writes; it is refused if the service was ever guarded.
         """
-        request = protocol.Register(group, _path(data_dir), uid, fence_budget_s, addresses, kind.value)
-        if first is not None:
-            request = request._replace(epoch=first.epoch, boot_ns=first.deadline.boot_ns, raw_ns=first.deadline.raw_ns, nonce=first.nonce)
-        request = _checked(request, data_dir or group)
-        await self._ask(request, protocol.Done, TIMEOUT_S)
+        request = protocol.Register(group, _real_path(data_dir), uid, fence_budget_s, addresses, kind.value)
+        if initial is not None:
+            request = request._replace(
+                epoch=initial.epoch, boot_ns=initial.deadline.boot_ns, raw_ns=initial.deadline.raw_ns, nonce=initial.nonce
+            )
+        request = _validated(request, data_dir or group)
+        await self._request(request, protocol.Done, TIMEOUT_S)
 
     async def hand_over(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:
         """Arm or move the deadline, and return the one now in force. Raises WatchdogError if it is refused or the outcome is unknown."""
         request = protocol.HandOver(group, epoch, deadline.boot_ns, deadline.raw_ns, nonce)
-        answer = await self._ask(request, protocol.Acknowledged, timeout_s)
-        if (answer.epoch, answer.boot_ns, answer.raw_ns, answer.nonce) != (epoch, deadline.boot_ns, deadline.raw_ns, nonce):
-            self._lose()
+        reply = await self._request(request, protocol.Acknowledged, timeout_s)
+        if (reply.epoch, reply.boot_ns, reply.raw_ns, reply.nonce) != (epoch, deadline.boot_ns, deadline.raw_ns, nonce):
+            self._on_connection_lost()
             raise WatchdogError("the watchdog acknowledged a different deadline than the one that was sent")
         return Armed(epoch, deadline, nonce)
 
     async def adopt(self, group: str) -> Armed | None:
         """Return the group's armed or suspended deadline, or None if there is none or the service is being fenced."""
-        report = await self._ask(protocol.Adopt(group), protocol.GroupReport, TIMEOUT_S)
+        report = await self._request(protocol.Adopt(group), protocol.GroupReport, TIMEOUT_S)
         if report.phase not in {"armed", "paused"}:
             return None
         return Armed(report.epoch, Instant(report.boot_ns, report.raw_ns), report.nonce, report.phase == "paused")
 
     async def suspend(self, group: str, epoch: int) -> None:
         """Suspend fencing until the next `hand_over`. Call this only after a pause has been committed in this epoch."""
-        await self._ask(protocol.Suspend(group, epoch), protocol.Done, TIMEOUT_S)
+        await self._request(protocol.Suspend(group, epoch), protocol.Done, TIMEOUT_S)
 
     async def release(self, group: str) -> None:
         """Disarm the deadline of a service that is not writable, which the watchdog verifies. It then holds the service read-only."""
-        await self._ask(protocol.Release(group), protocol.Done, TIMEOUT_S)
+        await self._request(protocol.Release(group), protocol.Done, TIMEOUT_S)
 
     async def close(self) -> None:
         """Close the connection. The watchdog keeps running, and its deadlines stay armed."""
-        if self._greeting_again is not None:
-            self._greeting_again.cancel()
-            await asyncio.wait({self._greeting_again})
-        self._hang_up()
+        if self._recheck_task is not None:
+            self._recheck_task.cancel()
+            await asyncio.wait({self._recheck_task})
+        self._disconnect()
 
     # ------------------------------------------------------------------ request and reply
 
-    async def _ask(self, request: Request, kind: type[_Answer], timeout_s: float) -> _Answer:
+    async def _request(self, request: Request, reply_type: type[_ReplyT], timeout_s: float) -> _ReplyT:
         try:
-            await asyncio.wait_for(self._turn.acquire(), timeout_s)
+            await asyncio.wait_for(self._request_lock.acquire(), timeout_s)
         except TimeoutError:
             raise WatchdogError("the request was not sent because the watchdog is still busy with another one") from None
         try:
             data = await self._exchange(protocol.encode(request), timeout_s)
         finally:
-            self._turn.release()
-        self._is_doubted = self._is_doubted and isinstance(request, protocol.Hello)
-        return self._read(data, kind)
+            self._request_lock.release()
+        self._has_timed_out = self._has_timed_out and isinstance(request, protocol.Hello)
+        return self._parse_reply(data, reply_type)
 
     async def _exchange(self, message: bytes, timeout_s: float) -> bytes:
         if self._socket is None:
             raise WatchdogError("there is no connection to the watchdog")
-        answer = self._pending = asyncio.get_running_loop().create_future()
+        reply = self._pending = asyncio.get_running_loop().create_future()
         try:
             self._socket.send(message)
-            return await self._wait(answer, timeout_s)
+            return await self._wait_for_reply(reply, timeout_s)
         except asyncio.CancelledError:
             self._pending = None
-            self._hang_up()  # its reply would be mistaken for that of the next request
+            self._disconnect()  # its reply would be mistaken for that of the next request
             raise
         except OSError as error:  # includes TimeoutError
             self._pending = None
-            if isinstance(error, TimeoutError) and self._greeting is not None and not self._is_doubted:
-                self._doubt(self._greeting)
+            if isinstance(error, TimeoutError) and self._greeting is not None and not self._has_timed_out:
+                self._start_recheck(self._greeting)
             else:
-                self._lose()
+                self._on_connection_lost()
             raise WatchdogError("the watchdog did not respond, so the outcome of the request is unknown") from error
         finally:
             self._pending = None
 
-    def _doubt(self, known: protocol.Greeting) -> None:
+    def _start_recheck(self, previous_greeting: protocol.Greeting) -> None:
         """Repeat the handshake on a new connection, in the background, because the watchdog may only have been stalled."""
-        self._is_doubted = True
-        self._hang_up()
-        self._greeting_again = asyncio.create_task(self._greet_again(known), name="greet the watchdog again")
+        self._has_timed_out = True
+        self._disconnect()
+        self._recheck_task = asyncio.create_task(self._recheck(previous_greeting), name="greet the watchdog again")
 
-    async def _greet_again(self, known: protocol.Greeting) -> None:
+    async def _recheck(self, previous_greeting: protocol.Greeting) -> None:
         """Reconnect to the watchdog. If the same process responds, it still has all its state. Otherwise it counts as dead."""
         try:
             connection = self._try_connect()
             if connection is None:
                 raise WatchdogError("the watchdog's socket refuses connections")
-            self._use(connection)
-            greeting = await self._ask(protocol.Hello(), protocol.Greeting, AGAIN_S)
-            if (greeting.pid, greeting.start_ticks) != (known.pid, known.start_ticks):
+            self._attach(connection)
+            greeting = await self._request(protocol.Hello(), protocol.Greeting, RECHECK_TIMEOUT_S)
+            if (greeting.pid, greeting.start_ticks) != (previous_greeting.pid, previous_greeting.start_ticks):
                 raise WatchdogError("a different watchdog process responded")
-            self._greeting = known
+            self._greeting = previous_greeting
         except WatchdogError:
-            self._lose()
+            self._on_connection_lost()
         finally:
-            self._greeting_again = None
+            self._recheck_task = None
 
-    async def _wait(self, answer: asyncio.Future[bytes], timeout_s: float) -> bytes:
+    async def _wait_for_reply(self, reply: asyncio.Future[bytes], timeout_s: float) -> bytes:
         """Wait for the reply. If the agent itself was stalled, as on a frozen host, the timeout proves nothing, so wait once more."""
-        asked = self._clock.now()
+        sent_at = self._clock.now()
         try:
-            return await asyncio.wait_for(shielded(answer), timeout_s)
+            return await asyncio.wait_for(shielded(reply), timeout_s)
         except TimeoutError:
-            if observer_elapsed_s(asked, self._clock.now()) < timeout_s + HELD_UP_S:
+            if observer_elapsed_s(sent_at, self._clock.now()) < timeout_s + STALL_THRESHOLD_S:
                 raise
-            return await asyncio.wait_for(answer, timeout_s)
+            return await asyncio.wait_for(reply, timeout_s)
 
-    def _read(self, data: bytes, kind: type[_Answer]) -> _Answer:
+    def _parse_reply(self, data: bytes, reply_type: type[_ReplyT]) -> _ReplyT:
         try:
-            answer = protocol.decode_answer(data)
+            reply = protocol.decode_reply(data)
         except protocol.Malformed as error:
-            self._lose()
+            self._on_connection_lost()
             raise WatchdogError(f"invalid reply from the watchdog: {error}") from None
-        if isinstance(answer, protocol.Refused):
-            raise WatchdogError(f"the watchdog rejected the request: {answer.sentence}")
-        if not isinstance(answer, kind):
-            self._lose()
-            raise WatchdogError(f"the watchdog replied with {type(answer).__name__} instead of {kind.__name__}")
-        return answer
+        if isinstance(reply, protocol.Refused):
+            raise WatchdogError(f"the watchdog rejected the request: {reply.sentence}")
+        if not isinstance(reply, reply_type):
+            self._on_connection_lost()
+            raise WatchdogError(f"the watchdog replied with {type(reply).__name__} instead of {reply_type.__name__}")
+        return reply
 
-    def _readable(self) -> None:
+    def _on_readable(self) -> None:
         """Receive a reply, or detect that the connection has closed."""
         if self._socket is None:
             return
         try:
-            data = self._socket.recv(protocol.LARGEST_ANSWER)
+            data = self._socket.recv(protocol.MAX_REPLY_BYTES)
         except BlockingIOError:
             return
         except OSError:
             data = b""
         if not data or self._pending is None:
-            self._lose()
+            self._on_connection_lost()
         elif not self._pending.done():
             self._pending.set_result(data)
 
-    def _lose(self) -> None:
+    def _on_connection_lost(self) -> None:
         """Drop a connection that has closed or can no longer be trusted, and report the watchdog's death."""
         was_alive = self.alive
-        self._greeting_again = None
-        self._hang_up()
+        self._recheck_task = None
+        self._disconnect()
         if was_alive and self.on_death is not None:
             self.on_death()
 
-    def _hang_up(self) -> None:
+    def _disconnect(self) -> None:
         connection = self._socket
         self._socket = None
         self._greeting = None
@@ -371,15 +373,15 @@ class WatchdogClient:
             self._pending.set_exception(ConnectionResetError("the watchdog's socket closed"))
 
 
-def _path(path: Path | None) -> str:
+def _real_path(path: Path | None) -> str:
     return "" if path is None else os.path.realpath(path)
 
 
-def _checked(request: protocol.Register, what: Path | str) -> protocol.Register:
+def _validated(request: protocol.Register, target: Path | str) -> protocol.Register:
     try:
         protocol.check_registration(request)
     except protocol.Malformed as error:
-        raise WatchdogError(f"the watchdog cannot guard {what}: {error}") from None
+        raise WatchdogError(f"the watchdog cannot guard {target}: {error}") from None
     return request
 
 

@@ -17,8 +17,8 @@ from agent.toolkit.clock import Clock
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import Instant, observer_elapsed_s
 
-WAIT_S = 30.0
-WRITE_S = 5.0
+WATCH_TIMEOUT_S = 30.0
+WRITE_TIMEOUT_S = 5.0
 RETRY_S = 2.0
 STALE_S = 120.0
 
@@ -56,37 +56,39 @@ class MemberReport:
     supplied: int = 0
 
 
-class Board:
+class ReportBoard:
     """One group's backup reports, as last read from the coordinator."""
 
     def __init__(self, group: str, coordinator: Coordinator, clock: Clock) -> None:
         self._coordinator = coordinator
         self._clock = clock
-        self._folder = f"_backups/{group}/"
-        self._changed: Instant | None = None
+        self._key_prefix = f"_backups/{group}/"
+        self._changed_at: Instant | None = None
         self.leader: LeaderReport | None = None
         self.members: dict[str, MemberReport] = {}
 
     @property
     def is_stale(self) -> bool:
-        return self._changed is None or observer_elapsed_s(self._changed, self._clock.now()) > STALE_S
+        return self._changed_at is None or observer_elapsed_s(self._changed_at, self._clock.now()) > STALE_S
 
     async def watch(self) -> None:
         index = 0
         while True:
             try:
                 snapshot = await (
-                    self._coordinator.wait(self._folder, index, WAIT_S) if index else self._coordinator.read(self._folder, WAIT_S)
+                    self._coordinator.wait(self._key_prefix, index, WATCH_TIMEOUT_S)
+                    if index
+                    else self._coordinator.read(self._key_prefix, WATCH_TIMEOUT_S)
                 )
             except CoordinationError:
                 await asyncio.sleep(RETRY_S)
                 continue
-            self._take(snapshot)
+            self._apply_snapshot(snapshot)
             index = snapshot.index
             await asyncio.sleep(0.05 if index else RETRY_S)
 
-    def _take(self, snapshot: Snapshot) -> None:
-        values = {key.removeprefix(self._folder): entry.value for key, entry in snapshot.entries.items()}
+    def _apply_snapshot(self, snapshot: Snapshot) -> None:
+        values = {key.removeprefix(self._key_prefix): entry.value for key, entry in snapshot.entries.items()}
         reports = {key.removeprefix("members/"): decode(MemberReport, value) for key, value in values.items() if key.startswith("members/")}
         self.members = {node: report for node, report in reports.items() if report is not None}
         leader = decode(LeaderReport, values["leader"]) if "leader" in values else None
@@ -94,11 +96,11 @@ class Board:
             # Only a report that was there before this agent started has to be dated by the wall clock.
             is_old = self.leader is None and self._clock.wall_s() - leader.wall_s > STALE_S
             self.leader = leader
-            self._changed = None if is_old else self._clock.now()
+            self._changed_at = None if is_old else self._clock.now()
 
     async def write_leader(self, report: LeaderReport) -> bool:
         self.leader = report
-        self._changed = self._clock.now()
+        self._changed_at = self._clock.now()
         return await self._write("leader", report)
 
     async def write_member(self, node: str, report: MemberReport) -> bool:
@@ -106,7 +108,7 @@ class Board:
 
     async def _write(self, key: str, report: object) -> bool:
         try:
-            await self._coordinator.transact((Operation(Verb.SET, f"{self._folder}{key}", value=encode(report)),), WRITE_S)
+            await self._coordinator.transact((Operation(Verb.SET, f"{self._key_prefix}{key}", value=encode(report)),), WRITE_TIMEOUT_S)
         except CoordinationError:
             return False
         return True

@@ -13,7 +13,7 @@ from actions.base import ActionError
 from agent.decision.event_kind import EventKind
 from agent.engines.backup_tool import BackupTool, backup_tool_of
 from agent.engines.contract import SupportsBackups
-from agent.jobs.backups.board import Board, FileRequest, MemberReport
+from agent.jobs.backups.board import FileRequest, MemberReport, ReportBoard
 from agent.jobs.backups.survey import Survey
 from agent.jobs.control import JobControl
 from agent.jobs.host import Host
@@ -26,11 +26,11 @@ from checks.base import Status
 log = structlog.get_logger()
 
 POLL_S = 0.5
-INSPECT_S = 60.0
-INSPECT_AGAIN_S = 5.0
+INSPECT_INTERVAL_S = 60.0
+INSPECT_RETRY_S = 5.0
 """The interval between inspections while this member is not set up correctly, or its server does not respond."""
-AFTER_BUG_S = 60.0
-STOP_S = 1.0
+RESTART_DELAY_S = 60.0
+STOP_TIMEOUT_S = 1.0
 
 
 class BackupCheck:
@@ -41,10 +41,10 @@ class BackupCheck:
         self._group = group
         self._control = control
         self._jobs = jobs
-        self._board = Board(group, host.groups.coordinator_of(group), host.clock)
+        self._board = ReportBoard(group, host.groups.coordinator_of(group), host.clock)
         self._report = MemberReport()
         self._problem: str | None = None
-        self._logged = Status.UNKNOWN.value
+        self._logged_status = Status.UNKNOWN.value
         self._tasks: list[asyncio.Task[None]] = []
 
     @property
@@ -70,18 +70,18 @@ class BackupCheck:
         ]
         if host.node in host.configuration.groups[self._group].members:
             tool = await asyncio.to_thread(backup_tool_of, host.configuration, self._group, host.node)
-            loops += [lambda: self._follow_role(tool), lambda: self._inspect(tool), lambda: self._serve(tool)]
+            loops += [lambda: self._survey_while_primary(tool), lambda: self._inspect(tool), lambda: self._serve_requests(tool)]
         name = f"backup check of {self._group}"
-        self._tasks = [asyncio.create_task(keep_running(loop, AFTER_BUG_S, "jobs.internal_error"), name=name) for loop in loops]
+        self._tasks = [asyncio.create_task(keep_running(loop, RESTART_DELAY_S, "jobs.internal_error"), name=name) for loop in loops]
 
     async def stop(self) -> None:
         await self._cancel()
-        self._tell_service(None)
+        self._update_service(None)
 
     async def _cancel(self) -> None:
         tasks = self._tasks
         self._tasks = []
-        await _end(*tasks)
+        await _cancel_and_wait(*tasks)
 
     async def _watch_active_site(self) -> None:
         """Watch the reports, and start over when the group moves, because a watch on the former site's coordinator would see no change."""
@@ -93,35 +93,35 @@ class BackupCheck:
                     if (await asyncio.wait({task}, timeout=POLL_S))[0]:
                         return task.result()
             finally:
-                await _end(task)
+                await _cancel_and_wait(task)
 
-    def _tell_service(self, newest_timeline: int | None) -> None:
-        service = self._host.loops[self._group].tools.service
+    def _update_service(self, newest_timeline: int | None) -> None:
+        service = self._host.loops[self._group].context.service
         if isinstance(service, SupportsBackups):
             service.use_backups(newest_timeline)
 
-    async def _follow_role(self, tool: BackupTool) -> None:
+    async def _survey_while_primary(self, tool: BackupTool) -> None:
         """Run a survey while this node is the primary."""
         while True:
             await asyncio.sleep(POLL_S)
-            self._note_status()
+            self._apply_status()
             if not self._host.groups.is_primary_here(self._group):
                 continue
             survey = Survey(self._host, tool, self._board, self._control)
             task = asyncio.create_task(survey.run(), name=f"survey the backups of {self._group}")
             try:
-                await self._accompany(survey, task)
+                await self._supervise_survey(survey, task)
             finally:
-                await _end(task)
+                await _cancel_and_wait(task)
 
-    async def _accompany(self, survey: Survey, task: asyncio.Task[None]) -> None:
+    async def _supervise_survey(self, survey: Survey, task: asyncio.Task[None]) -> None:
         """Pass finished jobs and new member reports on to the survey, until this node is no longer the primary."""
         ended = self._ended_jobs()
         members = self._board.members
         while self._host.groups.is_primary_here(self._group, or_unresponsive=True):
             if (await asyncio.wait({task}, timeout=POLL_S))[0]:
                 return task.result()
-            self._note_status()
+            self._apply_status()
             if ended != (ended := self._ended_jobs()):
                 survey.refresh()
             if members != (members := self._board.members):
@@ -131,25 +131,27 @@ class BackupCheck:
     def _ended_jobs(self) -> list[str]:
         return [kind.last.identity for kind in self._jobs().kinds if kind.subject == self._group and kind.last is not None]
 
-    def _note_status(self) -> None:
+    def _apply_status(self) -> None:
         status = self.status
         audit = self._host.audit
-        own = (each.newest_timeline for each in status.repositories if not (each.problem and each.is_broken))
-        self._tell_service(max(own, default=0))
-        if status.status != self._logged:
-            self._logged = status.status
-            note = audit.note if status.status == Status.HEALTHY else audit.warn
-            note(EventKind.CHECK_CHANGED, None, None, f"{status.check_name} is {status.status}: {status.sentence}", check=status.check_name)
+        timelines = (repository.newest_timeline for repository in status.repositories if not (repository.problem and repository.is_broken))
+        self._update_service(max(timelines, default=0))
+        if status.status != self._logged_status:
+            self._logged_status = status.status
+            log_event = audit.note if status.status == Status.HEALTHY else audit.warn
+            log_event(
+                EventKind.CHECK_CHANGED, None, None, f"{status.check_name} is {status.status}: {status.sentence}", check=status.check_name
+            )
 
     async def _inspect(self, tool: BackupTool) -> None:
         while True:
-            delay_s = INSPECT_AGAIN_S
+            delay_s = INSPECT_RETRY_S
             with contextlib.suppress(ActionError):
                 unmet = await tool.unmet_requirements()
                 self._problem = (
                     f"{unmet[0].problem} (see: quorate backup setup {self._group})" if unmet else await self._access_problem(tool)
                 )
-                delay_s = INSPECT_AGAIN_S if self._problem else INSPECT_S
+                delay_s = INSPECT_RETRY_S if self._problem else INSPECT_INTERVAL_S
             await asyncio.sleep(delay_s)
 
     async def _access_problem(self, tool: BackupTool) -> str:
@@ -160,25 +162,27 @@ class BackupCheck:
                 return f"cannot use repository {repository.number}: {problem}"
         return ""
 
-    async def _serve(self, tool: BackupTool) -> None:
+    async def _serve_requests(self, tool: BackupTool) -> None:
         """Answer the leader's requests, and keep this member's report in the coordinator."""
         host = self._host
-        written = None
+        last_write = None
         while True:
-            request = self._request()
+            request = self._pending_request()
             if request is not None and request.identity != self._report.answered:
                 self._report = replace(self._report, answered=request.identity, supplied=await self._supply(tool, request))
             if self._problem is not None:
                 self._report = replace(self._report, problem=self._problem)
             is_recent = (
-                written is not None and written[0] == self._report and observer_elapsed_s(written[1], host.clock.now()) < INSPECT_AGAIN_S
+                last_write is not None
+                and last_write[0] == self._report
+                and observer_elapsed_s(last_write[1], host.clock.now()) < INSPECT_RETRY_S
             )
             if self._board.members.get(host.node) != self._report and not is_recent:
-                written = self._report, host.clock.now()
+                last_write = self._report, host.clock.now()
                 await self._board.write_member(host.node, self._report)
             await asyncio.sleep(POLL_S)
 
-    def _request(self) -> FileRequest | None:
+    def _pending_request(self) -> FileRequest | None:
         request = None if self._board.leader is None or self._board.is_stale else self._board.leader.request
         return request if request is not None and request.node == self._host.node else None
 
@@ -186,16 +190,16 @@ class BackupCheck:
         """Archive the requested files and return their number. Stop if the leader withdraws the request, as it then asks another member."""
         task = asyncio.create_task(tool.supply(request.files))
         try:
-            while self._request() == request:
+            while self._pending_request() == request:
                 if (await asyncio.wait({task}, timeout=POLL_S))[0]:
                     return task.result()
         except ActionError as error:
             log.warning("archive.audit_failed", group=self._group, reason=str(error))
         finally:
-            await _end(task)
+            await _cancel_and_wait(task)
         return 0
 
 
-async def _end(*tasks: asyncio.Task[object]) -> None:
+async def _cancel_and_wait(*tasks: asyncio.Task[object]) -> None:
     if running := [task for task in tasks if task.cancel()]:
-        await asyncio.wait(running, timeout=STOP_S)
+        await asyncio.wait(running, timeout=STOP_TIMEOUT_S)

@@ -12,16 +12,16 @@ from actions.postgres.pgbackrest import Locked, Repository, Stanza
 from actions.postgres.stanza_owner import other_owner
 from agent.engines.postgres.backups import DAMAGED, claim_of, finish_promotion, not_owner_text, stanza_of
 from agent.jobs.backups.parameters import BackupParameters
-from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
-from agent.jobs.record import Place, Step
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, Plan
+from agent.jobs.record import Placement, Step
 from agent.jobs.restores.postgres_staging import history_of
 from agent.reporting.group_status import is_streaming
-from agent.reporting.status import lasting
+from agent.reporting.status import format_elapsed
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.time_text import format_time
 from agent.toolkit.words import size_text
 
-STALLED_S = 3600.0
+STALL_TIMEOUT_S = 3600.0
 """The backup to a repository is aborted after this time without progress.
 
 A backup begins with a checkpoint, which may be spread over many minutes.
@@ -29,7 +29,7 @@ A backup begins with a checkpoint, which may be spread over many minutes.
 LEADER_WAIT_S = 300.0
 LOCKED_ATTEMPTS = 20
 LOCKED_DELAY_S = 3.0
-FAILOVER_NOTICED_S = 2.0
+FAILOVER_DETECTION_S = 2.0
 RETENTION_HOLD_S = 7 * 24 * 3600.0
 """How long no backup expires after a restore, because the restore's target may turn out to be wrong."""
 
@@ -49,7 +49,7 @@ class StoredBackup:
     @property
     def line(self) -> str:
         warning = f"; WARNING: {DAMAGED}" if self.has_damaged_pages else ""
-        amount = f"{size_text(self.size_bytes)} in {lasting(self.duration_s)}"
+        amount = f"{size_text(self.size_bytes)} in {format_elapsed(self.duration_s)}"
         return f"repository {self.repo}: {self.type} backup {self.label} of {amount}{warning}"
 
 
@@ -72,7 +72,7 @@ async def _last_restore_wall_s(repository: Repository, stanza: Stanza) -> float 
     return last_restore_wall_s(archived, history, segment_bytes_of(repository.backups))
 
 
-class PostgresBackup(Kind[BackupParameters, BackupResults]):
+class PostgresBackup(JobKind[BackupParameters, BackupResults]):
     """Take a base backup with pgBackRest."""
 
     parameters_type = BackupParameters
@@ -82,22 +82,22 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
     """Whether this backup directly follows a restore, whose new timeline may not be in the archive yet."""
 
     async def plan(self, *, is_scheduled: bool) -> Plan[BackupResults]:  # noqa: ARG002
-        self._refuse_unconfigured()
+        self._require_backups_section()
         group = self.host.group(self.subject)
         if group is None or group.leader is None:
             raise JobRefused(f"{self.subject} has no primary. See: quorate status {self.subject}")
         where = "each repository" if self.parameters.repo is None else f"repository {self.parameters.repo}"
         title = f"back up to {where} ({self.parameters.type})"
-        return Plan((Step("back_up", title, Place.LEADER, 2 * STALLED_S, wait_s=LEADER_WAIT_S),), BackupResults())
+        return Plan((Step("back_up", title, Placement.LEADER, 2 * STALL_TIMEOUT_S, wait_s=LEADER_WAIT_S),), BackupResults())
 
-    def _refuse_unconfigured(self) -> None:
+    def _require_backups_section(self) -> None:
         if self.host.configuration.groups[self.subject].backups is None:
             raise JobRefused(f"{self.subject} has no backups section in the configuration on {self.host.node}; see docs/backups.md")
 
     async def back_up(self, context: JobContext[BackupResults]) -> None:
-        self._refuse_unconfigured()
+        self._require_backups_section()
         stanza = stanza_of(self.host.configuration, self.subject, self.host.node)
-        remaining = await self._remaining(stanza, context.results)
+        remaining = await self._remaining_repositories(stanza, context.results)
         failures = []
         context.progress("waiting for a checkpoint")
         await finish_promotion(stanza.instance)
@@ -106,39 +106,39 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
                 stored = await self._back_up_to(number, stanza, context)
             except ActionError as error:
                 # If the cause is a failover, the runner cancels this step as soon as the agent has noticed it.
-                await asyncio.sleep(FAILOVER_NOTICED_S)
+                await asyncio.sleep(FAILOVER_DETECTION_S)
                 await context.wait_until(lambda: self.host.groups.is_primary_here(self.subject), "the primary to respond")
                 failures.append(f"repository {number}: {await stanza.space_problem(number) or error}")
                 context.event(failures[-1])
             else:
                 context.record(replace(context.results, backups=(*context.results.backups, stored)))
                 await context.save()
-        done = context.results.backups
-        damaged = ", but the database has pages with invalid checksums" if any(each.has_damaged_pages for each in done) else ""
-        context.conclude(f"{self.subject} was backed up{damaged}", tuple(each.line for each in done))
+        completed = context.results.backups
+        damaged = ", but the database has pages with invalid checksums" if any(backup.has_damaged_pages for backup in completed) else ""
+        context.conclude(f"{self.subject} was backed up{damaged}", tuple(backup.line for backup in completed))
         if failures:
             raise JobFailed("; ".join(failures))
 
-    async def _remaining(self, stanza: Stanza, results: BackupResults) -> list[int]:
+    async def _remaining_repositories(self, stanza: Stanza, results: BackupResults) -> list[int]:
         try:
             stanza.command()
             numbers = await stanza.repository_numbers()
         except ActionError as error:
             raise JobFailed(f"{error}. See: quorate backup setup {self.subject}") from None
-        wanted = self.parameters.repo
-        if wanted is not None and wanted not in numbers:
-            raise JobRefused(f"pgBackRest on {self.host.node} has no repository {wanted}; configured: {', '.join(map(str, numbers))}")
-        return [number for number in numbers if wanted in (None, number) and all(each.repo != number for each in results.backups)]
+        requested = self.parameters.repo
+        if requested is not None and requested not in numbers:
+            raise JobRefused(f"pgBackRest on {self.host.node} has no repository {requested}; configured: {', '.join(map(str, numbers))}")
+        return [number for number in numbers if requested in (None, number) and all(backup.repo != number for backup in results.backups)]
 
     async def _back_up_to(self, number: int, stanza: Stanza, context: JobContext[BackupResults]) -> StoredBackup:
         repository = await stanza.info(number)
         if repository.problem:
             raise ActionError(repository.problem)
-        own = claim_of(self.host.configuration, self.subject, self.host.clock.wall_s())
-        if (owner := await other_owner(stanza, repository, own)) is not None:
+        claim = claim_of(self.host.configuration, self.subject, self.host.clock.wall_s())
+        if (owner := await other_owner(stanza, repository, claim)) is not None:
             raise ActionError(not_owner_text(self.subject, owner))
-        from_standby = self._reads_from_standby(context)
-        expires = not await self._holds_retention(repository, stanza, context)
+        from_standby = self._should_read_from_standby(context)
+        expires = not await self._must_suspend_retention(repository, stanza, context)
         if from_standby:
             try:
                 await self._run(number, stanza, context, from_standby=True, expires=expires)
@@ -150,10 +150,12 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         repository = await stanza.info(number)
         if not repository.backups:
             raise ActionError(repository.problem or "pgBackRest reported success, but lists no backup")
-        new = repository.backups[-1]
-        return StoredBackup(number, new.label, new.type, new.size_bytes, new.ended_wall_s - new.started_wall_s, new.has_damaged_pages)
+        newest = repository.backups[-1]
+        return StoredBackup(
+            number, newest.label, newest.type, newest.size_bytes, newest.ended_wall_s - newest.started_wall_s, newest.has_damaged_pages
+        )
 
-    async def _holds_retention(self, repository: Repository, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
+    async def _must_suspend_retention(self, repository: Repository, stanza: Stanza, context: JobContext[BackupResults]) -> bool:
         """Return whether expiry must be suspended because of a recent restore.
 
         pgBackRest counts the backups of abandoned timelines, and would expire those that a second restore attempt needs.
@@ -169,7 +171,7 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
         context.event(f"repository {repository.number}: because of a restore, no backup expires before {until}")
         return True
 
-    def _reads_from_standby(self, context: JobContext[BackupResults]) -> bool:
+    def _should_read_from_standby(self, context: JobContext[BackupResults]) -> bool:
         backups = self.host.configuration.groups[self.subject].backups
         group = self.host.group(self.subject)
         if backups is None or backups.read_from != "standby":
@@ -182,24 +184,24 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
     async def _run(self, number: int, stanza: Stanza, context: JobContext[BackupResults], *, from_standby: bool, expires: bool) -> None:
         text = f"repository {number}{', from a standby' if from_standby else ''}"
         clock = self.host.clock
-        stalled = asyncio.timeout(STALLED_S)
+        stall_timeout = asyncio.timeout(STALL_TIMEOUT_S)
         started = clock.now()
         is_running = True
-        first_deadline = stalled.when()
+        first_deadline = stall_timeout.when()
         assert first_deadline is not None
 
         def on_progress(fraction: float) -> None:
-            if is_running and not stalled.expired():
-                stalled.reschedule(first_deadline + observer_elapsed_s(started, clock.now()))
+            if is_running and not stall_timeout.expired():
+                stall_timeout.reschedule(first_deadline + observer_elapsed_s(started, clock.now()))
                 context.progress(text, fraction)
 
         try:
-            async with stalled:
+            async with stall_timeout:
                 for attempts_left in reversed(range(LOCKED_ATTEMPTS)):
                     context.progress(f"{text}: waiting for a checkpoint")
                     try:
                         return await stanza.back_up(
-                            number, self.parameters.type, from_standby=from_standby, on_progress=on_progress, expires=expires
+                            number, self.parameters.type, from_standby=from_standby, on_progress=on_progress, should_expire=expires
                         )
                     except Locked as error:
                         if not attempts_left:
@@ -207,6 +209,6 @@ class PostgresBackup(Kind[BackupParameters, BackupResults]):
                         context.progress(f"{text}: {error}")
                         await asyncio.sleep(LOCKED_DELAY_S)
         except TimeoutError:
-            raise ActionError(f"pgBackRest made no progress for {lasting(STALLED_S)} and was killed") from None
+            raise ActionError(f"pgBackRest made no progress for {format_elapsed(STALL_TIMEOUT_S)} and was killed") from None
         finally:
             is_running = False

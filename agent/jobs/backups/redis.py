@@ -9,22 +9,22 @@ from typing import Any, ClassVar
 
 from actions.base import ActionError
 from actions.redis.dump import dump, local_info
-from actions.redis.programs import make_private
-from actions.redis.restic import FILE_NAME, TRANSFER_S, Restic
+from actions.redis.programs import make_private_directory
+from actions.redis.restic import FILE_NAME, TRANSFER_TIMEOUT_S, Restic
 from actions.redis.snapshots import Entry, Snapshot
 from agent.configuration.engine_section import redis_of
 from agent.engines.redis.backups import restic_of, restic_section
 from agent.jobs.backups.parameters import BackupParameters
 from agent.jobs.backups.redis_sharing import sharing_problem
-from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, Plan
 from agent.jobs.host import Host
-from agent.jobs.record import Place, Step
+from agent.jobs.record import Placement, Step
 from agent.jobs.restores.redis_staging import require_backups
 from agent.reporting.group_status import has_primary, is_streaming
 from agent.toolkit.time_text import format_time
-from agent.toolkit.words import counted, size_text
+from agent.toolkit.words import pluralise, size_text
 
-LIMIT_S = 2 * TRANSFER_S + 60
+STEP_TIMEOUT_S = 2 * TRANSFER_TIMEOUT_S + 60
 WAIT_S = 120.0
 POLL_S = 0.5
 
@@ -40,7 +40,7 @@ class StoredSnapshot:
     @property
     def line(self) -> str:
         snapshot = self.snapshot
-        content = f"{counted(snapshot.keys, 'key')}, {size_text(snapshot.size_bytes)}"
+        content = f"{pluralise(snapshot.keys, 'key')}, {size_text(snapshot.size_bytes)}"
         return f"repository {self.repo}: snapshot {snapshot.label} of {format_time(snapshot.wall_s)} ({content})"
 
 
@@ -53,7 +53,7 @@ class Results:
     backups: tuple[StoredSnapshot, ...] = ()
 
 
-class RedisBackup(Kind[BackupParameters, Results]):
+class RedisBackup(JobKind[BackupParameters, Results]):
     """Back up a Redis group from a replica whose link is up, or else from the leader."""
 
     parameters_type = BackupParameters
@@ -68,27 +68,27 @@ class RedisBackup(Kind[BackupParameters, Results]):
         group = self.host.group(self.subject)
         if group is None or not has_primary(group):
             raise JobRefused(f"{self.subject} has no primary. See: quorate status {self.subject}")
-        replica = min((each.name for each in group.members if each.healthy and is_streaming(group, each.name)), default=None)
+        replica = min((member.name for member in group.members if member.healthy and is_streaming(group, member.name)), default=None)
         title = f"take a snapshot of {replica or 'the leader'}, and store it"
-        return Plan((Step("back_up", title, replica or Place.LEADER, LIMIT_S, wait_s=WAIT_S),), Results())
+        return Plan((Step("back_up", title, replica or Placement.LEADER, STEP_TIMEOUT_S, wait_s=WAIT_S),), Results())
 
     async def back_up(self, context: JobContext[Results]) -> None:
         stored, failures = await take_snapshot(self.host, self.subject, context, self.parameters.repo)
         context.record(Results(self.host.node, stored))
-        context.conclude(f"{self.subject} was backed up from {self.host.node}", tuple(each.line for each in stored))
+        context.conclude(f"{self.subject} was backed up from {self.host.node}", tuple(backup.line for backup in stored))
         if failures:
             raise JobFailed(failures)
 
 
 async def take_snapshot(
-    host: Host, group: str, context: JobContext[Any], only: int | None = None, *, prunes: bool = True
+    host: Host, group: str, context: JobContext[Any], only_repo: int | None = None, *, prunes: bool = True
 ) -> tuple[tuple[StoredSnapshot, ...], str]:
     """Back up this member. Return the stored snapshots, and why the other repositories failed."""
     restic = restic_of(host.configuration, group, host.node)
     keep_s = restic_section(host.configuration, group).keep
     await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
-    file = await context.scratch(restic.instance.data_dir) / FILE_NAME
-    await asyncio.to_thread(make_private, restic.instance, file.parent)
+    file = await context.scratch_dir(restic.instance.data_dir) / FILE_NAME
+    await asyncio.to_thread(make_private_directory, restic.instance, file.parent)
     await _wait_until_current(host, restic, context)
     context.progress(f"copying the data of {host.node}")
     tls = redis_of(host.configuration.groups[group], host.node).tls
@@ -96,7 +96,7 @@ async def take_snapshot(
     stored = []
     failures = []
     prunable = {}
-    for number in restic.numbers(only):
+    for number in restic.numbers(only_repo):
         context.progress(f"storing the snapshot in repository {number}")
         try:
             catalog = await restic.catalog(number)  # this also fails early if the repository is unreachable
@@ -134,7 +134,7 @@ async def _prune(restic: Restic, number: int, snapshots: tuple[Snapshot, ...], c
     """Delete expired snapshots. A failure does not fail the backup; the backup check reports it if it persists."""
     if not snapshots:
         return
-    context.progress(f"deleting {counted(len(snapshots), 'expired snapshot')} from repository {number}")
+    context.progress(f"deleting {pluralise(len(snapshots), 'expired snapshot')} from repository {number}")
     try:
         await restic.prune(number, snapshots)
     except ActionError as error:

@@ -22,13 +22,13 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError
 from agent.wiring import open_coordinator
 
-ANSWER_S = 3.0
-FRESH_S = 900.0
+REQUEST_TIMEOUT_S = 3.0
+MAX_AGE_S = 900.0
 """Older observations are ignored. A running agent refreshes its observation at least every five minutes."""
 
 
 @dataclass(frozen=True, slots=True)
-class Sighting:
+class RepositoryObservation:
     """The ID that one member found in one repository."""
 
     may_grow: ClassVar[bool] = True
@@ -38,20 +38,24 @@ class Sighting:
     """When this member found that the repository had been replaced."""
 
 
-def differing(own: Sighting, others: Mapping[str, Sighting]) -> list[str]:
+def differing_members(local: RepositoryObservation, others: Mapping[str, RepositoryObservation]) -> list[str]:
     """Return the members that see a different repository ID, ignoring observations from before the repository was replaced."""
-    since_wall_s = max(own.changed_wall_s, own.wall_s - FRESH_S)
-    return sorted(name for name, each in others.items() if each.identity != own.identity and each.wall_s > since_wall_s)
+    since_wall_s = max(local.changed_wall_s, local.wall_s - MAX_AGE_S)
+    return sorted(name for name, other in others.items() if other.identity != local.identity and other.wall_s > since_wall_s)
 
 
-async def exchange(coordinator: Coordinator, folder: str, node: str, own: Sighting) -> list[str]:
+async def exchange_observations(coordinator: Coordinator, key_prefix: str, node: str, local: RepositoryObservation) -> list[str]:
     """Store this member's observation, and return the members that see another repository. May raise CoordinationError."""
-    entries = (await coordinator.read(folder, ANSWER_S)).entries
-    sightings = {key.removeprefix(folder): found for key, entry in entries.items() if (found := decode(Sighting, entry.value))}
-    if (last := sightings.pop(node, None)) is not None:
-        own = replace(own, changed_wall_s=last.changed_wall_s if last.identity == own.identity else own.wall_s)
-    await coordinator.transact((Operation(Verb.SET, f"{folder}{node}", value=encode(own)),), ANSWER_S)
-    return differing(own, sightings)
+    entries = (await coordinator.read(key_prefix, REQUEST_TIMEOUT_S)).entries
+    observations = {
+        key.removeprefix(key_prefix): observation
+        for key, entry in entries.items()
+        if (observation := decode(RepositoryObservation, entry.value))
+    }
+    if (previous := observations.pop(node, None)) is not None:
+        local = replace(local, changed_wall_s=previous.changed_wall_s if previous.identity == local.identity else local.wall_s)
+    await coordinator.transact((Operation(Verb.SET, f"{key_prefix}{node}", value=encode(local)),), REQUEST_TIMEOUT_S)
+    return differing_members(local, observations)
 
 
 async def sharing_problem(configuration: Configuration, group: str, node: str, number: int) -> str:
@@ -63,11 +67,11 @@ async def sharing_problem(configuration: Configuration, group: str, node: str, n
         return ""
     clock = SystemClock()
     others = []
-    own = Sighting(await restic_of(configuration, group, node).identity(number), clock.wall_s())
+    local = RepositoryObservation(await restic_of(configuration, group, node).identity(number), clock.wall_s())
     with contextlib.suppress(QuorateError, OSError):
         coordinator = await open_coordinator(configuration, clock, configuration.nodes[node].site)
         try:
-            others = await exchange(coordinator, f"_backups/{group}/repositories/{number}/", node, own)
+            others = await exchange_observations(coordinator, f"_backups/{group}/repositories/{number}/", node, local)
         finally:
             await coordinator.close()
     if names := ", ".join(name for name in others if name in configuration.groups[group].members):

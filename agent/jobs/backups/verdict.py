@@ -7,13 +7,13 @@ from dataclasses import dataclass, field, replace
 
 from agent.jobs.schedules import Schedule
 from agent.reporting.backup_status import RepositoryStatus, utc_text
-from agent.reporting.status import lasting
+from agent.reporting.status import format_elapsed
 from checks.base import Status
 
 WORST_FIRST = (Status.UNHEALTHY, Status.DEGRADED, Status.UNKNOWN)
 MAX_FINDINGS = 3
-KEPT_BACKUPS = 5
-KEPT_PERIODS = 10
+MAX_LISTED_BACKUPS = 5
+MAX_LISTED_PERIODS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ def assess(evidence: Evidence) -> tuple[Status, str]:
     if findings:
         more = f" (and {len(findings) - MAX_FINDINGS} more)" if len(findings) > MAX_FINDINGS else ""
         return findings[0][0], ". ".join(sentence for _, sentence in findings[:MAX_FINDINGS]) + more
-    ended = [each.newest.ended_wall_s for each in evidence.repositories if each.newest is not None]
+    ended = [entry.newest.ended_wall_s for entry in evidence.repositories if entry.newest is not None]
     if not ended:
         return Status.UNKNOWN, "the repositories have not been read yet"
     return Status.HEALTHY, f"the last backup {'to all repositories ' if len(ended) > 1 else ''}ended at {utc_text(min(ended))}"
@@ -48,13 +48,16 @@ def _findings(evidence: Evidence) -> Iterator[tuple[Status, str]]:
     if evidence.problem:
         yield Status.UNHEALTHY, f"{evidence.leader}: {evidence.problem}"
         return
-    if foreign := next((each for each in evidence.repositories if each.owner), None):  # other advice could make a copy write there
+    if foreign := next((entry for entry in evidence.repositories if entry.owner), None):  # other advice could make a copy write there
         yield Status.UNHEALTHY, f"repository {foreign.number}: {foreign.problem}"
         return
     for problem in sorted(set(evidence.member_problems.values())):
-        yield Status.DEGRADED, f"{', '.join(sorted(node for node, own in evidence.member_problems.items() if own == problem))}: {problem}"
+        yield (
+            Status.DEGRADED,
+            f"{', '.join(sorted(node for node, node_problem in evidence.member_problems.items() if node_problem == problem))}: {problem}",
+        )
     if evidence.archive_lag_s is not None and evidence.archive_lag_s > evidence.rpo_s:
-        late = f"WAL has waited {lasting(evidence.archive_lag_s)} to be archived, longer than the RPO of {lasting(evidence.rpo_s)}"
+        late = f"WAL has waited {format_elapsed(evidence.archive_lag_s)} to be archived, longer than the RPO of {format_elapsed(evidence.rpo_s)}"
         yield Status.UNHEALTHY, f"{late}, and is filling pg_wal on {evidence.leader}"
     affected: dict[tuple[Status, str], list[str]] = {}
     for repository in evidence.repositories:
@@ -88,14 +91,16 @@ def _repository_findings(repository: RepositoryStatus, evidence: Evidence) -> It
 
 def overdue_before_wall_s(schedules: Sequence[Schedule], now_wall_s: float) -> float:
     """Return the second most recent scheduled time. The backup for the most recent one may still be running."""
-    latest = max((each.around(now_wall_s)[0] for each in schedules), default=0)
-    return max((each.around(latest - 1)[0] for each in schedules), default=0) if latest else 0
+    latest = max((schedule.surrounding_times(now_wall_s)[0] for schedule in schedules), default=0)
+    return max((schedule.surrounding_times(latest - 1)[0] for schedule in schedules), default=0) if latest else 0
 
 
 def abridged(repository: RepositoryStatus) -> RepositoryStatus:
     """Return a shortened copy for the status document, keeping the newest usable backup and the start of the restorable period."""
-    older = [each for each in repository.backups[:-KEPT_BACKUPS] if each is repository.newest]
-    restorable = (*repository.restorable[:1], *repository.restorable[1:][1 - KEPT_PERIODS :])
-    backups = (*older, *repository.backups[-KEPT_BACKUPS:])
-    earlier = repository.earlier_backups[-KEPT_BACKUPS:]
-    return replace(repository, backups=backups, restorable=restorable, holes=repository.holes[-KEPT_PERIODS:], earlier_backups=earlier)
+    older = [entry for entry in repository.backups[:-MAX_LISTED_BACKUPS] if entry is repository.newest]
+    restorable = (*repository.restorable[:1], *repository.restorable[1:][1 - MAX_LISTED_PERIODS :])
+    backups = (*older, *repository.backups[-MAX_LISTED_BACKUPS:])
+    earlier = repository.earlier_backups[-MAX_LISTED_BACKUPS:]
+    return replace(
+        repository, backups=backups, restorable=restorable, holes=repository.holes[-MAX_LISTED_PERIODS:], earlier_backups=earlier
+    )

@@ -22,12 +22,12 @@ def servers_for(configuration: Configuration, group: str) -> tuple[Server, ...]:
     """
     section = configuration.groups[group]
     if section.drills is not None and section.drills.client is not None:
-        return _configured(section.drills.client)
-    member = _postgres_member if section.engine == "postgres" else _redis_member
-    return tuple(member(configuration, group, name) for name in sorted(section.members))
+        return _configured_servers(section.drills.client)
+    server_for_member = _postgres_member if section.engine == "postgres" else _redis_member
+    return tuple(server_for_member(configuration, group, name) for name in sorted(section.members))
 
 
-def _configured(client: DrillClient) -> tuple[Server, ...]:
+def _configured_servers(client: DrillClient) -> tuple[Server, ...]:
     password = None if client.password_file is None else current_secret(client.password_file)
     if client.dsn is not None:
         from actions.workload.postgres import servers_of  # noqa: PLC0415 - only for this engine
@@ -52,8 +52,8 @@ def _postgres_member(configuration: Configuration, group: str, name: str) -> Ser
 
     instance = postgres_of(configuration.groups[group], name)
     user, password = read_login(instance.monitor)
-    place = make_conninfo("", host=configuration.nodes[name].address, port=instance.port, user=user, dbname=instance.database)
-    return servers_of(make_conninfo(place, **({} if instance.tls is None else instance.tls.parameters)), password)[0]
+    conninfo = make_conninfo("", host=configuration.nodes[name].address, port=instance.port, user=user, dbname=instance.database)
+    return servers_of(make_conninfo(conninfo, **({} if instance.tls is None else instance.tls.parameters)), password)[0]
 
 
 def _redis_member(configuration: Configuration, group: str, name: str) -> Server:

@@ -16,11 +16,11 @@ from actions.workload.writer import Writer
 from agent.configuration.drills import Drills
 from agent.configuration.engine_section import postgres_of, service_of
 from agent.configuration.model import Group
-from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason
+from agent.coordination.history import LEADER_CHANGES, HistoryEntry, HistoryReason
 from agent.decision.command import IntentOutcome
 from agent.decision.view import IntentKind
 from agent.engines.contract import HasOwnTarget
-from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.drills import guards, verdict
 from agent.jobs.drills.clients import servers_for
 from agent.jobs.drills.verdict import Observation, Results
@@ -31,13 +31,13 @@ from agent.reporting.status import GroupStatus, Role
 from agent.toolkit.errors import ConfigurationError, CoordinationError, CoordinationRefused
 from agent.toolkit.threads import in_thread
 from agent.watchdog.deadline import Target
-from agent.watchdog.places import may_kill, strike_place
+from agent.watchdog.places import can_kill, kill_target
 
-WRITE_EVERY_S = 0.02
+WRITE_INTERVAL_S = 0.02
 WARM_UP_S = 5.0
 POLL_S = 0.2
 REQUEST_TIMEOUT_S = 3.0
-ORDER_EXPIRES_S = 5.0
+INTERRUPT_TIMEOUT_S = 5.0
 GUARD_GRACE_S = 3.0
 """Under a write load, and after each switch of the WAL segment, the lag can exceed its limit for a moment."""
 READ_BACK_ATTEMPTS = 3
@@ -55,7 +55,7 @@ class Parameters(BaseModel):
     allow_data_loss: bool = False
 
 
-class FailoverDrill(Kind[Parameters, Results]):
+class FailoverDrill(JobKind[Parameters, Results]):
     """The base class of the failover drills, which differ in how they interrupt the service."""
 
     parameters_type: type[Parameters] = Parameters
@@ -64,7 +64,7 @@ class FailoverDrill(Kind[Parameters, Results]):
     is_kill: ClassVar[bool]
 
     @abstractmethod
-    def _action(self, leader: str) -> str:
+    def _action_title(self, leader: str) -> str:
         """Return the title of the step that interrupts the service."""
 
     @abstractmethod
@@ -90,9 +90,9 @@ class FailoverDrill(Kind[Parameters, Results]):
         self._refuse_unsupported()
         history = await self._history()
         await self._wait_for_guards(history)
-        group, checked = self._evaluate(history)
-        lines = tuple(guard.line for guard in checked)
-        if refusal := guards.refusal(checked):
+        group, guard_results = self._evaluate(history)
+        lines = tuple(guard.line for guard in guard_results)
+        if refusal := guards.refusal(guard_results):
             raise JobRefused(refusal, lines)
         assert group.leader is not None
         section = self._section
@@ -103,8 +103,8 @@ class FailoverDrill(Kind[Parameters, Results]):
             old_leader=group.leader,
             epoch=group.epoch or 0,
             version=next((member.agent_version for member in group.members if member.agent_version), ""),
-            guards=tuple(guard.name for guard in checked),
-            notes=self._untested(),
+            guards=tuple(guard.name for guard in guard_results),
+            notes=self._untested_notes(),
         )
         lines += _loss_warnings(group)
         lines += tuple(f"{number}. {step.title}" for number, step in enumerate(steps, start=1))
@@ -115,7 +115,7 @@ class FailoverDrill(Kind[Parameters, Results]):
             key = "url" if self._section.engine == "service" else "host"
             raise JobRefused(f"the drill needs the address that clients use. Set groups.{self.subject}.drills.client.{key}")
 
-    def _untested(self) -> tuple[str, ...]:
+    def _untested_notes(self) -> tuple[str, ...]:
         section = self._section
         host = f"the loss of a whole host, which also waits for the lease to expire (ttl {section.lease.ttl:g} s)"
         routing = "client routing, because drills.client is not set and the client connected to the members directly"
@@ -124,11 +124,11 @@ class FailoverDrill(Kind[Parameters, Results]):
     def _steps(self, group: GroupStatus, leader: str) -> tuple[Step, ...]:
         node = self._client_node(group)
         step = partial(Step, limit_s=60.0, if_unclaimed=JobOutcome.REFUSED)
-        actor = node if self._section.is_led_elsewhere else leader
+        actor = node if self._section.has_external_failover else leader
         steps = (
             step("warm_up", f"start a client on {node}, and let it write for {WARM_UP_S:.0f} s", node),
-            step("act", self._action(leader), actor, limit_s=90.0, once=True, wait_s=ORDER_EXPIRES_S),
-            Step("watch", "measure until the group has recovered", node, verdict.LONGEST_WATCH_S + 180, if_unclaimed=JobOutcome.UNDECIDED),
+            step("act", self._action_title(leader), actor, limit_s=90.0, once=True, wait_s=INTERRUPT_TIMEOUT_S),
+            Step("watch", "measure until the group has recovered", node, verdict.MAX_WATCH_S + 180, if_unclaimed=JobOutcome.UNDECIDED),
         )
         if self._section.engine == "postgres" and self._settings.client is None:
             return (step("create_table", "create the table quorate_drill if it is missing", leader), *steps)
@@ -140,7 +140,7 @@ class FailoverDrill(Kind[Parameters, Results]):
         A witness is disturbed least, but may not have the Redis admin password. In a Sentinel group it is not known which other agents are
         running, so this node is preferred.
         """
-        if self._section.is_led_elsewhere and (self.host.node != group.leader or self.host.configuration.coordination.local):
+        if self._section.has_external_failover and (self.host.node != group.leader or self.host.configuration.coordination.local):
             return self.host.node
         prefers_witness = self._section.engine == "postgres" or self._settings.client is not None
         others = [member for member in group.members if member.name != group.leader]
@@ -160,9 +160,9 @@ class FailoverDrill(Kind[Parameters, Results]):
             raise JobRefused(f"the agent on {self.host.node} has not evaluated {self.subject} yet. Try again")
         return group, guards.evaluate(document, group, history, self._conditions(group))
 
-    def _conditions(self, group: GroupStatus) -> guards.Conditions:
+    def _conditions(self, group: GroupStatus) -> guards.GuardOptions:
         del group
-        return guards.Conditions(
+        return guards.GuardOptions(
             gate=self._settings.only_while,
             has_backups=self._section.backups is not None,
             ignores_recent_change=self.parameters.now,
@@ -194,42 +194,42 @@ class FailoverDrill(Kind[Parameters, Results]):
     async def warm_up(self, context: Context) -> None:
         try:
             servers = await in_thread(partial(servers_for, self.host.configuration, self.subject))
-            writer = Writer(servers, WRITE_EVERY_S, self.host.clock)
+            writer = Writer(servers, WRITE_INTERVAL_S, self.host.clock)
             await writer.reset()
         except (ActionError, ConfigurationError) as error:
             raise JobRefused(f"the drill's client on {self.host.node} cannot write: {error}") from None
-        writing = asyncio.create_task(writer.run(), name=f"drill client {self.subject}")
-        context.resources.push_async_callback(stop_client, writing)
+        writer_task = asyncio.create_task(writer.run(), name=f"drill client {self.subject}")
+        context.resources.push_async_callback(stop_client, writer_task)
         ledger = writer.ledger
         end_s = writer.now_s() + WARM_UP_S
         await context.wait_until(lambda: ledger.failures > 0 or ledger.last_s >= end_s, "the end of the warm-up")
         if ledger.failures:
             raise JobRefused(f"the drill's client on {self.host.node} failed during the warm-up: {ledger.last_error}")
         writer.shorten_timeouts()
-        context.local[CLIENT] = writer, writing, writer.now_s()
+        context.local[CLIENT] = writer, writer_task, writer.now_s()
         client = servers[0].name if len(servers) == 1 else f"{len(servers)} addresses in turn"
         context.record(replace(context.results, client=client, client_agent=(self.host.node, self.host.incarnation)))
 
     async def act(self, context: Context) -> None:
         history = await self._history()
         await self._wait_for_guards(history)
-        self._confirm(context.results, history)
+        self._check_preconditions(context.results, history)
         context.record(replace(context.results, has_interrupted=True))
         try:
-            async with asyncio.timeout(ORDER_EXPIRES_S):
+            async with asyncio.timeout(INTERRUPT_TIMEOUT_S):
                 await context.save()
                 await context.ensure_owner()
-            self._confirm(context.results, history)
+            self._check_preconditions(context.results, history)
         except (JobRefused, TimeoutError) as error:
             context.record(replace(context.results, has_interrupted=False))
-            raise JobRefused(str(error) or f"the coordinator did not respond within {ORDER_EXPIRES_S:.0f} s") from None
+            raise JobRefused(str(error) or f"the coordinator did not respond within {INTERRUPT_TIMEOUT_S:.0f} s") from None
         await self._interrupt(context)
 
-    def _confirm(self, results: Results, history: tuple[HistoryEntry, ...] | None) -> None:
-        group, checked = self._evaluate(history)
+    def _check_preconditions(self, results: Results, history: tuple[HistoryEntry, ...] | None) -> None:
+        group, guard_results = self._evaluate(history)
         if (group.leader, group.epoch) != (results.old_leader, results.epoch):
             raise JobRefused(f"the leadership of {self.subject} changed during the warm-up, so the drill did nothing")
-        if refusal := guards.refusal(checked):
+        if refusal := guards.refusal(guard_results):
             raise JobRefused(refusal)
         node, incarnation = results.client_agent
         if self._incarnation_of(node) != incarnation:
@@ -244,55 +244,55 @@ class FailoverDrill(Kind[Parameters, Results]):
     def _client(self, context: Context) -> tuple[Writer, asyncio.Task[None], float]:
         """Return the running client, its task, and the time at which its warm-up ended."""
         match context.local.get(CLIENT):
-            case (Writer() as writer, asyncio.Task() as writing, float(warm_s)) if not writing.done():
-                return writer, writing, warm_s
+            case (Writer() as writer, asyncio.Task() as writer_task, float(warm_up_end_s)) if not writer_task.done():
+                return writer, writer_task, warm_up_end_s
             case _:
                 raise JobUndecided(f"the agent on {self.host.node} was restarted, so the client's measurements are lost")
 
     async def watch(self, context: Context) -> None:
-        writer, writing, warm_s = self._client(context)
-        seen = await self._observe(context, writer, context.results.old_leader)
-        await stop_client(writing)
-        await self._judge(context, writer, seen, warm_s)
+        writer, writer_task, warm_up_end_s = self._client(context)
+        observation = await self._observe(context, writer, context.results.old_leader)
+        await stop_client(writer_task)
+        await self._evaluate_results(context, writer, observation, warm_up_end_s)
 
-    async def _judge(self, context: Context, writer: Writer, seen: Observation, warm_s: float) -> None:
+    async def _evaluate_results(self, context: Context, writer: Writer, observation: Observation, warm_up_end_s: float) -> None:
         group = self.host.group(self.subject)
         ledger = writer.ledger
-        has_resumed = seen.has_resumed
+        has_resumed = observation.has_resumed
         results = replace(
             _with_history(context.results, await self._history() or (), context.job.started_wall_s),
-            new_leader=None if group is None or seen.writes_problem else group.leader,
-            rto_s=outage_since(warm_s, writer, seen),
+            new_leader=None if group is None or observation.writes_problem else group.leader,
+            rto_s=outage_since(warm_up_end_s, writer, observation),
             acknowledged=len(ledger.acknowledged),
             client_error="" if has_resumed else ledger.last_error or "no response",
-            group_problem=seen.writes_problem or seen.members_problem,
-            routing_problem=seen.routing_problem,
+            group_problem=observation.writes_problem or observation.members_problem,
+            routing_problem=observation.routing_problem,
         )
-        unread = ""
+        read_back_error = ""
         try:
             results = await _read_back(results, writer) if has_resumed else results
         except ActionError as error:
-            unread = f"the data loss is unknown, because the client could not read its writes back: {error}"
+            read_back_error = f"the data loss is unknown, because the client could not read its writes back: {error}"
         context.record(results)
         context.conclude(self._summary(results), (*verdict.report(results), *_loss_warnings(group)))
         if failures := verdict.failures(results):
             raise JobFailed("; ".join(failures))
         if not self.is_kill and results.visit is None and results.new_leader == results.old_leader:
             raise JobFailed(f"no other member took over, and {results.old_leader} is the leader again")
-        if unread:
-            raise JobUndecided(unread)
+        if read_back_error:
+            raise JobUndecided(read_back_error)
 
     async def _observe(self, context: Context, writer: Writer, leader: str) -> Observation:
-        began_s = writer.now_s()
+        started_s = writer.now_s()
         longest_gap_s = max(1.0, 2 * writer.write_timeout_s)
         while True:
             group = self.host.group(self.subject)
             now_s = writer.now_s()
             if group is None:
                 raise JobUndecided(f"the agent on {self.host.node} no longer knows the state of {self.subject}")
-            seen = Observation(
-                elapsed_s=now_s - began_s,
-                silent_s=now_s - writer.ledger.last_s,
+            observation = Observation(
+                elapsed_s=now_s - started_s,
+                since_last_write_s=now_s - writer.ledger.last_s,
                 is_steady=writer.ledger.is_steady(now_s - verdict.STEADY_S, now_s, longest_gap_s),
                 writes_problem=writes_problem(group),
                 members_problem=guards.members_problem(group),
@@ -301,9 +301,9 @@ class FailoverDrill(Kind[Parameters, Results]):
             if group.leader is not None and group.leader != leader:
                 leader = group.leader
                 context.event(f"{leader} is the leader")
-            if not (what := verdict.waiting_for(seen, context.results.rto_objective_s)):
-                return seen
-            context.progress(f"waiting for {what}")
+            if not (pending := verdict.waiting_for(observation, context.results.rto_objective_s)):
+                return observation
+            context.progress(f"waiting for {pending}")
             await asyncio.sleep(POLL_S)
 
     async def _switch_over(self, context: Context, leader: str, node: str | None) -> None:
@@ -313,7 +313,7 @@ class FailoverDrill(Kind[Parameters, Results]):
         except CoordinationRefused as error:
             raise JobFailed(f"the switchover was refused: {error}") from None
         context.progress(f"waiting for {leader} to step down")
-        while (group := self.host.group(self.subject)) is not None and (group.leader == leader or self._section.is_led_elsewhere):
+        while (group := self.host.group(self.subject)) is not None and (group.leader == leader or self._section.has_external_failover):
             try:
                 intent = await self.host.groups.intent(self.subject, request)
             except CoordinationError:
@@ -332,7 +332,7 @@ class SwitchoverDrill(FailoverDrill):
 
     is_kill = False
 
-    def _action(self, leader: str) -> str:
+    def _action_title(self, leader: str) -> str:
         return f"switch over from {leader} to another member"
 
     def _summary(self, results: Results) -> str:
@@ -347,7 +347,7 @@ class KillDrill(FailoverDrill):
 
     is_kill = True
 
-    def _action(self, leader: str) -> str:
+    def _action_title(self, leader: str) -> str:
         return f"kill the service on {leader} with SIGKILL"
 
     def _summary(self, results: Results) -> str:
@@ -363,16 +363,16 @@ class KillDrill(FailoverDrill):
 
     async def _interrupt(self, context: Context) -> None:
         target = self._target()
-        if target is None or not may_kill(target):
+        if target is None or not can_kill(target):
             raise JobRefused(f"the agent on {self.host.node} cannot find the processes of the service, or may not kill them")
-        pids = await in_thread(partial(strike_place, target))
+        pids = await in_thread(partial(kill_target, target))
         if not pids:
             raise JobRefused(f"no process of the service was found on {self.host.node}")
         context.event(f"sent SIGKILL to the service on {self.host.node} (main process {pids[0]})")
 
     def _target(self) -> Target | None:
         """Return the processes that fencing would kill."""
-        service = self.host.loops[self.subject].tools.service
+        service = self.host.loops[self.subject].context.service
         if isinstance(service, HasOwnTarget):
             return service.target
         if service is None or service.data_dir is None:
@@ -382,17 +382,20 @@ class KillDrill(FailoverDrill):
 
 def _loss_warnings(group: GroupStatus | None) -> tuple[str, ...]:
     """Return the group's data loss warnings. The drill's own client may lose nothing while clients on other routes do."""
-    return tuple(f"warning: {each}" for each in group.warnings) if group is not None and group.switchover_loses_writes else ()
+    return tuple(f"warning: {warning}" for warning in group.warnings) if group is not None and group.switchover_loses_writes else ()
 
 
-async def stop_client(writing: asyncio.Task[None]) -> None:
-    writing.cancel()
-    await asyncio.wait({writing}, timeout=REQUEST_TIMEOUT_S)
+async def stop_client(writer_task: asyncio.Task[None]) -> None:
+    writer_task.cancel()
+    await asyncio.wait({writer_task}, timeout=REQUEST_TIMEOUT_S)
 
 
-def outage_since(since_s: float, writer: Writer, seen: Observation) -> float:
+def outage_since(since_s: float, writer: Writer, observation: Observation) -> float:
     """Return the longest outage since `since_s`, in seconds. It is a lower bound if writes have not resumed."""
-    return round(max(writer.ledger.outage_s(min(since_s, writer.ledger.last_s)), 0.0 if seen.has_resumed else seen.silent_s), 3)
+    return round(
+        max(writer.ledger.outage_s(min(since_s, writer.ledger.last_s)), 0.0 if observation.has_resumed else observation.since_last_write_s),
+        3,
+    )
 
 
 def _with_history(results: Results, history: tuple[HistoryEntry, ...], started_wall_s: float) -> Results:
@@ -400,7 +403,7 @@ def _with_history(results: Results, history: tuple[HistoryEntry, ...], started_w
     entries = [
         entry
         for entry in history
-        if (entry.reason in LED_ANEW and entry.epoch > results.epoch)
+        if (entry.reason in LEADER_CHANGES and entry.epoch > results.epoch)
         or (entry.reason is HistoryReason.BACK and entry.epoch >= results.epoch and entry.ended_wall_s > started_wall_s)
     ]
     losses = [entry.lost_bytes for entry in entries if entry.lost_bytes is not None]
@@ -422,4 +425,4 @@ async def _read_back(results: Results, writer: Writer) -> Results:
         await writer.reset()
     if missing is None:
         return results
-    return replace(results, lost=len(missing), rpo_s=round(max(writer.ledger.span_s(missing), writer.every_s), 3) if missing else 0.0)
+    return replace(results, lost=len(missing), rpo_s=round(max(writer.ledger.span_s(missing), writer.interval_s), 3) if missing else 0.0)

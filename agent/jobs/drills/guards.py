@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from agent.coordination.history import LED_ANEW, HistoryEntry, HistoryReason
+from agent.coordination.history import LEADER_CHANGES, HistoryEntry, HistoryReason
 from agent.reporting.client_access import routing_problem, writes_problem
-from agent.reporting.status import GroupStatus, Role, StatusDocument, lasting
+from agent.reporting.status import GroupStatus, Role, StatusDocument, format_elapsed
 from agent.toolkit.words import size_text
 
-STABLE_S = 3600.0
+MIN_STABLE_LEADER_S = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class Guard:
 
 
 @dataclass(frozen=True, slots=True)
-class Conditions:
+class GuardOptions:
     """The options from the request and the configuration that affect the guards."""
 
     gate: str | None = None
@@ -39,29 +39,29 @@ class Conditions:
 
 
 def evaluate(
-    document: StatusDocument, group: GroupStatus, history: Sequence[HistoryEntry] | None, conditions: Conditions
+    document: StatusDocument, group: GroupStatus, history: Sequence[HistoryEntry] | None, options: GuardOptions
 ) -> tuple[Guard, ...]:
     """Evaluate every guard that applies. `history` is None if it could not be read."""
     problems = {
         "coordinator": "" if document.coordination.up and history is not None else "the coordinator is unreachable",
         "writes": writes_problem(group),
         "not paused": f"the group is paused. Run: quorate resume {group.name}" if group.paused else "",
-        **({"failover": _failover_problem(group)} if conditions.move_refusal is None else {"site": conditions.move_refusal}),
+        **({"failover": _failover_problem(group)} if options.move_refusal is None else {"site": options.move_refusal}),
         "members": members_problem(group),
-        "lag": "; ".join(_lagging(group)),
+        "lag": "; ".join(_lag_problems(group)),
         "routing": routing_problem(group),
         "versions": _versions_problem(group),
-        "other work": "; ".join(_other_work(document, group, is_site_drill=conditions.move_refusal is not None)),
+        "other work": "; ".join(_other_work(document, group, is_site_drill=options.move_refusal is not None)),
     }
-    if not conditions.ignores_recent_change:
+    if not options.ignores_recent_change:
         problems["stable leader"] = _recent_change(history, document.wall_s)
-    if conditions.gate is not None:
-        gate = next((each for each in document.gates if each.name == conditions.gate), None)
-        problems["gate"] = "" if gate and gate.is_open else f"gate {conditions.gate} is {gate.state if gate else 'unknown'}"
-    if conditions.has_backups:
+    if options.gate is not None:
+        gate = next((entry for entry in document.gates if entry.name == options.gate), None)
+        problems["gate"] = "" if gate and gate.is_open else f"gate {options.gate} is {gate.state if gate else 'unknown'}"
+    if options.has_backups:
         problems["backups"] = _backups_problem(document, group.name)
-    if conditions.is_kill and group.engine != "service":
-        is_accepted = conditions.allows_data_loss or (group.durability == "sync" and bool(group.sync_set))
+    if options.is_kill and group.engine != "service":
+        is_accepted = options.allows_data_loss or (group.durability == "sync" and bool(group.sync_set))
         loss = "replication is asynchronous, so the kill can lose real writes. To accept that, pass --allow-data-loss"
         problems["data loss"] = "" if is_accepted else loss
     return tuple(Guard(name, problem) for name, problem in problems.items())
@@ -80,7 +80,7 @@ def members_problem(group: GroupStatus) -> str:
     return "; ".join(f"{member.name}: {member.problem}" for member in group.members if not member.healthy)
 
 
-def _lagging(group: GroupStatus) -> Iterator[str]:
+def _lag_problems(group: GroupStatus) -> Iterator[str]:
     if group.max_lag_bytes is None:
         return
     for member in group.members:
@@ -109,8 +109,8 @@ def _other_work(document: StatusDocument, group: GroupStatus, *, is_site_drill: 
 
     The site drills of several groups run together, so they have no mutual exclusion key, unlike the other failover drills.
     """
-    rivals = ("switchover-drill", "kill-drill") if is_site_drill else ("site-drill",)
-    yield from (f"the {job.kind} {job.identity} of {job.subject} is running" for job in document.jobs.open if job.kind in rivals)
+    conflicting_kinds = ("switchover-drill", "kill-drill") if is_site_drill else ("site-drill",)
+    yield from (f"the {job.kind} {job.identity} of {job.subject} is running" for job in document.jobs.open if job.kind in conflicting_kinds)
     for run in document.remediations.open if document.remediations else ():
         yield f"remediation {run.remediation} is open for {run.node}"
     yield from (f"{intent.who} has requested a {intent.kind}" for intent in group.intents)
@@ -120,14 +120,14 @@ def _other_work(document: StatusDocument, group: GroupStatus, *, is_site_drill: 
 def _recent_change(history: Sequence[HistoryEntry] | None, wall_s: float) -> str:
     if history is None:
         return "the history cannot be read"
-    changes = [entry.ended_wall_s for entry in history if entry.reason in LED_ANEW and entry.reason is not HistoryReason.FORMED]
-    if not changes or wall_s - changes[-1] >= STABLE_S:
+    changes = [entry.ended_wall_s for entry in history if entry.reason in LEADER_CHANGES and entry.reason is not HistoryReason.FORMED]
+    if not changes or wall_s - changes[-1] >= MIN_STABLE_LEADER_S:
         return ""
-    return f"the leader changed {lasting(max(0.0, wall_s - changes[-1]))} ago. Wait until an hour has passed, or pass --now"
+    return f"the leader changed {format_elapsed(max(0.0, wall_s - changes[-1]))} ago. Wait until an hour has passed, or pass --now"
 
 
 def _backups_problem(document: StatusDocument, group: str) -> str:
-    backups = next((each for each in document.backups if each.group == group), None)
+    backups = next((entry for entry in document.backups if entry.group == group), None)
     if backups is None:
         return "the state of the backups is unknown"
     return "" if backups.status == "healthy" else f"the backups are {backups.status}: {backups.sentence}"

@@ -20,9 +20,9 @@ from agent.reporting.site_switchover import switchover_plan
 from agent.reporting.status import GroupStatus
 from agent.toolkit.errors import UsageError
 
-MOVE_S = 180.0
+MOVE_TIMEOUT_S = 180.0
 """The time limit for a move. It is longer than the agents keep an order or a switchover request open."""
-RETURN_GUARDS_S = 120.0
+RETURN_GUARDS_TIMEOUT_S = 120.0
 RETURN_GUARDS = ("coordinator", "writes", "not paused", "site", "members", "lag")
 """The guards for the move back. The others could only keep the group away from its home site; broken routing is a reason to return."""
 RETURNED = "returned"
@@ -42,13 +42,13 @@ class SiteDrill(FailoverDrill):
     step_names = (*FailoverDrill.step_names, "stay", "come_back")
     is_kill = False
 
-    def _action(self, leader: str) -> str:
+    def _action_title(self, leader: str) -> str:
         return f"switch over from {leader} to site {self.parameters.site}"
 
     def _summary(self, results: Results) -> str:
         visit = _visit(results)
-        there = f"{results.old_leader} handed over to {visit.leader} in site {visit.site}"
-        return f"{there}, {results.new_leader} in site {visit.home_site} is the leader now, and all members are healthy"
+        first_move = f"{results.old_leader} handed over to {visit.leader} in site {visit.site}"
+        return f"{first_move}, {results.new_leader} in site {visit.home_site} is the leader now, and all members are healthy"
 
     def _site_of(self, node: str | None) -> str:
         return "" if node not in self.host.configuration.nodes else self.host.configuration.nodes[node].site or ""
@@ -67,33 +67,33 @@ class SiteDrill(FailoverDrill):
             raise JobRefused(str(error)) from None
         super()._refuse_unsupported()
 
-    def _untested(self) -> tuple[str, ...]:
-        return ("the loss of a site, which takes longer and can lose the writes that were not replicated", *super()._untested())
+    def _untested_notes(self) -> tuple[str, ...]:
+        return ("the loss of a site, which takes longer and can lose the writes that were not replicated", *super()._untested_notes())
 
     def _steps(self, group: GroupStatus, leader: str) -> tuple[Step, ...]:
-        *before, act, watch = super()._steps(group, leader)
-        home = self._site_of(leader)
-        away = replace(
-            watch, way_back=f"If the group is still in site {self.parameters.site}: quorate switchover {self.subject} --site {home}"
+        *first_steps, act, watch = super()._steps(group, leader)
+        home_site = self._site_of(leader)
+        away_step = replace(
+            watch, way_back=f"If the group is still in site {self.parameters.site}: quorate switchover {self.subject} --site {home_site}"
         )
         return (
-            *before,
-            replace(act, limit_s=MOVE_S),
-            replace(away, name="stay", title=f"measure until the group has recovered in site {self.parameters.site}"),
-            replace(away, name="come_back", title=f"switch over to site {home} again", limit_s=MOVE_S, once=True),
+            *first_steps,
+            replace(act, limit_s=MOVE_TIMEOUT_S),
+            replace(away_step, name="stay", title=f"measure until the group has recovered in site {self.parameters.site}"),
+            replace(away_step, name="come_back", title=f"switch over to site {home_site} again", limit_s=MOVE_TIMEOUT_S, once=True),
             watch,
         )
 
-    def _conditions(self, group: GroupStatus) -> guards.Conditions:
+    def _conditions(self, group: GroupStatus) -> guards.GuardOptions:
         return replace(super()._conditions(group), move_refusal=self._plan_move(group, self.parameters.site).refusal)
 
     def _plan_move(self, group: GroupStatus, site: str) -> PlanStatus:
         groups = self.host.groups
-        there = nodes_named(self.host.configuration, (site,))
+        site_nodes = nodes_named(self.host.configuration, (site,))
         recovery = plan_status(self.subject, groups.plan(self.subject, OrderRequest(OrderKind.RECOVER, ""), site))
-        if group.leader in there:
+        if group.leader in site_nodes:
             return replace(recovery, refusal=f"{group.leader} in site {site} is already the leader")
-        return switchover_plan(group, recovery, there, is_order=groups.active_site(self.subject) is not None)
+        return switchover_plan(group, recovery, site_nodes, is_order=groups.active_site(self.subject) is not None)
 
     # ------------------------------------------------------------------ steps
 
@@ -101,50 +101,50 @@ class SiteDrill(FailoverDrill):
         await self._move(context, self.parameters.site)
 
     async def stay(self, context: Context) -> None:
-        writer, _, warm_s = self._client(context)
-        seen = await self._observe(context, writer, context.results.old_leader)
+        writer, _, warm_up_end_s = self._client(context)
+        observation = await self._observe(context, writer, context.results.old_leader)
         leader = self._group().leader or ""
-        unreached = "" if seen.has_resumed else f"the client could not write ({writer.ledger.last_error or 'no response'})"
+        client_problem = "" if observation.has_resumed else f"the client could not write ({writer.ledger.last_error or 'no response'})"
         visit = replace(
             _visit(context.results),
             leader=leader,
-            outage_there_s=outage_since(warm_s, writer, seen),
-            problem=unreached or seen.routing_problem,
+            outage_there_s=outage_since(warm_up_end_s, writer, observation),
+            problem=client_problem or observation.routing_problem,
         )
         context.record(replace(context.results, visit=visit))
-        context.conclude("", verdict.outages(visit))
-        if problem := seen.writes_problem or seen.members_problem:
+        context.conclude("", verdict.outage_lines(visit))
+        if problem := observation.writes_problem or observation.members_problem:
             raise JobFailed(f"the group has not recovered in site {visit.site} ({problem})")
         if self._site_of(leader) != visit.site:
             raise JobFailed(f"the group did not stay in site {visit.site}; {leader} is the leader")
 
     async def come_back(self, context: Context) -> None:
         writer, _, _ = self._client(context)
-        home = _visit(context.results).home_site
-        end_s = writer.now_s() + RETURN_GUARDS_S
+        home_site = _visit(context.results).home_site
+        end_s = writer.now_s() + RETURN_GUARDS_TIMEOUT_S
         while True:
             await context.ensure_owner()
             group = self._group()
-            conditions = guards.Conditions(move_refusal=self._plan_move(group, home).refusal)
-            checked = guards.evaluate(self.host.status(), group, (), conditions)
-            if not (refusal := guards.refusal([guard for guard in checked if guard.name in RETURN_GUARDS])):
+            conditions = guards.GuardOptions(move_refusal=self._plan_move(group, home_site).refusal)
+            guard_results = guards.evaluate(self.host.status(), group, (), conditions)
+            if not (refusal := guards.refusal([guard for guard in guard_results if guard.name in RETURN_GUARDS])):
                 break
-            if writer.now_s() >= end_s or self._site_of(group.leader) == home:
-                raise JobFailed(f"cannot move back to site {home}: {refusal}")
+            if writer.now_s() >= end_s or self._site_of(group.leader) == home_site:
+                raise JobFailed(f"cannot move back to site {home_site}: {refusal}")
             context.progress(f"waiting: {refusal}")
             await asyncio.sleep(POLL_S)
         context.local[RETURNED] = writer.now_s()
-        await self._move(context, home)
+        await self._move(context, home_site)
 
     async def watch(self, context: Context) -> None:
-        (writer, writing, warm_s) = self._client(context)
+        (writer, writer_task, warm_up_end_s) = self._client(context)
         visit = _visit(context.results)
         returned_s = context.local.get(RETURNED)
         assert isinstance(returned_s, float)
-        seen = await self._observe(context, writer, visit.leader)
-        await stop_client(writing)
-        context.record(replace(context.results, visit=replace(visit, outage_back_s=outage_since(returned_s, writer, seen))))
-        await self._judge(context, writer, seen, warm_s)
+        observation = await self._observe(context, writer, visit.leader)
+        await stop_client(writer_task)
+        context.record(replace(context.results, visit=replace(visit, outage_back_s=outage_since(returned_s, writer, observation))))
+        await self._evaluate_results(context, writer, observation, warm_up_end_s)
         if self._site_of(context.results.new_leader) != visit.home_site:
             raise JobFailed(f"the group did not stay in site {visit.home_site}; {context.results.new_leader} is the leader")
 
@@ -169,7 +169,7 @@ class SiteDrill(FailoverDrill):
         why = job.why or f"site drill {job.identity}"
         order = await groups.submit_order(self.subject, request, plan.token, job.who, why, accepts_loss=False)
         context.progress(f"waiting for {plan.node} to take the lease")
-        order = await groups.outcome_of_order(self.subject, order)
+        order = await groups.wait_for_order(self.subject, order)
         if order.outcome is not IntentOutcome.DONE:
             raise JobFailed(f"the move to site {site} was {order.outcome}: {order.sentence}")
 

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar
 
-from agent.toolkit.words import counted, size_text
+from agent.toolkit.words import pluralise, size_text
 
 STEADY_S = 5.0
 """The drill watches until writes have been acknowledged for this long."""
-LONGEST_WATCH_S = 600.0
-SHORTEST_PATIENCE_S = 10.0
+MAX_WATCH_S = 600.0
+MIN_CLIENT_TIMEOUT_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class Observation:
     """The state of the group and the client, `elapsed_s` after the interruption. A problem is empty if there is none."""
 
     elapsed_s: float
-    silent_s: float
+    since_last_write_s: float
     """The time since the last acknowledged write."""
     is_steady: bool
     writes_problem: str
@@ -79,26 +79,30 @@ class Observation:
 
     @property
     def has_resumed(self) -> bool:
-        return self.silent_s < STEADY_S
+        return self.since_last_write_s < STEADY_S
 
 
-def waiting_for(seen: Observation, rto_objective_s: float) -> str:
+def waiting_for(observation: Observation, rto_objective_s: float) -> str:
     """Return what the drill is still waiting for, or an empty string if it can end.
 
     The group has the whole of `MAX_WATCH_S` to recover. Client routing has twice the objective, after which the drill has clearly failed.
     """
-    patience_s = max(2 * rto_objective_s, SHORTEST_PATIENCE_S)
-    if seen.elapsed_s >= LONGEST_WATCH_S:
+    client_timeout_s = max(2 * rto_objective_s, MIN_CLIENT_TIMEOUT_S)
+    if observation.elapsed_s >= MAX_WATCH_S:
         return ""
-    if seen.writes_problem:
+    if observation.writes_problem:
         return "a leader that accepts writes"
-    if seen.members_problem:
-        return f"all members to be healthy ({seen.members_problem})"
-    if seen.silent_s >= patience_s:
+    if observation.members_problem:
+        return f"all members to be healthy ({observation.members_problem})"
+    if observation.since_last_write_s >= client_timeout_s:
         return ""
-    if not seen.is_steady or seen.elapsed_s < STEADY_S:
+    if not observation.is_steady or observation.elapsed_s < STEADY_S:
         return f"{STEADY_S:.0f} s of acknowledged writes"
-    return f"client routing ({seen.routing_problem})" if seen.routing_problem and seen.elapsed_s < patience_s else ""
+    return (
+        f"client routing ({observation.routing_problem})"
+        if observation.routing_problem and observation.elapsed_s < client_timeout_s
+        else ""
+    )
 
 
 def failures(results: Results) -> tuple[str, ...]:
@@ -115,7 +119,7 @@ def _failures(results: Results) -> Iterator[str]:
     elif not _meets_rto(results):
         yield f"the outage of {_seconds(results.rto_s or 0)} exceeds the RTO of {results.rto_objective_s:g} s"
     if not _meets_rpo(results):
-        lost = counted(results.lost, "acknowledged write") if results.lost else size_text(results.lost_bytes or 0)
+        lost = pluralise(results.lost, "acknowledged write") if results.lost else size_text(results.lost_bytes or 0)
         yield f"the loss of {lost} exceeds the RPO of {results.rpo_objective_s:g} s"
     if results.group_problem:
         yield f"the group has not recovered ({results.group_problem})"
@@ -143,10 +147,10 @@ def report(results: Results) -> tuple[str, ...]:
         history = "" if results.lost_bytes is None else f"; history: {size_text(results.lost_bytes)}"
         detail = f"{results.lost} of {results.acknowledged} acknowledged writes lost{history}"
         lines.append(_row("data loss (RPO)", _seconds(results.rpo_s), results.rpo_objective_s, detail, is_met=_meets_rpo(results)))
-    return (*outages(results.visit), *lines, *(f"not tested: {note}" for note in results.notes))
+    return (*outage_lines(results.visit), *lines, *(f"not tested: {note}" for note in results.notes))
 
 
-def outages(visit: Visit | None) -> tuple[str, ...]:
+def outage_lines(visit: Visit | None) -> tuple[str, ...]:
     """Return a line for each measured move of a site drill."""
     moves = {} if visit is None else {f"to {visit.site}": visit.outage_there_s, f"back to {visit.home_site}": visit.outage_back_s}
     return tuple(f"{name:<15} {_seconds(outage_s):>8}" for name, outage_s in moves.items() if outage_s is not None)

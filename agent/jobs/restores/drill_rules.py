@@ -33,7 +33,7 @@ def directory_text(settings: RestoreDrill) -> str | None:
 
 def last_tested(jobs: JobsStatus, group: str) -> int:
     """Return the number of the repository that the last drill tested, or 0. A scheduled drill tests the next one."""
-    last = next((each.last for each in jobs.kinds if (each.subject, each.kind) == (group, "restore-drill")), None)
+    last = next((entry.last for entry in jobs.kinds if (entry.subject, entry.kind) == (group, "restore-drill")), None)
     tested = None if last is None else last.results.get("repo")
     return tested if isinstance(tested, int) else 0
 
@@ -46,7 +46,7 @@ def choose_node(
         raise JobRefused(f"{group} has no primary. See: quorate status {group}")
     if is_scheduled and status.paused:
         raise JobRefused(f"{group} is paused")
-    if gate is not None and not any(each.name == gate and each.is_open for each in gates):
+    if gate is not None and not any(gate_status.name == gate and gate_status.is_open for gate_status in gates):
         raise JobRefused(f"gate {gate} is not open. See: quorate gate {gate}")
     if len(members) == 1:
         return next(iter(members))
@@ -58,16 +58,20 @@ def choose_node(
 
 def choose_standby(status: GroupStatus) -> str | None:
     """Return a healthy streaming standby, preferably not a synchronous one, or None if there is none."""
-    standbys = [each.name for each in status.members if each.state is ServiceState.STANDBY and each.receiving and each.healthy]
+    standbys = [member.name for member in status.members if member.state is ServiceState.STANDBY and member.receiving and member.healthy]
     return min(standbys, key=lambda name: (name in (status.sync_set or ()), name), default=None)
 
 
 def verdict(rto_s: float, rto_objective_s: float, rpo_s: float, rpo_objective_s: float) -> tuple[str, tuple[str, ...]]:
     """Return a description of the missed objectives (empty if all were met), and the lines of the report."""
     rows = (("restore time", "RTO", rto_s, rto_objective_s), ("backup delay", "RPO", rpo_s, rpo_objective_s))
-    missed = [f"the {short} of {value:.2f} s exceeds its objective of {most:g} s" for _, short, value, most in rows if value > most]
+    missed = [
+        f"the {abbreviation} of {value:.2f} s exceeds its objective of {objective:g} s"
+        for _, abbreviation, value, objective in rows
+        if value > objective
+    ]
     lines = (
-        f"{name:<16}{f'{value:.2f} s':>8}   objective {f'{most:g} s':<7} {'met' if value <= most else 'MISSED':<7}({short})"
-        for name, short, value, most in rows
+        f"{name:<16}{f'{value:.2f} s':>8}   objective {f'{objective:g} s':<7} {'met' if value <= objective else 'MISSED':<7}({abbreviation})"
+        for name, abbreviation, value, objective in rows
     )
     return " and ".join(missed), (*lines, "not included: the time to decide, and to set up new hosts")

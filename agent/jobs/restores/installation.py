@@ -17,15 +17,15 @@ from pydantic import AfterValidator, Field
 
 from actions.base import ActionError
 from agent.configuration.section import Name, Section
-from agent.decision.candidate import why_never
+from agent.decision.candidate import exclusion_by_settings
 from agent.decision.command import IntentOutcome, RejoinMode
 from agent.decision.lease import LeaseRecord
 from agent.decision.order import Order, OrderKind, OrderRequest
-from agent.decision.order_checks import reachable
+from agent.decision.order_checks import reachable_nodes
 from agent.decision.view import IntentKind, ServiceState, View
-from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, P, Plan
-from agent.jobs.record import Place, Step
-from agent.reporting.client_access import VERIFY_S
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, P, Plan
+from agent.jobs.record import Placement, Step
+from agent.reporting.client_access import VERIFY_TIMEOUT_S
 from agent.reporting.group_status import has_primary
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.time_text import format_time, parse_time
@@ -38,7 +38,7 @@ ORDER_ATTEMPTS = 3
 SHARED_STEPS = ("confirm", "protect", "pause", "finish_staged", "swap", "recover", "rebuild", "verify", "resume", "release")
 
 
-def _time(text: str) -> str:
+def _validate_time(text: str) -> str:
     parse_time(text)
     return text
 
@@ -54,7 +54,7 @@ class InstallationParameters(Section):
 class RestoreParameters(InstallationParameters):
     """The options of `quorate restore` for an engine whose only target is a time."""
 
-    to: Annotated[str, Field(max_length=100), AfterValidator(_time)] | None = None
+    to: Annotated[str, Field(max_length=100), AfterValidator(_validate_time)] | None = None
     repo: Annotated[int, Field(ge=1, le=256)] | None = None
     timeline: Annotated[int, Field(ge=1, lt=1 << 32)] | None = None
     backup: Annotated[str, Field(pattern=r"^[0-9A-Za-z_-]{1,64}$")] | None = None
@@ -82,15 +82,15 @@ R = TypeVar("R", bound=RestoreResults)
 
 
 @contextlib.contextmanager
-def refusing(where: str = "") -> Iterator[None]:
+def refuse_on_error(prefix: str = "") -> Iterator[None]:
     """Turn an ActionError into JobRefused. Use it around work that leaves the group unchanged."""
     try:
         yield
     except ActionError as error:
-        raise JobRefused(f"nothing was changed: {where}{error}") from error
+        raise JobRefused(f"nothing was changed: {prefix}{error}") from error
 
 
-class GroupRestore(Kind[P, R]):
+class GroupRestore(JobKind[P, R]):
     """A restore of a running group. An engine adds its own steps to stage the data on `results.node`, and the abstract methods."""
 
     @abstractmethod
@@ -127,23 +127,23 @@ class GroupRestore(Kind[P, R]):
         if status is None or not has_primary(status):
             raise JobRefused(f"{self.subject} has no primary, and only a running group can be restored. See: quorate status {self.subject}")
         assert status.leader is not None
-        if obstacle := self._obstacle(OrderRequest(OrderKind.RECOVER, status.leader, self.assumed_down, restored=True)):
+        if obstacle := self._refusal_reason(OrderRequest(OrderKind.RECOVER, status.leader, self.assumed_down, restored=True)):
             raise JobRefused(f"every node must take part in a restore, or be named in --assume-down (Postgres only): {obstacle}")
         return status.leader
 
-    def _obstacle(self, request: OrderRequest) -> str:
+    def _refusal_reason(self, request: OrderRequest) -> str:
         """Return why the recovery would be refused now, without the suggested command, which applies only to `quorate recover`."""
         refusal = self.host.groups.plan(self.subject, request).refusal
         if refusal is None:
             return ""
         return refusal.sentence if refusal.suggested is None else refusal.cause
 
-    def _recovery(self, results: R) -> OrderRequest:
+    def _recovery_request(self, results: R) -> OrderRequest:
         """Return the request for `recover --restored`. A node that was assumed down takes part if it has returned."""
         decision = self.host.loops[self.subject].decision
-        present = () if decision is None else reachable(decision.context)
+        reachable_names = () if decision is None else reachable_nodes(decision.context)
         return OrderRequest(
-            OrderKind.RECOVER, results.node, tuple(name for name in self.assumed_down if name not in present), restored=True
+            OrderKind.RECOVER, results.node, tuple(name for name in self.assumed_down if name not in reachable_names), restored=True
         )
 
     @property
@@ -160,46 +160,53 @@ class GroupRestore(Kind[P, R]):
         decision = self.host.loops[self.subject].decision
         if decision is None or decision.context.record is None:
             raise JobRefused(f"{self.host.node} cannot read the lease of {self.subject}. Try again")
-        state = decision.context
+        ctx = decision.context
         record = decision.context.record
-        candidates = state.prospects.order
+        candidates = ctx.forecast_ranking.order
 
         def rank(name: str) -> tuple[int, bool, bool, bool, int]:
             return (
                 candidates.index(name) if name in candidates else len(candidates),
-                bool(why_never(name, state.group, record, state.view.members.get(name))),
-                state.group.are_apart(name, leader),
+                bool(exclusion_by_settings(name, ctx.group, record, ctx.view.members.get(name))),
+                ctx.group.are_in_different_sites(name, leader),
                 name not in (record.sync_set or ()),
-                -state.group.members[name].priority,
+                -ctx.group.members[name].priority,
             )
 
-        return tuple(sorted((name for name in state.group.members if name in self.members and name != leader), key=rank))
+        return tuple(sorted((name for name in ctx.group.members if name in self.members and name != leader), key=rank))
 
-    def plan_with(self, results: R, staging: tuple[Step, ...], afterwards: tuple[Step, ...] = (), source: str = "") -> Plan[R]:
+    def build_plan(self, results: R, staging: tuple[Step, ...], final_steps: tuple[Step, ...] = (), source: str = "") -> Plan[R]:
         """Combine the engine's steps with the shared ones. `source` describes the backup that the job is expected to use."""
         group = self.subject
         node = results.node
         others = self._others_by_eligibility(node)
         unchanged = "The other members still have the present data. To return to it"
-        back = f"{unchanged}: quorate recover {group} --to {others[0]}, then quorate reinit {group} {node}" if others else ""
-        by_hand = f"To install the restored data: quorate recover {group} --to {node} --restored, then quorate reinit for the others"
+        rollback_advice = f"{unchanged}: quorate recover {group} --to {others[0]}, then quorate reinit {group} {node}" if others else ""
+        manual_advice = f"To install the restored data: quorate recover {group} --to {node} --restored, then quorate reinit for the others"
         steps = (
             *staging,
             Step("confirm", "wait for confirmation", node, DAY_S, wait_s=10 * MINUTE_S),
             *(Step("protect", f"prepare {name} to keep its data", name, 10 * MINUTE_S, wait_s=MINUTE_S) for name in self.members),
             Step("pause", "pause the group", node, 10 * MINUTE_S, wait_s=MINUTE_S),
             Step("finish_staged", "stop the restored copy", node, HOUR_S, wait_s=MINUTE_S),
-            Step("swap", f"stop {node} and replace its data", node, DAY_S, wait_s=DAY_S, no_return=True, way_back=back),
-            Step("recover", f"make {node} the primary", node, DAY_S, wait_s=DAY_S, way_back=f"{by_hand}. {back}".rstrip(". ")),
+            Step("swap", f"stop {node} and replace its data", node, DAY_S, wait_s=DAY_S, no_return=True, way_back=rollback_advice),
+            Step(
+                "recover",
+                f"make {node} the primary",
+                node,
+                DAY_S,
+                wait_s=DAY_S,
+                way_back=f"{manual_advice}. {rollback_advice}".rstrip(". "),
+            ),
             *(
-                Step("rebuild", f"rebuild {name}", name, HOUR_S, wait_s=HOUR_S, way_back=self._after_rebuilds(others[index:]))
+                Step("rebuild", f"rebuild {name}", name, HOUR_S, wait_s=HOUR_S, way_back=self._remaining_rebuilds_advice(others[index:]))
                 for index, name in enumerate(others)
             ),
-            *afterwards,
-            Step("verify", "verify that clients can use the group", Place.ANY, 2 * VERIFY_S, wait_s=MINUTE_S),
+            *final_steps,
+            Step("verify", "verify that clients can use the group", Placement.ANY, 2 * VERIFY_TIMEOUT_S, wait_s=MINUTE_S),
         )
         undo = (
-            Step("resume", "end the pause, if the restore has begun one", Place.ANY, 2 * MINUTE_S),
+            Step("resume", "end the pause, if the restore has begun one", Placement.ANY, 2 * MINUTE_S),
             *(Step("release", f"clean up on {name}", name, MINUTE_S) for name in self.members),
         )
         lines = (
@@ -211,8 +218,8 @@ class GroupRestore(Kind[P, R]):
         )
         return Plan(steps, results, undo, lines, is_disruptive=True)
 
-    def _after_rebuilds(self, waiting: tuple[str, ...]) -> str:
-        commands = ", ".join(f"quorate reinit {self.subject} {name}" for name in waiting)
+    def _remaining_rebuilds_advice(self, remaining: tuple[str, ...]) -> str:
+        commands = ", ".join(f"quorate reinit {self.subject} {name}" for name in remaining)
         return f"The group serves the restored data. To finish: {commands}, quorate backup run {self.subject}"
 
     # ------------------------------------------------------------------ steps
@@ -221,33 +228,33 @@ class GroupRestore(Kind[P, R]):
         context.event(await self.describe_staged(context))
         restored_wall_s = context.results.restored_wall_s
         assert restored_wall_s is not None
-        await context.confirmation(
+        await context.wait_for_confirmation(
             f"Replace the data of {self.subject}? All writes after {format_time(restored_wall_s)} are discarded, and clients are"
             " disconnected. Each member keeps its present data in another directory."
         )
 
     async def pause(self, context: JobContext[R]) -> None:
-        await self.wait_until_known(context)
+        await self.wait_for_group_state(context)
         # Wait, so that a node's brief absence does not discard the staged data.
-        while obstacle := self._obstacle(self._recovery(context.results)):
+        while obstacle := self._refusal_reason(self._recovery_request(context.results)):
             context.progress(f"waiting: {obstacle}")
             await asyncio.sleep(POLL_S)
         if not self.record.paused:
             context.record(replace(context.results, has_paused=True))
             await context.save()
-        await self._request(context, IntentKind.PAUSE)
+        await self._run_intent(context, IntentKind.PAUSE)
 
     async def resume(self, context: JobContext[R]) -> None:
         if context.results.has_paused:
-            await self.wait_until_known(context)
-            await self._request(context, IntentKind.RESUME)
+            await self.wait_for_group_state(context)
+            await self._run_intent(context, IntentKind.RESUME)
 
     async def swap(self, context: JobContext[R]) -> None:
-        await self.wait_until_known(context)
+        await self.wait_for_group_state(context)
         if self._is_recovered(context.results):
             return
         if not self.record.paused:
-            await self._request(context, IntentKind.PAUSE)
+            await self._run_intent(context, IntentKind.PAUSE)
             await context.wait_until(lambda: self.record.paused, "the pause")
         context.record(replace(context.results, epoch=context.results.epoch or self.record.epoch))
         await context.save()
@@ -257,11 +264,11 @@ class GroupRestore(Kind[P, R]):
 
         await context.ensure_owner()
         await self.replace_data(context, on_stop)
-        await self._note_kept(context)
+        await self._record_kept_data(context)
 
     async def recover(self, context: JobContext[R]) -> None:
         node = context.results.node
-        await self._order(context, lambda: self._recovery(context.results), lambda: self._is_recovered(context.results))
+        await self._run_order(context, lambda: self._recovery_request(context.results), lambda: self._is_recovered(context.results))
         await context.wait_until(lambda: self.view.service.state is ServiceState.PRIMARY, f"the promotion of {node}")
         outage_s = max(0.0, self.host.clock.wall_s() - (context.results.stopped_wall_s or self.host.clock.wall_s()))
         context.record(replace(context.results, outage_s=round(outage_s, 1)))
@@ -272,22 +279,22 @@ class GroupRestore(Kind[P, R]):
         def has_joined() -> bool:
             return self.view.joined_epoch >= (self._recovered_epoch(context.results) or math.inf) and self.view.service.receiving
 
-        await context.wait_until(lambda: self._is_known() and self._recovered_epoch(context.results) is not None, "the new leader")
-        await self._note_kept(context)
-        await self._order(context, lambda: OrderRequest(OrderKind.REINIT, self.host.node), has_joined)
+        await context.wait_until(lambda: self._has_group_state() and self._recovered_epoch(context.results) is not None, "the new leader")
+        await self._record_kept_data(context)
+        await self._run_order(context, lambda: OrderRequest(OrderKind.REINIT, self.host.node), has_joined)
 
     async def verify(self, context: JobContext[R]) -> None:
-        await self.wait_until_known(context)
+        await self.wait_for_group_state(context)
         if problem := await self.host.groups.verify_clients(self.subject):
             raise JobFailed(f"{self.subject} was restored, but {problem}. See: quorate status {self.subject}")
 
     # ------------------------------------------------------------------ access to the group
 
-    async def wait_until_known(self, context: JobContext[R]) -> None:
+    async def wait_for_group_state(self, context: JobContext[R]) -> None:
         """Wait until `view` and `record` are available, which they are not just after the agent has started."""
-        await context.wait_until(self._is_known, "the state of the group")
+        await context.wait_until(self._has_group_state, "the state of the group")
 
-    def _is_known(self) -> bool:
+    def _has_group_state(self) -> bool:
         loop = self.host.loops[self.subject]
         return loop.decision is not None and loop.view is not None and loop.view.lease.record is not None
 
@@ -309,7 +316,12 @@ class GroupRestore(Kind[P, R]):
         """Return the epoch in which the group adopted the restored data, by this job's order or an operator's, or None."""
         since = math.inf if results.epoch is None else results.epoch
         return next(
-            (each.epoch for each in self.record.overrides if each.epoch > since and each.copy_all and each.node == results.node), None
+            (
+                override.epoch
+                for override in self.record.overrides
+                if override.epoch > since and override.copy_all and override.node == results.node
+            ),
+            None,
         )
 
     def _is_recovered(self, results: R) -> bool:
@@ -325,8 +337,8 @@ class GroupRestore(Kind[P, R]):
             raise JobFailed(f"{self.record.holder} has become the leader with the present data, so the restore was abandoned")
         return False
 
-    async def _note_kept(self, context: JobContext[R]) -> None:
-        if not any(each.startswith(f"{self.host.node}:") for each in context.results.kept):
+    async def _record_kept_data(self, context: JobContext[R]) -> None:
+        if not any(location.startswith(f"{self.host.node}:") for location in context.results.kept):
             kept = f"{self.host.node}:{await self.keep_data(context)}"
             context.record(replace(context.results, kept=(*context.results.kept, kept)))
             self._conclude(context)
@@ -335,7 +347,7 @@ class GroupRestore(Kind[P, R]):
     def _conclude(self, context: JobContext[R]) -> None:
         results = context.results
         outage = () if results.outage_s is None else (f"time without a primary: {results.outage_s:.1f} s",)
-        kept = (f"replaced data, to delete when you no longer need it: {place}" for place in results.kept)
+        kept = (f"replaced data, to delete when you no longer need it: {location}" for location in results.kept)
         absent = (
             f"{name} stays read-only with its old data when it returns. To delete that and rebuild it: quorate reinit {self.subject} {name}"
             for name in self.assumed_down
@@ -343,29 +355,29 @@ class GroupRestore(Kind[P, R]):
         )
         context.conclude(f"{self.subject} was restored to {format_time(results.restored_wall_s or 0)}", (*outage, *kept, *absent))
 
-    async def _request(self, context: JobContext[R], kind: IntentKind) -> None:
+    async def _run_intent(self, context: JobContext[R], kind: IntentKind) -> None:
         await context.ensure_owner()
         identity = await self.host.groups.submit(kind, self.subject, None, context.job.who, f"restore {context.job.identity}")
-        intent = await self.host.groups.outcome_of(self.subject, identity)
+        intent = await self.host.groups.wait_for_intent(self.subject, identity)
         if intent.outcome is not IntentOutcome.DONE:
             raise JobFailed(f"cannot {kind.value} {self.subject}: {intent.sentence}")
 
-    async def _order(self, context: JobContext[R], wanted: Callable[[], OrderRequest], is_done: Callable[[], bool]) -> None:
+    async def _run_order(self, context: JobContext[R], build_request: Callable[[], OrderRequest], is_done: Callable[[], bool]) -> None:
         """Submit an order as soon as it is possible, and wait for it. Repeat it if it fails, as it does when an agent restarts.
 
         The step's time limit applies.
         """
-        await self.wait_until_known(context)
+        await self.wait_for_group_state(context)
         failures = 0
         while not is_done():
-            request = wanted()
-            order = await self._submit(context, request)
+            request = build_request()
+            order = await self._try_submit_order(context, request)
             if order is None:
                 self._report_rebuild(context)
                 await asyncio.sleep(POLL_S)
                 continue
             context.progress(f"running `{request.command_line(self.subject)}`")
-            order = await self.host.groups.outcome_of_order(self.subject, order, lambda: self._report_rebuild(context))
+            order = await self.host.groups.wait_for_order(self.subject, order, lambda: self._report_rebuild(context))
             if order.outcome is IntentOutcome.DONE:
                 return
             failures += 1
@@ -373,15 +385,17 @@ class GroupRestore(Kind[P, R]):
                 raise JobFailed(f"`{request.command_line(self.subject)}` has failed: {order.sentence}")
             context.event(f"repeating `{request.command_line(self.subject)}`, which has failed: {order.sentence}")
 
-    async def _submit(self, context: JobContext[R], request: OrderRequest) -> Order | None:
+    async def _try_submit_order(self, context: JobContext[R], request: OrderRequest) -> Order | None:
         groups = self.host.groups
         try:
             await context.ensure_owner()
             planned = groups.plan(self.subject, request)
             if planned.order is not None and RejoinMode.REPLACE not in planned.order.modes:
                 why = f"restore {context.job.identity}"
-                kept = f"{request.node} keeps its present data in another directory" if request.kind is OrderKind.REINIT else ""
-                return await groups.submit_order(self.subject, request, planned.token, context.job.who, why, accepts_loss=True, loss=kept)
+                loss_note = f"{request.node} keeps its present data in another directory" if request.kind is OrderKind.REINIT else ""
+                return await groups.submit_order(
+                    self.subject, request, planned.token, context.job.who, why, accepts_loss=True, loss=loss_note
+                )
             obstacle = planned.refusal.sentence if planned.refusal else f"{request.node} has no room for a second copy of the data"
         except CoordinationError as error:
             obstacle = str(error)

@@ -17,15 +17,23 @@ from actions.postgres.restore_source import Search
 from actions.postgres.session import PostgresSession
 from actions.postgres.stage import Stage
 from actions.postgres.stage_repair import missing_roles, set_logins
-from agent.engines.postgres.adapter import FLUSH_S
+from agent.engines.postgres.adapter import CHECKPOINT_TIMEOUT_S
 from agent.engines.postgres.backups import group_logins
 from agent.jobs.backups.parameters import BackupParameters
-from agent.jobs.backups.postgres import LEADER_WAIT_S, STALLED_S, BackupResults, PostgresBackup
+from agent.jobs.backups.postgres import LEADER_WAIT_S, STALL_TIMEOUT_S, BackupResults, PostgresBackup
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
-from agent.jobs.record import Place, Step
-from agent.jobs.restores.installation import HOUR_S, MINUTE_S, SHARED_STEPS, GroupRestore, InstallationParameters, RestoreResults, refusing
+from agent.jobs.record import Placement, Step
+from agent.jobs.restores.installation import (
+    HOUR_S,
+    MINUTE_S,
+    SHARED_STEPS,
+    GroupRestore,
+    InstallationParameters,
+    RestoreResults,
+    refuse_on_error,
+)
 from agent.jobs.restores.postgres_source import SourceParameters, archive_newest_wal, locate_source, plan_source, search_of, stage_copy
-from agent.jobs.restores.postgres_staging import history_of, job_stage, own_stanza, query, require_backups
+from agent.jobs.restores.postgres_staging import history_of, job_stage, local_stanza, query, require_backups
 
 IS_INVALID = "SELECT EXISTS (SELECT FROM pg_database WHERE datname = %s AND datconnlimit = -2)"
 
@@ -63,14 +71,14 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         source = plan_source(self.host, self.subject, self.parameters)
         node = self.staging_node()
         staging = (
-            Step("archive", "archive the newest WAL", Place.LEADER, 5 * MINUTE_S),
+            Step("archive", "archive the newest WAL", Placement.LEADER, 5 * MINUTE_S),
             Step("locate", "choose a backup", node, 30 * MINUTE_S, wait_s=MINUTE_S),
             *(Step("check_space", f"check the disk space on {name}", name, 10 * MINUTE_S, wait_s=MINUTE_S) for name in self.members),
             Step("stage", f"restore a copy on {node}, while the group keeps running", node, HOUR_S, wait_s=10 * MINUTE_S),
         )
         way_back = f"The restore is complete. Take a full backup: quorate backup run {self.subject} --type full"
-        backup = Step("back_up", "take a full backup", Place.LEADER, 2 * STALLED_S, wait_s=LEADER_WAIT_S, way_back=way_back)
-        return self.plan_with(Results(node, is_stage_only=self.parameters.stage_only), staging, (backup,), source)
+        backup = Step("back_up", "take a full backup", Placement.LEADER, 2 * STALL_TIMEOUT_S, wait_s=LEADER_WAIT_S, way_back=way_back)
+        return self.build_plan(Results(node, is_stage_only=self.parameters.stage_only), staging, (backup,), source)
 
     @property
     def assumed_down(self) -> tuple[str, ...]:
@@ -78,28 +86,28 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
 
     @property
     def _stanza(self) -> Stanza:
-        return own_stanza(self.host, self.subject)
+        return local_stanza(self.host, self.subject)
 
     async def _stage(self, context: Context) -> Stage:
         stanza = self._stanza
         return await job_stage(context, stanza, stanza.instance.data_dir.parent)
 
     async def _search(self, context: Context) -> Search:
-        await self.wait_until_known(context)
+        await self.wait_for_group_state(context)
         return await search_of(self._stanza, self.parameters, self.record.system_identifier)
 
     async def archive(self, context: Context) -> None:
-        with refusing():
+        with refuse_on_error():
             await archive_newest_wal(context, self._stanza)
 
     async def locate(self, context: Context) -> None:
-        with refusing():
+        with refuse_on_error():
             source = await locate_source(context, self._stanza, await self._search(context))
         context.record(replace(context.results, source=source))
 
     async def check_space(self, context: Context) -> None:
         try:
-            await self._require_room(context)
+            await self._require_space(context)
         except JobRefused as refusal:
             self._refuse_installation(context, str(refusal))
 
@@ -108,13 +116,15 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
             raise JobRefused(refusal)
         context.record(replace(context.results, obstacle=context.results.obstacle or refusal))
 
-    async def _require_room(self, context: Context) -> None:
+    async def _require_space(self, context: Context) -> None:
         source = context.results.source
         node = self.host.node
         assert source is not None
         try:
             is_staging_here = node == context.results.node
-            await asyncio.to_thread(install.require_room, self._stanza.instance, source.backup.size_bytes, is_staging_here=is_staging_here)
+            await asyncio.to_thread(
+                install.require_disk_space, self._stanza.instance, source.backup.size_bytes, is_staging_here=is_staging_here
+            )
         except ActionError as error:
             raise JobRefused(f"nothing was changed: on {node}, {error}") from error
 
@@ -122,14 +132,14 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         source = context.results.source
         stage = await self._stage(context)
         assert source is not None
-        with refusing():
+        with refuse_on_error():
             search = await self._search(context)
             staged, staged_s = await stage_copy(context, self.host, stage, search, source, self._highest_timeline())
             await self._require_databases(context, staged.unreadable)
         try:
-            with refusing():
+            with refuse_on_error():
                 if await asyncio.to_thread(places.has_tablespaces, stage.instance.data_dir):
-                    raise ActionError(install.TABLESPACES)
+                    raise ActionError(install.TABLESPACES_MESSAGE)
                 await self._set_logins(context, stage)
         except JobRefused as refusal:
             self._refuse_installation(context, str(refusal))
@@ -154,15 +164,15 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
             context.event(f"the role {role} got its present password in the restored copy")
 
     def _highest_timeline(self) -> int:
-        known = (member.recollection.timeline for member in self.view.members.values() if member.recollection is not None)
-        return max([0, *known, *(each.timeline for each in self.record.promotions)])
+        timelines = (member.epoch_state.timeline for member in self.view.members.values() if member.epoch_state is not None)
+        return max([0, *timelines, *(promotion.timeline for promotion in self.record.promotions)])
 
     async def _refresh_stage(self, context: Context) -> None:
         """Bring the staged copy up to date.
 
         While the job waited, a password may have changed, or a failover may have used its timeline ID.
         """
-        await self.wait_until_known(context)
+        await self.wait_for_group_state(context)
         stage = await self._stage(context)
         is_finished = await stage.is_finished()
         is_promoted = is_finished or (await stage.resume()).is_promoted
@@ -186,7 +196,7 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         if self.host.node == context.results.node:
             await self._refresh_stage(context)
         else:
-            await self._require_room(context)
+            await self._require_space(context)
         await context.ensure_owner()
         await asyncio.to_thread(replaced_data.protect, self._stanza.instance.data_dir, context.job.identity)
 
@@ -195,7 +205,7 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         await asyncio.to_thread(replaced_data.release, self._stanza.instance.data_dir)
 
     async def finish_staged(self, context: Context) -> None:
-        await self.wait_until_known(context)
+        await self.wait_for_group_state(context)
         context.event(f"the data that will be replaced is on timeline {(await history_of(self._stanza.instance)).timeline}")
         await self._refresh_stage(context)
         await (await self._stage(context)).finish(self._highest_timeline())
@@ -203,8 +213,8 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
     async def replace_data(self, context: Context, on_stop: Callable[[], None]) -> None:
         instance = self._stanza.instance
         await asyncio.to_thread(install.prepare, instance, (await self._stage(context)).instance.data_dir)
-        if await asyncio.to_thread(install.is_waiting, instance):
-            await flush(PostgresSession(instance), FLUSH_S)
+        if await asyncio.to_thread(install.has_pending_copy, instance):
+            await flush(PostgresSession(instance), CHECKPOINT_TIMEOUT_S)
             await context.ensure_owner()
             on_stop()
             await Stop(instance, PostgresSession(instance)).apply(Guard())
@@ -217,12 +227,12 @@ class PostgresRestore(GroupRestore[Parameters, Results]):
         backup = PostgresBackup(self.host, self.subject, BackupParameters())
         backup.follows_restore = True
         try:
-            await backup.back_up(cast("JobContext[BackupResults]", _ForBackup(context)))
+            await backup.back_up(cast("JobContext[BackupResults]", _BackupContextAdapter(context)))
         except JobFailed as error:
             raise JobFailed(f"{self.subject} was restored, but the backup that follows has failed: {error}") from error
 
 
-class _ForBackup:
+class _BackupContextAdapter:
     """Presents the restore's context as the context that the step of a backup job expects."""
 
     def __init__(self, context: Context) -> None:

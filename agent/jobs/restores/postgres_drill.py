@@ -17,15 +17,15 @@ from actions.postgres.restore_target import Target
 from actions.postgres.stage import Stage, staged_bytes
 from actions.postgres.stage_integrity import check_integrity
 from agent.configuration.drills import Drills, RestoreDrill
-from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
-from agent.jobs.record import Place, Step
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
+from agent.jobs.record import Placement, Step
 from agent.jobs.restores import drill_rules
 from agent.jobs.restores.drill_rules import Parameters
-from agent.jobs.restores.postgres_staging import history_of, job_stage, own_stanza, query, require_backups, wait_until_archived
+from agent.jobs.restores.postgres_staging import history_of, job_stage, local_stanza, query, require_backups, wait_until_archived
 from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
-from agent.toolkit.words import clean, counted, size_text
+from agent.toolkit.words import clean, pluralise, size_text
 
 ARCHIVE_WAIT_S = 300.0
 STALL_S = 3600.0
@@ -63,7 +63,7 @@ class Results:
 Context = JobContext[Results]
 
 
-class PostgresRestoreDrill(Kind[Parameters, Results]):
+class PostgresRestoreDrill(JobKind[Parameters, Results]):
     """Test a Postgres restore on a standby's host, or on the only member if there is no standby."""
 
     parameters_type = Parameters
@@ -84,17 +84,25 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         results = Results(objectives.rto, objectives.rpo, node, status.epoch, directory, settings.database, settings.sql)
         if is_scheduled:
             results = replace(results, after_repo=drill_rules.last_tested(document.jobs, self.subject))
-        archive_s = 2 * objectives.rpo + 2 * ARCHIVE_WAIT_S
-        lost = JobOutcome.UNDECIDED
+        archive_timeout_s = 2 * objectives.rpo + 2 * ARCHIVE_WAIT_S
+        if_unclaimed = JobOutcome.UNDECIDED
         steps = (
-            Step("mark", "create a restore point, and wait until it is archived", Place.LEADER, archive_s, if_unclaimed=lost),
-            Step("restore", f"restore the newest backup on {node}, and verify it", node, STALL_S + objectives.rto, if_unclaimed=lost),
+            Step(
+                "mark",
+                "create a restore point, and wait until it is archived",
+                Placement.LEADER,
+                archive_timeout_s,
+                if_unclaimed=if_unclaimed,
+            ),
+            Step(
+                "restore", f"restore the newest backup on {node}, and verify it", node, STALL_S + objectives.rto, if_unclaimed=if_unclaimed
+            ),
         )
         return Plan(steps, results)
 
     @property
     def _stanza(self) -> Stanza:
-        return own_stanza(self.host, self.subject)
+        return local_stanza(self.host, self.subject)
 
     async def mark(self, context: Context) -> None:
         """Create a restore point and measure how long it takes to be archived.
@@ -145,15 +153,15 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         assert results.rpo_s is not None
         missed, lines = drill_rules.verdict(results.rto_s, results.rto_objective_s, results.rpo_s, results.rpo_objective_s)
         restored = f"backup {results.backup} ({size_text(results.size_bytes or 0)}) from repository {results.repo} was restored"
-        checked = counted(results.databases or 0, "database") + (", and the query" if settings.sql else "")
-        read = f"all data was read with {' and '.join(tools)}" if tools else NOT_READ
-        context.conclude(f"{restored} on {results.node}; verified: {checked}", (*lines, read))
+        checked = pluralise(results.databases or 0, "database") + (", and the query" if settings.sql else "")
+        integrity_line = f"all data was read with {' and '.join(tools)}" if tools else NOT_READ
+        context.conclude(f"{restored} on {results.node}; verified: {checked}", (*lines, integrity_line))
         if missed:
             raise JobFailed(f"{restored}, but {missed}")
 
     async def _source(self, context: Context, stanza: Stanza) -> Source:
         numbers = await stanza.repository_numbers()
-        number = self.parameters.repo or next((each for each in numbers if each > context.results.after_repo), numbers[0])
+        number = self.parameters.repo or next((candidate for candidate in numbers if candidate > context.results.after_repo), numbers[0])
         if number not in numbers:
             raise JobRefused(f"pgBackRest has no repository {number}; repositories: {', '.join(map(str, numbers))}")
         context.record(replace(context.results, repo=number))
@@ -188,9 +196,11 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
     async def _verify(self, context: Context, stage: Stage, settings: RestoreDrill) -> None:
         results = context.results
         context.progress("verifying the restored copy")
-        ((found,),) = await stage.rows("SELECT system_identifier::text FROM pg_control_system()")
-        if found != results.system_identifier:
-            raise JobFailed(f"the restored copy has the system identifier {found}, and the group has {results.system_identifier}")
+        ((system_identifier,),) = await stage.rows("SELECT system_identifier::text FROM pg_control_system()")
+        if system_identifier != results.system_identifier:
+            raise JobFailed(
+                f"the restored copy has the system identifier {system_identifier}, and the group has {results.system_identifier}"
+            )
         databases = await stage.rows(DATABASES)
         for (database,) in databases:
             await stage.rows("SELECT count(*) FROM pg_class", database=database)
@@ -198,5 +208,5 @@ class PostgresRestoreDrill(Kind[Parameters, Results]):
         if settings.sql is not None:
             rows = await stage.rows(settings.sql, database=settings.database, timeout_s=max(60.0, results.rto_objective_s))
             if len(rows) != 1 or len(rows[0]) != 1 or rows[0][0] is not True:
-                got = clean(", ".join(map(str, rows[0])), 100) if len(rows) == 1 else counted(len(rows), "row")
-                raise JobFailed(f"the query in drills.restore.sql returned {got} on the restored copy; expected true")
+                actual = clean(", ".join(map(str, rows[0])), 100) if len(rows) == 1 else pluralise(len(rows), "row")
+                raise JobFailed(f"the query in drills.restore.sql returned {actual} on the restored copy; expected true")

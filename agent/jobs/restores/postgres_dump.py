@@ -14,12 +14,12 @@ from actions.postgres.pgbackrest import Stanza
 from actions.postgres.stage import Stage
 from actions.postgres.stage_dump import Selection, dump, select_tables
 from actions.relocation import delete
-from agent.jobs.contract import JobContext, JobFailed, JobRefused, Kind, Plan
-from agent.jobs.record import Place, Step
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, Plan
+from agent.jobs.record import Placement, Step
 from agent.jobs.restores import drill_rules
-from agent.jobs.restores.installation import HOUR_S, MINUTE_S, refusing
+from agent.jobs.restores.installation import HOUR_S, MINUTE_S, refuse_on_error
 from agent.jobs.restores.postgres_source import SourceParameters, archive_newest_wal, locate_source, plan_source, search_of, stage_copy
-from agent.jobs.restores.postgres_staging import job_stage, own_stanza, query, require_backups
+from agent.jobs.restores.postgres_staging import job_stage, local_stanza, query, require_backups
 from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.group_status import has_primary
 from agent.toolkit.time_text import format_time
@@ -55,7 +55,7 @@ class Results:
 Context = JobContext[Results]
 
 
-class PostgresDump(Kind[DumpParameters, Results]):
+class PostgresDump(JobKind[DumpParameters, Results]):
     """Dump from a restored copy, on a standby's host if there is a healthy one. The group is not changed."""
 
     parameters_type = DumpParameters
@@ -71,8 +71,8 @@ class PostgresDump(Kind[DumpParameters, Results]):
             raise JobRefused(f"{self.subject} has no primary. See: quorate status {self.subject}")
         node = drill_rules.choose_standby(status) or status.leader
         steps = (
-            Step("archive", "archive the newest WAL", Place.LEADER, 5 * MINUTE_S),
-            Step("dump", f"restore a copy on {node}, and dump {self._what} from it", node, HOUR_S, wait_s=MINUTE_S),
+            Step("archive", "archive the newest WAL", Placement.LEADER, 5 * MINUTE_S),
+            Step("dump", f"restore a copy on {node}, and dump {self._selection_text} from it", node, HOUR_S, wait_s=MINUTE_S),
             Step("deliver", "wait until the dump has been downloaded", node, HOUR_S, wait_s=MINUTE_S),
         )
         lines = (
@@ -84,40 +84,42 @@ class PostgresDump(Kind[DumpParameters, Results]):
         return Plan(steps, Results(node), lines=lines)
 
     @property
-    def _what(self) -> str:
+    def _selection_text(self) -> str:
         tables = f"{clean(', '.join(self.parameters.tables), 100)} in " if self.parameters.tables else ""
         return f"{tables}database {clean(self.parameters.database, 63)}"
 
     @property
     def _stanza(self) -> Stanza:
-        return own_stanza(self.host, self.subject)
+        return local_stanza(self.host, self.subject)
 
     @property
-    def _parent(self) -> Path:
+    def _staging_parent(self) -> Path:
         return drill_rules.settings_of(self.host.configuration.groups[self.subject]).dir or self._stanza.instance.data_dir.parent
 
     async def archive(self, context: Context) -> None:
-        with refusing():
+        with refuse_on_error():
             await archive_newest_wal(context, self._stanza)
 
     async def dump(self, context: Context) -> None:
         """Restore a copy and dump from it. The copy shares a disk with the member's data, so the work is aborted before that is full."""
         stanza = self._stanza
-        parent = self._parent
+        parent = self._staging_parent
         reserve_bytes = min(await file_system_bytes(parent, self.host.node) // 20, MAX_RESERVE_BYTES)
         stage = await job_stage(context, stanza, parent, reserve_bytes=reserve_bytes)
         file = stage.directory / FILE_NAME
-        with refusing(f"on {self.host.node}, "):
+        with refuse_on_error(f"on {self.host.node}, "):
             selection = await self._stage(context, stage)
             await dump(stage, selection, file, reserve_bytes, context.progress)
         await stage.close()
         await asyncio.to_thread(delete, stage.instance.data_dir)
-        size_bytes, sha256 = await asyncio.to_thread(_measure, file)
+        size_bytes, sha256 = await asyncio.to_thread(_size_and_sha256, file)
         results = replace(context.results, size_bytes=size_bytes, sha256=sha256)
         context.record(results)
         empty = clean(", ".join(".".join(table) for table in selection.unlogged), 200)
         warnings = (f"WARNING: unlogged tables are not in a backup, so these are empty: {empty}",) if empty else ()
-        context.conclude(f"dumped {self._what} as of {format_time(results.restored_wall_s or 0)} ({size_text(size_bytes)})", warnings)
+        context.conclude(
+            f"dumped {self._selection_text} as of {format_time(results.restored_wall_s or 0)} ({size_text(size_bytes)})", warnings
+        )
 
     async def _stage(self, context: Context, stage: Stage) -> Selection:
         (system_identifier,) = await query(stage.stanza.instance, SYSTEM_IDENTIFIER)
@@ -129,13 +131,13 @@ class PostgresDump(Kind[DumpParameters, Results]):
         return await select_tables(stage, self.parameters.database, self.parameters.tables)
 
     async def deliver(self, context: Context) -> None:
-        file = await context.scratch(self._parent) / FILE_NAME
+        file = await context.scratch_dir(self._staging_parent) / FILE_NAME
         if not await asyncio.to_thread(file.is_file):
             raise JobFailed(f"the dump {file} has disappeared from {self.host.node}. Run the command again")
-        context.offer(file)
-        await context.confirmation(f"Delete the dump? If no command is downloading it, first copy {file} from {self.host.node}.")
+        context.offer_download(file)
+        await context.wait_for_confirmation(f"Delete the dump? If no command is downloading it, first copy {file} from {self.host.node}.")
 
 
-def _measure(file: Path) -> tuple[int, str]:
+def _size_and_sha256(file: Path) -> tuple[int, str]:
     with file.open("rb") as content:
         return file.stat().st_size, hashlib.file_digest(content, "sha256").hexdigest()

@@ -26,7 +26,7 @@ ARCHIVE_WAIT_S = 60.0
 NO_COMMIT = "nothing was committed between the backup and the target"
 
 
-def _target(text: str) -> str:
+def _validate_target(text: str) -> str:
     parse_target(text)
     return text
 
@@ -34,7 +34,7 @@ def _target(text: str) -> str:
 class SourceParameters(Section):
     """The options of `quorate restore` that choose the data."""
 
-    to: Annotated[str, Field(max_length=100), AfterValidator(_target)] | None = None
+    to: Annotated[str, Field(max_length=100), AfterValidator(_validate_target)] | None = None
     repo: Annotated[int, Field(ge=1, le=256)] | None = None
     timeline: Annotated[int, Field(ge=1, lt=1 << 32)] | None = None
     backup: Annotated[str, Field(pattern=r"^[0-9A-Z_-]{1,64}$")] | None = None
@@ -54,9 +54,9 @@ def plan_source(host: Host, group: str, parameters: SourceParameters) -> str:
     repositories = host.repositories(group)
     if target_wall_s is not None and target_wall_s > now_wall_s:
         raise JobRefused(f"{format_time(target_wall_s)} is in the future; it is now {utc_text(now_wall_s)}")
-    is_known = bool(repositories) and all(each.restorable and not each.problem and not each.earlier_backups for each in repositories)
+    is_known = bool(repositories) and all(entry.restorable and not entry.problem and not entry.earlier_backups for entry in repositories)
     if target_wall_s is not None and parameters.timeline is None and is_known:
-        first_wall_s = min(each.restorable[0].from_wall_s for each in repositories)
+        first_wall_s = min(entry.restorable[0].from_wall_s for entry in repositories)
         if target_wall_s < first_wall_s:
             raise JobRefused(f"{format_time(target_wall_s)} is before the first backup, which ended at {format_time(first_wall_s)}")
     return expected_source(repositories, parameters)
@@ -69,13 +69,13 @@ def expected_source(repositories: Sequence[RepositoryStatus], parameters: Source
     """
     target = parameters.target
     label = target.backup or parameters.backup
-    usable = [each for each in repositories if parameters.repo in (None, each.number) and each.restorable and not each.problem]
+    usable = [entry for entry in repositories if parameters.repo in (None, entry.number) and entry.restorable and not entry.problem]
     if label is not None:
-        number = next((each.number for each in usable if any(backup.label == label for backup in each.backups)), parameters.repo)
+        number = next((entry.number for entry in usable if any(backup.label == label for backup in entry.backups)), parameters.repo)
         return f"backup {label}" if number is None else f"backup {label} from repository {number}"
     if target.wall_s is not None and parameters.timeline is None:
         wall_s = target.wall_s
-        end_wall_s = min(wall_s, max((each.restorable[-1].to_wall_s for each in usable), default=0))
+        end_wall_s = min(wall_s, max((entry.restorable[-1].to_wall_s for entry in usable), default=0))
         for repository in usable:
             if any(period.from_wall_s <= end_wall_s <= period.to_wall_s + 1 for period in repository.restorable):
                 earlier = [backup for backup in repository.backups if not backup.problem and backup.ended_wall_s <= wall_s]

@@ -18,7 +18,7 @@ from actions.postgres import files
 from actions.postgres.archive_history import History
 from actions.postgres.instance import PostgresInstance
 from actions.postgres.pgbackrest import Stanza
-from actions.postgres.session import PostgresSession, words_of
+from actions.postgres.session import PostgresSession, error_summary
 from actions.postgres.stage import Stage, Supervision
 from agent.engines.postgres.backups import stanza_of
 from agent.jobs.contract import JobContext, JobRefused
@@ -26,7 +26,7 @@ from agent.jobs.host import Host
 
 QUERY_TIMEOUT_S = 30.0
 POLL_S = 0.1
-LIST_S = 5.0
+LIST_INTERVAL_S = 5.0
 
 
 def require_backups(host: Host, group: str) -> None:
@@ -35,7 +35,7 @@ def require_backups(host: Host, group: str) -> None:
         raise JobRefused(f"{group} has no backups. Set groups.{group}.backups.pgbackrest, and run: quorate backup setup {group}")
 
 
-def own_stanza(host: Host, group: str) -> Stanza:
+def local_stanza(host: Host, group: str) -> Stanza:
     """Return this member's pgBackRest stanza. Raise JobRefused if a reload has removed the group's backups."""
     require_backups(host, group)
     return stanza_of(host.configuration, group, host.node)
@@ -47,9 +47,9 @@ async def query(instance: PostgresInstance, statement: LiteralString, parameters
     try:
         return (await session.rows(statement, parameters))[0]
     except psycopg.Error as error:
-        raise ActionError(f"cannot query Postgres on {instance.node}: {words_of(error)}") from None
+        raise ActionError(f"cannot query Postgres on {instance.node}: {error_summary(error)}") from None
     finally:
-        await session.drop()
+        await session.disconnect()
 
 
 async def history_of(instance: PostgresInstance) -> History:
@@ -88,7 +88,7 @@ async def _wait_for_repository(stanza: Stanza, number: int, segment: str) -> Non
     """Wait until one repository lists the segment. This is needed because the archiver reports no success while another one is down."""
     ready = stanza.instance.data_dir / "pg_wal" / "archive_status" / f"{segment}.ready"
     while True:
-        await asyncio.sleep(LIST_S)
+        await asyncio.sleep(LIST_INTERVAL_S)
         if await asyncio.to_thread(ready.exists):
             repository = await stanza.info(number)
             with contextlib.suppress(ActionError):
@@ -100,7 +100,7 @@ async def job_stage(
     context: JobContext[Any], stanza: Stanza, parent: Path, check: Callable[[], None] = lambda: None, reserve_bytes: int = RESERVE_BYTES
 ) -> Stage:
     """Return the job's staging area in `parent`. Its server is stopped and its directory deleted when the job ends."""
-    stage = Stage(stanza, await context.scratch(parent), Supervision(context.progress, context.adopt, check, reserve_bytes))
+    stage = Stage(stanza, await context.scratch_dir(parent), Supervision(context.progress, context.adopt, check, reserve_bytes))
     if "stage" not in context.local:
         context.local["stage"] = stage
         context.resources.push_async_callback(stage.close)

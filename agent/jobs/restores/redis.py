@@ -15,7 +15,7 @@ from actions.redis import replaced_data
 from actions.redis.catalog import RETENTION_HOLD_S, Catalog
 from actions.redis.dump import local_info
 from actions.redis.instance import RedisInstance
-from actions.redis.programs import companion
+from actions.redis.programs import find_tool
 from actions.redis.restic import Restic
 from actions.redis.restore_choice import Search, Source
 from actions.redis.snapshots import Entry, Snapshot
@@ -23,15 +23,15 @@ from actions.redis.stage import FINISHED_COPIES, Stage
 from actions.relocation import delete
 from agent.engines.redis.adapter import redis_instance
 from agent.engines.redis.backups import restic_of
-from agent.jobs.backups.redis import LIMIT_S, WAIT_S, take_snapshot
+from agent.jobs.backups.redis import STEP_TIMEOUT_S, WAIT_S, take_snapshot
 from agent.jobs.contract import JobContext, JobFailed, JobRefused, Plan
-from agent.jobs.record import Place, Step
-from agent.jobs.restores.installation import MINUTE_S, SHARED_STEPS, GroupRestore, RestoreParameters, RestoreResults, refusing
-from agent.jobs.restores.redis_source import fetch_intact, find_source, note_restore
+from agent.jobs.record import Placement, Step
+from agent.jobs.restores.installation import MINUTE_S, SHARED_STEPS, GroupRestore, RestoreParameters, RestoreResults, refuse_on_error
+from agent.jobs.restores.redis_source import fetch_intact, find_source, record_restore
 from agent.jobs.restores.redis_staging import job_stage, require_backups
 from agent.reporting.backup_status import RepositoryStatus
 from agent.toolkit.time_text import format_time, parse_time
-from agent.toolkit.words import counted
+from agent.toolkit.words import pluralise
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,12 +65,12 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         node = self.staging_node()
         staging = (
             Step("locate", "choose a snapshot", node, 10 * MINUTE_S, wait_s=MINUTE_S),
-            Step("stage", f"load a copy on {node}, while the group keeps running", node, LIMIT_S, wait_s=10 * MINUTE_S),
+            Step("stage", f"load a copy on {node}, while the group keeps running", node, STEP_TIMEOUT_S, wait_s=10 * MINUTE_S),
         )
         way_back = f"The restore is complete. Take a backup: quorate backup run {self.subject}"
-        afterwards = (Step("back_up", "take a backup", Place.LEADER, LIMIT_S, wait_s=WAIT_S, way_back=way_back),)
+        afterwards = (Step("back_up", "take a backup", Placement.LEADER, STEP_TIMEOUT_S, wait_s=WAIT_S, way_back=way_back),)
         reported = self.host.repositories(self.subject)
-        return self.plan_with(Results(node), staging, afterwards, source=expected_source(reported, self._search))
+        return self.build_plan(Results(node), staging, afterwards, source=expected_source(reported, self._search))
 
     @property
     def _search(self) -> Search:
@@ -88,9 +88,9 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         return await job_stage(context, self._restic, self._instance.data_dir)
 
     async def locate(self, context: Context) -> None:
-        with refusing():
+        with refuse_on_error():
             source = await find_source(self.host.configuration, self._restic, self._search, context.event)
-        _use(source, context)
+        _record_source(source, context)
 
     async def stage(self, context: Context) -> None:
         number = context.results.repo
@@ -98,32 +98,32 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         stage = await self._stage(context)
         assert number is not None
         fetch = partial(stage.fetch, progress=context.progress, copies=FINISHED_COPIES)
-        with refusing():
+        with refuse_on_error():
             source = await fetch_intact(self._restic, Source(number, Entry(snapshot)), self.parameters.repo, fetch, context.event)
             if source.repository != number:
-                _use(source, context)
+                _record_source(source, context)
             expired = await stage.load(source.snapshot, context.progress)
-        context.event(f"loaded {counted(snapshot.keys - expired, 'key')}" + (f"; {expired} more have expired" if expired else ""))
+        context.event(f"loaded {pluralise(snapshot.keys - expired, 'key')}" + (f"; {expired} more have expired" if expired else ""))
 
     async def describe_staged(self, context: Context) -> str:
         stage = await self._stage(context)
-        with refusing():
+        with refuse_on_error():
             await stage.load(_snapshot(context), context.progress)
-            command = shlex.join((await asyncio.to_thread(companion, self._instance, "cli"), "-s", str(stage.socket)))
+            command = shlex.join((await asyncio.to_thread(find_tool, self._instance, "cli"), "-s", str(stage.socket)))
         return f"to read the restored copy, run on {self.host.node} as the server's user: {command}"
 
     async def protect(self, context: Context) -> None:
         """Save this member's data now, so that a member that cannot save is detected while the restore can still be refused."""
         instance = self._instance
-        with refusing(f"on {instance.node}, "):
+        with refuse_on_error(f"on {instance.node}, "):
             needed_bytes = int((await local_info(instance))["used_memory"]) + 2 * _snapshot(context).size_bytes + RESERVE_BYTES
             await asyncio.to_thread(require_space, instance.data_dir, needed_bytes, "the replaced and the restored data")
             await context.ensure_owner()
             await replaced_data.keep(instance, replaced_data.kept_directory(instance, context.job.identity))
         if self.host.node == context.results.node:
-            await self._hold_retention(context)
+            await self._suspend_retention(context)
 
-    async def _hold_retention(self, context: Context) -> None:
+    async def _suspend_retention(self, context: Context) -> None:
         """Record the restore in the repositories, which suspends the expiry of snapshots.
 
         This is called before the data is replaced, because the job may never reach its last step, and again in that step, for a repository
@@ -138,7 +138,7 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
                 return None
             return catalog.restore_entry(restic.members, lineage, now_wall_s)
 
-        await note_restore(restic, entry_for, context.event)
+        await record_restore(restic, entry_for, context.event)
 
     async def release(self, context: Context) -> None:
         await asyncio.to_thread(delete, replaced_data.kept_directory(self._instance, context.job.identity))
@@ -147,27 +147,27 @@ class RedisRestore(GroupRestore[RestoreParameters, Results]):
         await (await self._stage(context)).finish(_snapshot(context), context.progress)
 
     async def replace_data(self, context: Context, on_stop: Callable[[], None]) -> None:
-        kept = replaced_data.kept_directory(self._instance, context.job.identity)
-        await replaced_data.swap(self._instance, (await self._stage(context)).finished, kept, on_stop)
+        kept_dir = replaced_data.kept_directory(self._instance, context.job.identity)
+        await replaced_data.swap(self._instance, (await self._stage(context)).finished_dir, kept_dir, on_stop)
 
     async def keep_data(self, context: Context) -> str:
-        kept = replaced_data.kept_directory(self._instance, context.job.identity)
+        kept_dir = replaced_data.kept_directory(self._instance, context.job.identity)
         if self.host.node != context.results.node:
             try:
-                await replaced_data.keep(self._instance, kept)
+                await replaced_data.keep(self._instance, kept_dir)
             except ActionError as error:
                 context.event(f"{self.host.node} keeps the copy that it saved before the pause, and cannot update it: {error}")
-        return str(kept)
+        return str(kept_dir)
 
     async def back_up(self, context: Context) -> None:
         """Take a snapshot of the restored data, because the newest snapshot would otherwise be of the replaced data."""
         try:
-            await self._hold_retention(context)
+            await self._suspend_retention(context)
             stored, failures = await take_snapshot(self.host, self.subject, context, prunes=False)
         except (ActionError, JobFailed) as error:
             stored = ()
             failures = str(error)
-        context.conclude(context.job.sentence, (*context.job.report, *(each.line for each in stored)))
+        context.conclude(context.job.sentence, (*context.job.report, *(entry.line for entry in stored)))
         if failures:
             raise JobFailed(f"{self.subject} was restored, but the backup that follows has failed: {failures}")
 
@@ -177,25 +177,25 @@ def expected_source(repositories: Sequence[RepositoryStatus], search: Search) ->
 
     The report lists only the newest snapshots. Return an empty string if a better one may be among the others.
     """
-    found = []
-    for repository in (each for each in repositories if search.repository in (None, each.number) and not each.problem):
+    candidates = []
+    for repository in (entry for entry in repositories if search.repository in (None, entry.number) and not entry.problem):
         suitable = [
-            (each.ended_wall_s, -repository.number, each.label)
-            for each in repository.backups
-            if each.is_usable
-            and search.label in (None, each.label)
-            and (search.target_wall_s is None or each.ended_wall_s <= search.target_wall_s)
+            (entry.ended_wall_s, -repository.number, entry.label)
+            for entry in repository.backups
+            if entry.is_usable
+            and search.label in (None, entry.label)
+            and (search.target_wall_s is None or entry.ended_wall_s <= search.target_wall_s)
         ]
         if not suitable and repository.backups and search.label is None:
             return ""
-        found += suitable
-    if not found:
+        candidates += suitable
+    if not candidates:
         return ""
-    wall_s, negated_number, label = max(found)
+    wall_s, negated_number, label = max(candidates)
     return f"snapshot {label} of {format_time(wall_s)} from repository {-negated_number}, according to the last backup check"
 
 
-def _use(source: Source, context: Context) -> None:
+def _record_source(source: Source, context: Context) -> None:
     context.record(replace(context.results, repo=source.repository, snapshot=source.snapshot, restored_wall_s=source.snapshot.wall_s))
     context.event(f"using {source}")
 

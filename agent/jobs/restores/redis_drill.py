@@ -10,8 +10,8 @@ from actions.memory import OutOfMemory
 from actions.redis.restore_choice import Search
 from agent.configuration.drills import Drills
 from agent.engines.redis.backups import restic_of
-from agent.jobs.backups.redis import LIMIT_S
-from agent.jobs.contract import JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
+from agent.jobs.backups.redis import STEP_TIMEOUT_S
+from agent.jobs.contract import JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
 from agent.jobs.record import Step
 from agent.jobs.restores import drill_rules
 from agent.jobs.restores.drill_rules import Parameters
@@ -20,7 +20,7 @@ from agent.jobs.restores.redis_staging import job_stage, require_backups
 from agent.jobs.restores.scratch import file_system_bytes
 from agent.reporting.job_status import JobOutcome
 from agent.toolkit.instant import observer_elapsed_s
-from agent.toolkit.words import counted, size_text
+from agent.toolkit.words import pluralise, size_text
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class Results:
     rpo_s: float | None = None
 
 
-class RedisRestoreDrill(Kind[Parameters, Results]):
+class RedisRestoreDrill(JobKind[Parameters, Results]):
     """Test a Redis restore on a replica's host, or on the only member if there is no replica."""
 
     parameters_type = Parameters
@@ -59,7 +59,7 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
         number = self.parameters.repo or (drill_rules.last_tested(document.jobs, self.subject) % count + 1 if is_scheduled else 1)
         results = Results(objectives.rto, objectives.rpo, node, drill_rules.directory_text(drills.restore), number)
         title = f"load the newest snapshot of repository {number} on {node}, and count its keys"
-        return Plan((Step("restore", title, node, LIMIT_S, if_unclaimed=JobOutcome.UNDECIDED),), results)
+        return Plan((Step("restore", title, node, STEP_TIMEOUT_S, if_unclaimed=JobOutcome.UNDECIDED),), results)
 
     async def restore(self, context: JobContext[Results]) -> None:
         settings = drill_rules.settings_of(self.host.configuration.groups[self.subject])
@@ -92,7 +92,7 @@ class RedisRestoreDrill(Kind[Parameters, Results]):
         context.record(replace(context.results, keys=snapshot.keys, rto_s=rto_s))
         missed, lines = drill_rules.verdict(rto_s, results.rto_objective_s, rpo_s, results.rpo_objective_s)
         restored = f"snapshot {snapshot.label} ({size_text(snapshot.size_bytes)}) from repository {results.repo} was restored"
-        context.conclude(f"{restored} on {results.node}; verified: {counted(snapshot.keys, 'key')}, {expired} of them expired", lines)
+        context.conclude(f"{restored} on {results.node}; verified: {pluralise(snapshot.keys, 'key')}, {expired} of them expired", lines)
         if missed:
             advice = ". Take snapshots more often, or raise objectives.restore.rpo" if rpo_s > results.rpo_objective_s else ""
             raise JobFailed(f"{restored}, but {missed}{advice}")

@@ -13,10 +13,10 @@ from actions.redis.snapshots import Entry, Snapshot
 from agent.configuration.model import Configuration
 from agent.jobs.backups.redis_sharing import sharing_problem
 
-Tell = Callable[[str], None]
+EventCallback = Callable[[str], None]
 
 
-async def read_catalogs(restic: Restic, only: int | None = None) -> tuple[dict[int, Catalog], list[str]]:
+async def read_catalogs(restic: Restic, only_repo: int | None = None) -> tuple[dict[int, Catalog], list[str]]:
     """Return the catalogs of the readable repositories, and why the others cannot be read. Raise ActionError if restic cannot run."""
     await asyncio.to_thread(lambda: (restic.program(), restic.variables()))
 
@@ -26,13 +26,13 @@ async def read_catalogs(restic: Restic, only: int | None = None) -> tuple[dict[i
         except ActionError as error:
             return f"repository {number}: {error}"
 
-    numbers = restic.numbers(only)
+    numbers = restic.numbers(only_repo)
     results = dict(zip(numbers, await asyncio.gather(*map(read, numbers)), strict=True))
-    catalogs = {number: each for number, each in results.items() if isinstance(each, Catalog)}
-    return catalogs, [each for each in results.values() if isinstance(each, str)]
+    catalogs = {number: result for number, result in results.items() if isinstance(result, Catalog)}
+    return catalogs, [result for result in results.values() if isinstance(result, str)]
 
 
-async def find_source(configuration: Configuration, restic: Restic, search: Search, tell: Tell) -> Source:
+async def find_source(configuration: Configuration, restic: Restic, search: Search, on_event: EventCallback) -> Source:
     """Choose the snapshot to restore, or raise ActionError.
 
     A repository that the members do not share may lack the newest snapshots, so it is used only if the search names a snapshot.
@@ -50,12 +50,12 @@ async def find_source(configuration: Configuration, restic: Restic, search: Sear
     if source is None:
         raise ActionError(". ".join((*problems, *unsuitable)))
     for problem in (*problems, *unsuitable):
-        tell(problem)
+        on_event(problem)
     return source
 
 
 async def fetch_intact(
-    restic: Restic, source: Source, only: int | None, fetch: Callable[[int, Snapshot], Awaitable[None]], tell: Tell
+    restic: Restic, source: Source, only_repo: int | None, fetch: Callable[[int, Snapshot], Awaitable[None]], on_event: EventCallback
 ) -> Source:
     """Fetch the snapshot, or else the same one from another repository. Raise ActionError if all fail.
 
@@ -71,23 +71,23 @@ async def fetch_intact(
             failures.append(f"cannot read {candidate} ({error})")
         else:
             return candidate
-        if attempt == 0 and only is None:
-            others = {number: each for number, each in (await read_catalogs(restic))[0].items() if number != source.repository}
-            untried = [Source(number, entry) for number, each in others.items() if (entry := each.copy_of(source.snapshot))]
+        if attempt == 0 and only_repo is None:
+            others = {number: catalog for number, catalog in (await read_catalogs(restic))[0].items() if number != source.repository}
+            untried = [Source(number, entry) for number, catalog in others.items() if (entry := catalog.copy_of(source.snapshot))]
         if not untried:
             break
-        tell(failures[-1])
+        on_event(failures[-1])
     raise ActionError(f"{'; '.join(failures)}. Choose another snapshot with --backup, and run `restic check --read-data`")
 
 
-async def note_restore(restic: Restic, entry_for: Callable[[Catalog], Entry | None], tell: Tell) -> None:
+async def record_restore(restic: Restic, entry_for: Callable[[Catalog], Entry | None], on_event: EventCallback) -> None:
     """Store the entry that `entry_for` returns, if any, in each repository. A failure does not fail the restore."""
 
-    async def note(number: int) -> None:
+    async def record_in(number: int) -> None:
         try:
             if (entry := entry_for(await restic.catalog(number))) is not None:
                 await restic.store_restore(number, entry)
         except ActionError as error:
-            tell(f"WARNING: cannot note the restore in repository {number}: {error}")
+            on_event(f"WARNING: cannot note the restore in repository {number}: {error}")
 
-    await asyncio.gather(*map(note, restic.numbers()))
+    await asyncio.gather(*map(record_in, restic.numbers()))

@@ -28,6 +28,6 @@ async def job_stage(context: JobContext[Any], restic: Restic, parent: Path) -> S
     """Return the job's staging area in `parent`. Its server is stopped and its directory deleted when the job ends."""
     stage = context.local.get("stage")
     if not isinstance(stage, Stage):
-        stage = context.local["stage"] = Stage(restic, await context.scratch(parent))
+        stage = context.local["stage"] = Stage(restic, await context.scratch_dir(parent))
         context.resources.push_async_callback(stage.stop)
     return stage

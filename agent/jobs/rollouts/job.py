@@ -14,17 +14,17 @@ from dataclasses import replace
 from agent.configuration.section import Name, Section
 from agent.configuration.traffic import Split, Steps
 from agent.coordination.traffic import SplitKeys
-from agent.jobs.contract import JobAborted, JobContext, JobFailed, JobRefused, JobUndecided, Kind, Plan
-from agent.jobs.record import Place, Step
+from agent.jobs.contract import JobAborted, JobContext, JobFailed, JobKind, JobRefused, JobUndecided, Plan
+from agent.jobs.record import Placement, Step
 from agent.jobs.rollouts.observer import StepObserver, reports_for, unconfirmed
 from agent.jobs.rollouts.results import RolloutResults, StepResult, counts_text, limitations, success_text
-from agent.jobs.rules import BEAT_S
+from agent.jobs.rules import HEARTBEAT_INTERVAL_S
 from agent.policies.canary import Counts, Margins
-from agent.policies.rollout import Judgement, Outcome, StepRules, StepView, judge_drain, judge_step
-from agent.policies.traffic import ALL, LastRollout, TrafficRecord, stored_record
+from agent.policies.rollout import Outcome, StepRules, StepVerdict, StepView, evaluate_drain, evaluate_step
+from agent.policies.traffic import ALL_PERCENT, LastRollout, TrafficRecord, stored_record
 from agent.reporting.job_status import JobOutcome
-from agent.reporting.status import lasting
-from agent.reporting.traffic_status import CONFIRM_S, SETTLE_S
+from agent.reporting.status import format_elapsed
+from agent.reporting.traffic_status import CONFIRM_TIMEOUT_S, SETTLE_S
 from agent.toolkit.errors import CoordinationError
 from agent.toolkit.instant import observer_elapsed_s
 from agent.toolkit.option_types import Duration
@@ -32,7 +32,7 @@ from agent.toolkit.units import format_duration
 from agent.traffic.split import TrafficSplit
 
 POLL_S = 0.25
-READY_S = 60.0
+READY_TIMEOUT_S = 60.0
 """How long a rollout waits for both sides and all proxies. The checks of a side that was just deployed need time."""
 LIMIT_MARGIN_S = 3600.0
 """Added to each step's time limit. A step ends by its own rules, so the limit only bounds the wait for a coordinator that is down."""
@@ -49,7 +49,7 @@ class RolloutParameters(Section):
 Context = JobContext[RolloutResults]
 
 
-class Rollout(Kind[RolloutParameters, RolloutResults]):
+class Rollout(JobKind[RolloutParameters, RolloutResults]):
     """A blue-green or canary rollout."""
 
     parameters_type = RolloutParameters
@@ -64,7 +64,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
 
     async def plan(self, *, is_scheduled: bool) -> Plan[RolloutResults]:  # noqa: ARG002
         split = self._split
-        given = self.parameters
+        parameters = self.parameters
         section = split.section
         settings = split.section.rollout
         if section.balance is not None:
@@ -73,31 +73,33 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         if problem := split.record_problem(keys):
             raise JobRefused(f"{problem}. Set them first: quorate traffic {self.subject} --set SIDE=100")
         record = stored_record(split.spec, keys.shared)
-        hold_s = given.hold or settings.hold
+        hold_s = parameters.hold or settings.hold
         old = record.active
         new = split.spec.other(record.active)
-        if given.to not in (None, new):
-            raise JobRefused(f"{old} is already active" if given.to == old else f"unknown side {given.to}; the sides are {old} and {new}")
+        if parameters.to not in (None, new):
+            raise JobRefused(
+                f"{old} is already active" if parameters.to == old else f"unknown side {parameters.to}; the sides are {old} and {new}"
+            )
         old_side = split.sides()[old]
         if old_side.is_healthy is False or (record.is_provisional and not old_side.is_healthy):
-            way_out = f"To move all traffic at once: quorate traffic {self.subject} --set {new}=100"
-            raise JobRefused(f"{old} is not healthy ({old_side.sentence}), so there is nothing to compare with or return to. {way_out}")
+            advice = f"To move all traffic at once: quorate traffic {self.subject} --set {new}=100"
+            raise JobRefused(f"{old} is not healthy ({old_side.sentence}), so there is nothing to compare with or return to. {advice}")
         if hold_s >= settings.patience:
             raise JobRefused(f"hold must be shorter than rollout.patience ({format_duration(settings.patience)})")
         margins = _margins(section)
-        percents = given.steps or settings.steps
-        percents = (0, ALL) if percents == (ALL,) and margins is not None else percents
+        percents = parameters.steps or settings.steps
+        percents = (0, ALL_PERCENT) if percents == (ALL_PERCENT,) and margins is not None else percents
         limit_s = settings.patience + settings.drain + LIMIT_MARGIN_S
         steps = (
-            Step("prepare", "check both sides and all proxies", Place.ANY, limit_s),
-            *(Step("shift", f"send {each} % to {new}" if each else f"measure {old}", Place.ANY, limit_s) for each in percents),
-            Step("drain", f"drain {old}", Place.ANY, limit_s),
-            Step("activate", f"make {new} the active side", Place.ANY, limit_s, no_return=True),
+            Step("prepare", "check both sides and all proxies", Placement.ANY, limit_s),
+            *(Step("shift", f"send {share} % to {new}" if share else f"measure {old}", Placement.ANY, limit_s) for share in percents),
+            Step("drain", f"drain {old}", Placement.ANY, limit_s),
+            Step("activate", f"make {new} the active side", Placement.ANY, limit_s, no_return=True),
         )
         results = RolloutResults(new, old, record.serial, percents, hold_s, settings.patience, settings.drain, margins)
-        durations = f"each step lasts at least {lasting(hold_s)}, and draining up to {lasting(settings.drain)}"
+        durations = f"each step lasts at least {format_elapsed(hold_s)}, and draining up to {format_elapsed(settings.drain)}"
         lines = (*(step.title for step in steps), durations, *limitations(results))
-        return Plan(steps, results, undo=(Step("roll_back", "roll back", Place.ANY, limit_s),), lines=lines)
+        return Plan(steps, results, undo=(Step("roll_back", "roll back", Placement.ANY, limit_s),), lines=lines)
 
     # -------------------------------------------------------------- steps
 
@@ -113,44 +115,44 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             problems += [f"{node}: {reason}" for node, reason in view.unconfirmed.items()]
             if not problems:
                 return
-            if view.elapsed_s >= min(READY_S, results.patience_s):
-                raise JobRefused(f"not ready after {lasting(view.elapsed_s)}: {problems[0]}")
-            context.progress(f"waiting up to {lasting(min(READY_S, results.patience_s))}: {problems[0]}")
+            if view.elapsed_s >= min(READY_TIMEOUT_S, results.patience_s):
+                raise JobRefused(f"not ready after {format_elapsed(view.elapsed_s)}: {problems[0]}")
+            context.progress(f"waiting up to {format_elapsed(min(READY_TIMEOUT_S, results.patience_s))}: {problems[0]}")
 
     async def shift(self, context: Context) -> None:
         results = context.results
-        place = context.job.step - 1
-        if place < len(results.steps) and results.steps[place].has_passed:
+        step_index = context.job.step - 1
+        if step_index < len(results.steps) and results.steps[step_index].has_passed:
             return None
-        rules = self._rules(results, results.percents[place])
+        rules = self._rules(results, results.percents[step_index])
         async for _, view in self._observe(context, rules):
-            judgement = judge_step(rules, view)
+            verdict = evaluate_step(rules, view)
             counts = counts_text(rules, view.counts)
-            if judgement.outcome is not Outcome.WAIT:
-                result = StepResult(rules.percent, judgement.outcome is Outcome.PASS, view.counts)
+            if verdict.outcome is not Outcome.WAIT:
+                result = StepResult(rules.percent, verdict.outcome is Outcome.PASS, view.counts)
                 unobserved = tuple(sorted({*results.unobserved, *view.unobserved}))
-                context.record(replace(results, steps=(*results.steps[:place], result), unobserved=unobserved))
+                context.record(replace(results, steps=(*results.steps[:step_index], result), unobserved=unobserved))
                 context.event(f"{rules.percent} %, {counts}: {'passed' if result.has_passed else 'not passed'}")
-                return self._end(rules, view, judgement)
-            left = f"{lasting(rules.hold_s - view.held_s)} to go" if view.held_s < rules.hold_s else ""
-            context.progress("; ".join(filter(None, (counts, left, judgement.reason))))
+                return self._raise_unless_passed(rules, view, verdict)
+            remaining = f"{format_elapsed(rules.hold_s - view.held_s)} to go" if view.held_s < rules.hold_s else ""
+            context.progress("; ".join(filter(None, (counts, remaining, verdict.reason))))
         return None
 
     async def drain(self, context: Context) -> None:
         results = context.results
-        rules = self._rules(results, ALL)
+        rules = self._rules(results, ALL_PERCENT)
         async for _, view in self._observe(context, rules):
-            judgement = judge_drain(rules, view, results.drain_s)
-            if judgement.outcome is Outcome.ROLL_BACK:
-                raise JobFailed(f"stopped while draining {rules.old}: {judgement.reason}")
-            if judgement.outcome is Outcome.PASS:
+            verdict = evaluate_drain(rules, view, results.drain_s)
+            if verdict.outcome is Outcome.ROLL_BACK:
+                raise JobFailed(f"stopped while draining {rules.old}: {verdict.reason}")
+            if verdict.outcome is Outcome.PASS:
                 context.record(replace(results, open_requests=view.open_requests))
                 return
-            context.progress(judgement.reason or f"{lasting(max(0.0, results.drain_s - view.held_s))} to go")
+            context.progress(verdict.reason or f"{format_elapsed(max(0.0, results.drain_s - view.held_s))} to go")
 
     async def activate(self, context: Context) -> None:
         results = context.results
-        record = await self._write(context, ALL, is_final=True)
+        record = await self._write(context, ALL_PERCENT, is_final=True)
         if missing := await self._await_proxies(context, record):
             raise JobUndecided(f"{results.new} is active, but keep {results.old} running. These proxies have not confirmed it: {missing}")
         if not (side := self._split.sides()[results.new]).is_healthy:
@@ -159,7 +161,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
 
     async def roll_back(self, context: Context) -> None:
         results = context.results
-        began = self.host.clock.now()
+        started_at = self.host.clock.now()
         record = (await self._read(context)).shared.record
         if record is None or record.job != context.job.identity:
             return
@@ -167,15 +169,15 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
             await self._write(context, None, is_final=True)
             return
         if record.is_provisional and record.weights[results.new] and self._split.sides()[results.old].is_healthy is False:
-            way_out = f"quorate traffic {self.subject} --set {results.new}=100"
-            raise JobFailed(f"{results.old} is unhealthy, and gets all traffic only when it has recovered. To prevent that: {way_out}")
+            advice = f"quorate traffic {self.subject} --set {results.new}=100"
+            raise JobFailed(f"{results.old} is unhealthy, and gets all traffic only when it has recovered. To prevent that: {advice}")
         final = await self._write(context, 0, is_final=True)
         await self._confirm_rollback(context, final)
-        took_s = observer_elapsed_s(began, self.host.clock.now())
+        duration_s = observer_elapsed_s(started_at, self.host.clock.now())
         if not record.weights[results.old]:
             await asyncio.sleep(SETTLE_S)
             await self._confirm_rollback(context, final)
-        context.conclude("", (f"{results.old} has all traffic; every proxy confirmed that after {took_s:.1f} s",))
+        context.conclude("", (f"{results.old} has all traffic; every proxy confirmed that after {duration_s:.1f} s",))
 
     # -------------------------------------------------------------- helpers for the steps
 
@@ -196,15 +198,15 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         The last step below 100% must prove that the new side is no worse. A blue-green rollout has no such step, so the proof can only
         follow the switch.
         """
-        proving = next((each for each in reversed(results.percents) if 0 < each < ALL), ALL)
-        return StepRules(results.new, results.old, percent, results.hold_s, results.patience_s, results.margins, percent == proving)
+        proof_percent = next((share for share in reversed(results.percents) if 0 < share < ALL_PERCENT), ALL_PERCENT)
+        return StepRules(results.new, results.old, percent, results.hold_s, results.patience_s, results.margins, percent == proof_percent)
 
-    def _end(self, rules: StepRules, view: StepView, judgement: Judgement) -> None:
-        if judgement.outcome is Outcome.UNDECIDED:
-            raise JobUndecided(f"no decision at {rules.percent} % within {lasting(rules.patience_s)}: {judgement.reason}")
-        if judgement.outcome is Outcome.ROLL_BACK:
+    def _raise_unless_passed(self, rules: StepRules, view: StepView, verdict: StepVerdict) -> None:
+        if verdict.outcome is Outcome.UNDECIDED:
+            raise JobUndecided(f"no decision at {rules.percent} % within {format_elapsed(rules.patience_s)}: {verdict.reason}")
+        if verdict.outcome is Outcome.ROLL_BACK:
             cause = f" ({self._split.sides()[rules.new].sentence})" if view.is_new_healthy is False else ""
-            raise JobFailed(f"stopped at {rules.percent} %: {judgement.reason}{cause}")
+            raise JobFailed(f"stopped at {rules.percent} %: {verdict.reason}{cause}")
 
     async def _observe(
         self, context: Context, rules: StepRules, *, is_preparing: bool = False
@@ -212,23 +214,23 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         """Set the step's weights, then keep renewing them and yielding observations until the caller stops."""
         record = await self._write(context, None if is_preparing else rules.percent)
         clock = self.host.clock
-        earlier = [step.counts.old for step in context.results.steps if step.percent < ALL and step.counts is not None]
-        baseline = (earlier[-1] if earlier else Counts()) if rules.percent == ALL else None
+        earlier_counts = [step.counts.old for step in context.results.steps if step.percent < ALL_PERCENT and step.counts is not None]
+        baseline = (earlier_counts[-1] if earlier_counts else Counts()) if rules.percent == ALL_PERCENT else None
         observer = StepObserver(self._split, clock, rules, record, baseline)
-        renewed = clock.now()
+        renewed_at = clock.now()
         while True:
             keys = self._split.keys
             is_replaced = keys is not None and keys.shared.record is not None and keys.shared.record.serial > record.serial
-            if is_replaced or observer_elapsed_s(renewed, clock.now()) >= BEAT_S:
-                renewed = clock.now()
+            if is_replaced or observer_elapsed_s(renewed_at, clock.now()) >= HEARTBEAT_INTERVAL_S:
+                renewed_at = clock.now()
                 with contextlib.suppress(CoordinationError):
                     keys = await self._split.store.read()
-                    stored = self._own_record(context, keys)
+                    stored = self._require_own_record(context, keys)
                     await self._split.store.write(replace(stored, beat=stored.beat + 1), keys.index)
             yield record, await observer.view()
             await asyncio.sleep(POLL_S)
 
-    def _own_record(self, context: Context, keys: SplitKeys) -> TrafficRecord:
+    def _require_own_record(self, context: Context, keys: SplitKeys) -> TrafficRecord:
         """Return the traffic record if this rollout still owns it. Raise JobAborted if an operator has set the weights since the plan."""
         record = stored_record(self._split.spec, keys.shared)
         if keys.shared.open_job != context.job.identity or record.serial < context.results.serial:
@@ -256,10 +258,10 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
         results = context.results
         while True:
             keys = await self._read(context)
-            stored = self._own_record(context, keys)
-            present = 0 if stored.is_provisional and stored.job != job.identity else stored.weights[results.new]
-            share = present if percent is None else percent
-            weights = {side: share if side == results.new else ALL - share for side in self._split.spec.sides}
+            stored = self._require_own_record(context, keys)
+            current_share = 0 if stored.is_provisional and stored.job != job.identity else stored.weights[results.new]
+            share = current_share if percent is None else percent
+            weights = {side: share if side == results.new else ALL_PERCENT - share for side in self._split.spec.sides}
             if (stored.job, stored.weights, stored.is_provisional) == (job.identity, weights, not is_final):
                 return stored
             outcome = (job.outcome or JobOutcome.SUCCEEDED).value if is_final else ""
@@ -274,7 +276,7 @@ class Rollout(Kind[RolloutParameters, RolloutResults]):
     async def _await_proxies(self, context: Context, record: TrafficRecord) -> str:
         """Wait for the proxies to confirm the record, and describe those that have not done so in time."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CONFIRM_S):
+            async with asyncio.timeout(CONFIRM_TIMEOUT_S):
                 await context.wait_until(lambda: not unconfirmed(self._split, record), "the proxies")
         return "; ".join(f"{node} ({reason})" for node, reason in unconfirmed(self._split, record).items())
 

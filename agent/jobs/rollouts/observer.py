@@ -19,7 +19,7 @@ from agent.traffic.split import TrafficSplit
 
 STALE_S = 10.0
 """A report is stale after this time. During a rollout, each node rewrites its report every second."""
-QUERY_S = 2.0
+QUERY_INTERVAL_S = 2.0
 MAX_SAMPLES = 512
 
 
@@ -64,11 +64,11 @@ class StepObserver:
         self._rules = rules
         self._record = record
         self._baseline = baseline
-        self._began = self._last_confirmed = clock.now()
+        self._started_at = self._last_confirmed = clock.now()
         self._last_response: Instant | None = None
         self._first_confirmed: Instant | None = None
         self._samples: deque[tuple[Instant, Comparison]] = deque(maxlen=MAX_SAMPLES)
-        self._queried: tuple[Instant, tuple[Comparison | None, Comparison | None, str]] | None = None
+        self._last_query: tuple[Instant, tuple[Comparison | None, Comparison | None, str]] | None = None
 
     async def view(self) -> StepView:
         split = self._split
@@ -82,16 +82,16 @@ class StepObserver:
             self._last_confirmed = now
         held_s = 0.0 if self._first_confirmed is None else observer_elapsed_s(self._first_confirmed, now)
         section = split.section.counts
-        counted = await self._from_prometheus(section, held_s) if isinstance(section, PrometheusCounts) else self._from_reports(reports)
+        comparisons = await self._from_prometheus(section, held_s) if isinstance(section, PrometheusCounts) else self._from_reports(reports)
         new_down = (f"{node}: {reason}" for node, report in reports.items() if (reason := report.unavailable(rules.new)))
         is_old_down = bool(reports) and all(rules.old in report.down for report in reports.values())
         open_requests = [report.open_requests[rules.old] for report in reports.values() if rules.old in report.open_requests]
         return StepView(
-            observer_elapsed_s(self._began, now),
+            observer_elapsed_s(self._started_at, now),
             held_s,
             sides[rules.new].is_healthy,
             False if is_old_down else sides[rules.old].is_healthy,
-            *counted,
+            *comparisons,
             unconfirmed=missing,
             unconfirmed_s=observer_elapsed_s(self._last_confirmed, now),
             fallen_back=tuple(node for node, report in reports.items() if report.abandoned_job == self._record.job),
@@ -101,7 +101,7 @@ class StepObserver:
             unobserved=tuple(_unobserved(reports)),
         )
 
-    def _compared(self, new: Counts, old: Counts) -> Comparison:
+    def _comparison(self, new: Counts, old: Counts) -> Comparison:
         return Comparison(new, old if self._baseline is None else self._baseline)
 
     def _from_reports(self, reports: Mapping[str, ProxyReport]) -> tuple[Comparison | None, Comparison | None, str]:
@@ -109,7 +109,8 @@ class StepObserver:
         if not any(report.counts for report in reports.values()):
             return None, None, problem
         new, old = (
-            sum((each.counts.get(side, Counts()) for each in reports.values()), Counts()) for side in (self._rules.new, self._rules.old)
+            sum((proxy_report.counts.get(side, Counts()) for proxy_report in reports.values()), Counts())
+            for side in (self._rules.new, self._rules.old)
         )
         now = self._clock.now()
         samples = self._samples
@@ -118,21 +119,24 @@ class StepObserver:
         samples.append((now, Comparison(new, old)))
         while len(samples) > 1 and observer_elapsed_s(samples[1][0], now) >= RECENT_S:
             samples.popleft()
-        then, before = samples[0]
-        recent = self._compared(new.since(before.new), old.since(before.old)) if observer_elapsed_s(then, now) >= RECENT_S else None
-        return self._compared(new, old), recent, problem
+        oldest_at, oldest = samples[0]
+        recent = self._comparison(new.since(oldest.new), old.since(oldest.old)) if observer_elapsed_s(oldest_at, now) >= RECENT_S else None
+        return self._comparison(new, old), recent, problem
 
     async def _from_prometheus(self, section: PrometheusCounts, held_s: float) -> tuple[Comparison | None, Comparison | None, str]:
         async def side(name: str, window_s: float, *, has_traffic: bool) -> Counts:
             return await query_counts(section, name, window_s) if has_traffic else Counts()
 
-        async def both(window_s: float) -> Comparison:
+        async def query_both_sides(window_s: float) -> Comparison:
             new = side(self._rules.new, window_s, has_traffic=self._rules.percent > 0)
-            return self._compared(*await asyncio.gather(new, side(self._rules.old, window_s, has_traffic=self._baseline is None)))
+            return self._comparison(*await asyncio.gather(new, side(self._rules.old, window_s, has_traffic=self._baseline is None)))
 
-        if self._queried is None or observer_elapsed_s(self._queried[0], self._clock.now()) >= QUERY_S:
+        if self._last_query is None or observer_elapsed_s(self._last_query[0], self._clock.now()) >= QUERY_INTERVAL_S:
             try:
-                self._queried = self._clock.now(), (await both(held_s), await both(RECENT_S) if held_s > RECENT_S else None, "")
+                self._last_query = (
+                    self._clock.now(),
+                    (await query_both_sides(held_s), await query_both_sides(RECENT_S) if held_s > RECENT_S else None, ""),
+                )
             except ActionError as error:
-                self._queried = self._clock.now(), (None, None, str(error))
-        return self._queried[1]
+                self._last_query = self._clock.now(), (None, None, str(error))
+        return self._last_query[1]

@@ -11,7 +11,7 @@ from actions.base import ActionError
 from actions.http_exchange import Request, exchange, read_headers
 from agent.configuration.traffic import PrometheusCounts
 from agent.policies.canary import Counts
-from agent.toolkit.words import quoted
+from agent.toolkit.words import as_suffix
 
 TIMEOUT_S = 3.0
 
@@ -25,7 +25,7 @@ class _Data(BaseModel):
     """A vector, or a scalar with its time."""
 
 
-class _Answer(BaseModel):
+class _Response(BaseModel):
     data: _Data | None = None
     error: str = ""
 
@@ -43,19 +43,19 @@ async def query_counts(section: PrometheusCounts, side: str, window_s: float) ->
             text = query.replace("{side}", side).replace("{window}", f"{max(1, math.floor(window_s))}s")
             url = f"{section.prometheus.rstrip('/')}/api/v1/query?{urlencode({'query': text})}"
             response = await exchange("Prometheus", Request("GET", url, tls=section.client_tls), headers, TIMEOUT_S)
-            numbers[key] = _number(response.status, response.text, f"counts.{key} for {side}")
+            numbers[key] = _parse_count(response.status, response.text, f"counts.{key} for {side}")
     return Counts(**numbers)
 
 
-def _number(status: int, text: str, what: str) -> int:
+def _parse_count(status: int, text: str, label: str) -> int:
     try:
-        answer = _Answer.model_validate_json(text)
+        response = _Response.model_validate_json(text)
     except ValidationError:
-        answer = _Answer()
-    if answer.data is None:
-        raise ActionError(f"Prometheus did not answer {what} with a number (HTTP {status}){quoted(answer.error)}")
-    result = answer.data.result
-    values = [each.value[1] for each in result if isinstance(each, _Series)] or [each for each in result[1:] if isinstance(each, float)]
+        response = _Response()
+    if response.data is None:
+        raise ActionError(f"Prometheus did not answer {label} with a number (HTTP {status}){as_suffix(response.error)}")
+    result = response.data.result
+    values = [item.value[1] for item in result if isinstance(item, _Series)] or [item for item in result[1:] if isinstance(item, float)]
     if not values or not all(math.isfinite(value) and value >= 0 for value in values):
-        raise ActionError(f"Prometheus has no data for {what}")
+        raise ActionError(f"Prometheus has no data for {label}")
     return round(sum(values))

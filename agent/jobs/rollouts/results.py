@@ -7,9 +7,9 @@ from typing import ClassVar
 
 from agent.policies.canary import Comparison, Counts, Margins
 from agent.policies.rollout import StepRules
-from agent.policies.traffic import ALL
-from agent.reporting.status import lasting
-from agent.toolkit.words import counted
+from agent.policies.traffic import ALL_PERCENT
+from agent.reporting.status import format_elapsed
+from agent.toolkit.words import pluralise
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,9 +44,9 @@ class RolloutResults:
 
 def success_text(results: RolloutResults) -> str:
     if results.open_requests is None:
-        old = f"has had no new requests for {lasting(results.drain_s)}, but the proxy does not report whether any are still open"
+        old = f"has had no new requests for {format_elapsed(results.drain_s)}, but the proxy does not report whether any are still open"
     elif results.open_requests:
-        old = f"still has {counted(results.open_requests, 'open request')}, which stopping it would interrupt"
+        old = f"still has {pluralise(results.open_requests, 'open request')}, which stopping it would interrupt"
     else:
         old = "is drained and may be stopped"
     return f"{results.new} has all traffic; {results.old} {old}"
@@ -62,15 +62,15 @@ def limitations(results: RolloutResults) -> tuple[str, ...]:
     if margins is not None and margins.slow is None:
         unobserved.append("latency; that needs Traefik's counters, nginx's access_log or counts.slow")
     if unknown := sum(step.counts.new.unknown for step in results.steps if step.counts is not None):
-        unobserved.append(f"the status of {counted(unknown, 'gRPC call')}, which the proxy did not record; `counts` can query Prometheus")
-    return tuple(f"not observed: {each}" for each in unobserved)
+        unobserved.append(f"the status of {pluralise(unknown, 'gRPC call')}, which the proxy did not record; `counts` can query Prometheus")
+    return tuple(f"not observed: {text}" for text in unobserved)
 
 
 def counts_text(rules: StepRules, counts: Comparison | None) -> str:
     if counts is None or rules.margins is None:
         return "no requests counted"
     old = f"{rules.old} {_side_text(counts.old, rules.margins)}"
-    if rules.percent == ALL:
+    if rules.percent == ALL_PERCENT:
         old += " at its last step"
     return f"{rules.new} {_side_text(counts.new, rules.margins)}; {old}" if rules.percent else old
 
@@ -78,9 +78,9 @@ def counts_text(rules: StepRules, counts: Comparison | None) -> str:
 def _side_text(counts: Counts, margins: Margins) -> str:
     if not counts.requests:
         return "no requests"
-    parts = [counted(counts.errors, "error")] if counts.errors or not counts.unknown else []
+    parts = [pluralise(counts.errors, "error")] if counts.errors or not counts.unknown else []
     if counts.client_errors:
-        parts.append(counted(counts.client_errors, "client error"))
+        parts.append(pluralise(counts.client_errors, "client error"))
     if counts.unknown:
         parts.append(f"{counts.unknown:,} of unknown status")
     if margins.slow is not None:

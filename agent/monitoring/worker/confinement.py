@@ -18,7 +18,7 @@ from pathlib import Path
 
 import agent
 from agent.toolkit import capabilities
-from agent.toolkit.memory import share_one_pool
+from agent.toolkit.memory import use_single_arena
 
 MAX_RESIDENT_BYTES = 512 << 20
 """A worker that grows beyond this terminates itself."""
@@ -46,14 +46,14 @@ def child_environment() -> dict[str, str]:
 
 def confine(agent_pid: int) -> None:
     """Apply all limits to this process. Call it before any thread starts."""
-    capabilities.keep_only(capabilities.FOR_CHECKS)
+    capabilities.keep_only(capabilities.CHECK_CAPABILITIES)
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, ctypes.c_ulong(signal.SIGKILL))
     if os.getppid() != agent_pid:  # the agent died before the signal was requested
         os._exit(0)
     with contextlib.suppress(OSError):  # /proc can be read-only in a container
         Path("/proc/self/oom_score_adj").write_text("1000", encoding="ascii")
     resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
-    share_one_pool()
+    use_single_arena()
     threading.stack_size(THREAD_STACK_BYTES)
     _limit_data()
 

@@ -19,7 +19,7 @@ from collections.abc import Coroutine
 from dataclasses import dataclass, replace
 from typing import Any, NoReturn
 
-from agent.monitoring.probing import Outcome, Prober, failed
+from agent.monitoring.probing import Outcome, Prober, error_outcome
 from agent.monitoring.worker.activity import ExitReason
 from agent.monitoring.worker.confinement import DUMP_STACKS, confine
 from agent.monitoring.worker.protocol import LENGTH, Drop, Reply, Run, encode_reply, reply_of
@@ -34,7 +34,7 @@ TICK_S = 0.05
 """While a check runs, a timer shows the agent that the event loop is alive and measures how late the loop is."""
 SPINNING_S = 0.5
 """A plugin that uses less CPU time than this is not considered to be spinning."""
-CLOSE_S = 0.5
+CLOSE_TIMEOUT_S = 0.5
 BATCH_WAIT_S = 0.1
 """For up to this long, batched runs wait for one another, so that they reuse connections and do not inflate their latencies."""
 MAX_BATCH = 20
@@ -93,7 +93,7 @@ class _Entry:
     usage: Usage
     prober: Prober | None = None
     run: asyncio.Task[None] | None = None
-    threads_seen: tuple[float, float] | None = None
+    thread_cpu_sample: tuple[float, float] | None = None
     """The time of the last run's end, and the CPU time of the check's threads by then."""
 
 
@@ -122,8 +122,8 @@ class _Worker:
             if request.factory is not None:
                 self._entries[request.check_id] = _Entry(request.factory, Usage(request.check_id, request.is_plugin))
             entry = self._entries[request.check_id]
-            after = self._last_batched if request.is_batched and len(self._tasks) < MAX_BATCH else None
-            entry.run = self._start(entry, self._answer(entry, request, after))
+            predecessor = self._last_batched if request.is_batched and len(self._tasks) < MAX_BATCH else None
+            entry.run = self._start(entry, self._run_and_reply(entry, request, predecessor))
             if request.is_batched:
                 self._last_batched = entry.run
             if self._tick_due_s is None:
@@ -131,7 +131,7 @@ class _Worker:
         for check_id in tuple(self._entries):
             self._drop(check_id)
         if self._tasks:
-            await asyncio.wait(self._tasks, timeout=CLOSE_S)
+            await asyncio.wait(self._tasks, timeout=CLOSE_TIMEOUT_S)
 
     def _start(self, entry: _Entry, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         context = contextvars.copy_context()
@@ -170,9 +170,9 @@ class _Worker:
         overdue_s = 0.0 if self._tick_due_s is None else self._tracker.now_s() - self._tick_due_s
         return self._lag_s + max(0.0, overdue_s)
 
-    async def _answer(self, entry: _Entry, request: Run, after: asyncio.Task[None] | None) -> None:
-        if after is not None:
-            await wait_for_future(after, BATCH_WAIT_S)
+    async def _run_and_reply(self, entry: _Entry, request: Run, predecessor: asyncio.Task[None] | None) -> None:
+        if predecessor is not None:
+            await wait_for_future(predecessor, BATCH_WAIT_S)
         try:
             reply = await self._run(entry, request.timeout_s)
         except MemoryError:
@@ -181,7 +181,7 @@ class _Worker:
             invalid = Result(Status.UNKNOWN, f"invalid configuration: {'; '.join(error.problems)}", causes=(Cause.CONFIGURATION_ERROR,))
             reply = reply_of(entry.usage.check_id, Outcome(invalid), "")
         except Exception as error:  # noqa: BLE001 - from a plugin's constructor or facts
-            reply = reply_of(entry.usage.check_id, failed(error), "")
+            reply = reply_of(entry.usage.check_id, error_outcome(error), "")
         self._replies.append(encode_reply(reply))
         if not request.is_batched:  # the next tick sends the replies of a batch together
             self._flush()
@@ -192,34 +192,34 @@ class _Worker:
             with self._tracker.loading():
                 entry.prober = Prober(pickle.loads(entry.factory)())  # noqa: S301 - from the agent
             await asyncio.sleep(0)  # other new checks load before this one's timeout starts
-        began_s = self._tracker.now_s()
+        started_s = self._tracker.now_s()
         lag_s = self._total_lag_s()
         busy_s = usage.busy_s
         outcome = await entry.prober.run(timeout_s)
-        elapsed_s = self._tracker.now_s() - began_s
+        elapsed_s = self._tracker.now_s() - started_s
         lag_s = self._total_lag_s() - lag_s
         busy_s = usage.busy_s - busy_s
         if outcome.out_of_memory:
             self._tracker.out_of_memory()
-        if (outcome.timed_out and busy_s > max(SPINNING_S, timeout_s / 2)) or self._threads_spin(entry, began_s, outcome):
+        if (outcome.timed_out and busy_s > max(SPINNING_S, timeout_s / 2)) or self._are_threads_spinning(entry, started_s, outcome):
             self._tracker.terminate(ExitReason.SPINNING, usage)
         reply = reply_of(usage.check_id, outcome, entry.prober.check.part)
         was_delayed = lag_s - busy_s > max(TICK_S / 2, elapsed_s / 10)
         return replace(reply, was_delayed=was_delayed, delays_others=usage.is_slow) if was_delayed or usage.is_slow else reply
 
-    def _threads_spin(self, entry: _Entry, began_s: float, outcome: Outcome) -> bool:
+    def _are_threads_spinning(self, entry: _Entry, started_s: float, outcome: Outcome) -> bool:
         """Return whether threads that outlive this run have used a quarter of a core since the previous run."""
-        since_s, before_s = entry.threads_seen or (began_s, 0.0)
+        since_s, before_s = entry.thread_cpu_sample or (started_s, 0.0)
         now_s = self._tracker.now_s()
         cpu_s = entry.usage.thread_cpu_s()
-        entry.threads_seen = (now_s, cpu_s)
+        entry.thread_cpu_sample = (now_s, cpu_s)
         outlive_the_run = outcome.timed_out or before_s > 0  # otherwise it can be a thread that has just delivered its result
         return outlive_the_run and cpu_s - before_s > max(SPINNING_S, (now_s - since_s) / 4)
 
 
 async def _close(prober: Prober) -> None:
     try:
-        async with asyncio.timeout(CLOSE_S):
+        async with asyncio.timeout(CLOSE_TIMEOUT_S):
             await prober.check.close()
     except Exception as error:  # noqa: BLE001 - the agent logs the worker's output
         sys.stderr.write(f"closing a {prober.check.kind} check failed with {type(error).__name__}\n")

@@ -19,16 +19,16 @@ from agent.monitoring.worker.confinement import DUMP_STACKS, MAX_RESIDENT_BYTES,
 from agent.monitoring.worker.protocol import MAX_REPLY_BYTES, Drop, Reply, Run, decode_reply, encode_request
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import observer_elapsed_s
-from agent.toolkit.processes import STARTED, cpu_time_s, stat_fields
-from agent.toolkit.threads import LateAnswer, Ticket, Worker, in_thread
+from agent.toolkit.processes import START_TIME_FIELD, cpu_time_s, stat_fields
+from agent.toolkit.threads import JobTimeout, Ticket, Worker, in_thread
 from agent.toolkit.words import clean
 
 log = structlog.get_logger()
 
 POLL_S = 0.25
-START_S = 30.0
-STOP_S = 1.0
-DUMP_S = 0.05
+START_TIMEOUT_S = 30.0
+STOP_TIMEOUT_S = 1.0
+DUMP_WAIT_S = 0.05
 """Time for a hung worker to write its stack dump."""
 BYTES_PER_S = 2 << 20
 """The rate at which the agent reads a worker's replies, and likewise its output."""
@@ -84,8 +84,8 @@ class WorkerProcess:
         self._busy = asyncio.Event()
         self._stopping = asyncio.Event()
         self._is_admitted = False
-        self.is_over = False
-        self.task = asyncio.create_task(self._live(admission), name=f"check worker {name}")
+        self.has_ended = False
+        self.task = asyncio.create_task(self._run_process(admission), name=f"check worker {name}")
 
     @property
     def is_idle(self) -> bool:
@@ -113,7 +113,7 @@ class WorkerProcess:
 
     def stop(self) -> None:
         """Let the worker close its checks and exit; kill it after STOP_TIMEOUT_S."""
-        if not self.is_over and not self._is_admitted:  # later, the spawning thread may be using the descriptors
+        if not self.has_ended and not self._is_admitted:  # later, the spawning thread may be using the descriptors
             self.task.cancel()
         self._stopping.set()
         self._end(None)
@@ -130,71 +130,71 @@ class WorkerProcess:
             self._unsent.clear()
 
     def _end(self, failure: Failure | None) -> None:
-        if self.is_over:
+        if self.has_ended:
             return
-        self.is_over = True
+        self.has_ended = True
         if failure is not None:
             self._on_failure(failure)
         for reply in self._pending.values():
             if not reply.done():
                 reply.set_result(None)
 
-    async def _live(self, admission: contextlib.AbstractAsyncContextManager[object]) -> None:
+    async def _run_process(self, admission: contextlib.AbstractAsyncContextManager[object]) -> None:
         try:
             async with admission, contextlib.AsyncExitStack() as resources:
                 self._is_admitted = True
                 await self._start_and_supervise(resources)
-        except (OSError, LateAnswer, RuntimeError) as error:
+        except (OSError, JobTimeout, RuntimeError) as error:
             self._end(Failure(f"could not be started ({getattr(error, 'strerror', None) or error})", was_started=False))
         finally:
             self._end(None)
 
     async def _start_and_supervise(self, resources: contextlib.AsyncExitStack) -> None:
-        record = activity.create()
-        resources.callback(os.close, record)
-        channel, their_channel = (resources.enter_context(end) for end in socket.socketpair())
+        activity_fd = activity.create()
+        resources.callback(os.close, activity_fd)
+        channel, child_channel = (resources.enter_context(end) for end in socket.socketpair())
         read_end, write_end = os.pipe()
         output = resources.enter_context(os.fdopen(read_end, "rb", 0))
-        their_output = resources.enter_context(os.fdopen(write_end, "wb", 0))
+        child_output = resources.enter_context(os.fdopen(write_end, "wb", 0))
 
         def spawn(_: Ticket) -> subprocess.Popen[bytes]:
             return subprocess.Popen(
-                child_command("run", str(their_channel.fileno()), str(record)),
+                child_command("run", str(child_channel.fileno()), str(activity_fd)),
                 stdin=subprocess.DEVNULL,
-                stdout=their_output,
-                stderr=their_output,
-                pass_fds=(their_channel.fileno(), record),
+                stdout=child_output,
+                stderr=child_output,
+                pass_fds=(child_channel.fileno(), activity_fd),
                 env=child_environment(),
                 start_new_session=True,
             )
 
         # A process that starts after this call was abandoned finds its socket closed, and exits.
-        process = await self._spawner.run(spawn, START_S)
-        resources.push_async_callback(_kill, process, record)
-        their_channel.close()
-        their_output.close()
+        process = await self._spawner.run(spawn, START_TIMEOUT_S)
+        resources.push_async_callback(_kill, process, activity_fd)
+        child_channel.close()
+        child_output.close()
         log.info("check_worker.started", worker=self._name, pid=process.pid)
-        printed = asyncio.StreamReader()
-        transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(printed), output)
+        output_reader = asyncio.StreamReader()
+        transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(output_reader), output)
         resources.callback(transport.close)
         replies, writer = await asyncio.open_unix_connection(sock=channel, limit=MAX_REPLY_BYTES)
         resources.callback(writer.transport.abort)
         self._writer = writer
         self._flush()
 
-        reading = asyncio.create_task(self._read_replies(replies, process, record))
-        watching = asyncio.create_task(self._watch(process, record))
+        reading = asyncio.create_task(self._read_replies(replies, process, activity_fd))
+        watching = asyncio.create_task(self._watch(process, activity_fd))
         stopping = asyncio.create_task(self._stopping.wait())
-        for task in (reading, watching, stopping, asyncio.create_task(self._log_output(printed))):
+        for task in (reading, watching, stopping, asyncio.create_task(self._log_output(output_reader))):
             resources.callback(task.cancel)
         await asyncio.wait({reading, watching, stopping}, return_when=asyncio.FIRST_COMPLETED)
         if self._stopping.is_set():
             writer.close()
-            await _exited(process, STOP_S)
+            await _wait_for_exit(process, STOP_TIMEOUT_S)
         else:
             self._end((reading if reading.done() else watching).result())
 
-    async def _read_replies(self, replies: asyncio.StreamReader, process: subprocess.Popen[bytes], record: int) -> Failure:
+    async def _read_replies(self, replies: asyncio.StreamReader, process: subprocess.Popen[bytes], activity_fd: int) -> Failure:
         throttle = _Throttle(self._clock)
         try:
             while (line := await replies.readline()).endswith(b"\n"):
@@ -204,13 +204,13 @@ class WorkerProcess:
                     waiting.set_result(reply)
                 await throttle.consume(len(line))
         except ValueError:
-            return Failure("sent an invalid reply", suspects=activity.read(record).suspects)
+            return Failure("sent an invalid reply", suspects=activity.read(activity_fd).suspects)
         except OSError:  # the connection was reset
             pass
-        await _exited(process, STOP_S)
-        return _exit_failure(process, record)
+        await _wait_for_exit(process, STOP_TIMEOUT_S)
+        return _exit_failure(process, activity_fd)
 
-    async def _watch(self, process: subprocess.Popen[bytes], record: int) -> Failure:
+    async def _watch(self, process: subprocess.Popen[bytes], activity_fd: int) -> Failure:
         """Return a failure once the worker has hung or died during a run.
 
         Time in which the worker waits for a CPU, or in which the whole host is frozen, does not count as blocked.
@@ -223,14 +223,14 @@ class WorkerProcess:
                 self._busy.clear()
                 await self._busy.wait()
             await asyncio.sleep(POLL_S)
-            seen = activity.read(record)
-            if seen.steps != steps or not self._pending:
-                steps = seen.steps
+            snapshot = activity.read(activity_fd)
+            if snapshot.steps != steps or not self._pending:
+                steps = snapshot.steps
                 blocked_s = 0.0
                 cpu_s = None
                 continue
             if _exit_status(process) is not None:  # a forked child keeps its socket open
-                return _exit_failure(process, record)
+                return _exit_failure(process, activity_fd)
             fields = stat_fields(process.pid)
             before_s = cpu_s
             cpu_s = cpu_time_s(fields)
@@ -238,21 +238,23 @@ class WorkerProcess:
                 blocked_s += POLL_S
             elif before_s is not None:  # runnable: count only the CPU time that it used
                 blocked_s += min(POLL_S, cpu_s - before_s)
-            running_limit_s = self._limits.loading_s if seen.is_loading else self._limits.blocked_s
-            limit_s = running_limit_s if steps else START_S
+            running_limit_s = self._limits.loading_s if snapshot.is_loading else self._limits.blocked_s
+            limit_s = running_limit_s if steps else START_TIMEOUT_S
             if blocked_s >= limit_s:
                 os.kill(process.pid, DUMP_STACKS)
-                await asyncio.sleep(DUMP_S)
+                await asyncio.sleep(DUMP_WAIT_S)
                 is_stopped = fields[0] in {b"T", b"t"}
                 problem = "" if is_stopped or not steps else f"blocked its worker process for more than {limit_s:g} s"
-                return Failure(f"did not respond for {limit_s:g} s", problem, seen.suspects, seen.is_loading, activity.read_stacks(record))
+                return Failure(
+                    f"did not respond for {limit_s:g} s", problem, snapshot.suspects, snapshot.is_loading, activity.read_stacks(activity_fd)
+                )
 
-    async def _log_output(self, printed: asyncio.StreamReader) -> None:
+    async def _log_output(self, output_reader: asyncio.StreamReader) -> None:
         """Log what checks print. Output beyond the limit is read and discarded."""
         throttle = _Throttle(self._clock)
         since = self._clock.now()
         logged = 0
-        while chunk := await printed.read(64 << 10):
+        while chunk := await output_reader.read(64 << 10):
             if observer_elapsed_s(since, self._clock.now()) > 60:
                 since = self._clock.now()
                 logged = 0
@@ -270,7 +272,7 @@ class _Throttle:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._last = clock.now()
-        self._debt_s = 0.0
+        self._delay_s = 0.0
         self._read_bytes = 0
 
     async def consume(self, size_bytes: int) -> None:
@@ -278,10 +280,10 @@ class _Throttle:
         if self._read_bytes < YIELD_AFTER_BYTES:
             return
         now = self._clock.now()
-        self._debt_s = max(0.0, self._debt_s - observer_elapsed_s(self._last, now)) + self._read_bytes / BYTES_PER_S
+        self._delay_s = max(0.0, self._delay_s - observer_elapsed_s(self._last, now)) + self._read_bytes / BYTES_PER_S
         self._last = now
         self._read_bytes = 0
-        await asyncio.sleep(max(0.0, self._debt_s - 0.1))
+        await asyncio.sleep(max(0.0, self._delay_s - 0.1))
 
 
 def describe_exit(code: int) -> str:
@@ -291,13 +293,13 @@ def describe_exit(code: int) -> str:
     return signal.Signals(-code).name if -code in set(signal.Signals) else f"signal {-code}"
 
 
-def _exit_failure(process: subprocess.Popen[bytes], record: int) -> Failure:
-    seen = activity.read(record)
+def _exit_failure(process: subprocess.Popen[bytes], activity_fd: int) -> Failure:
+    snapshot = activity.read(activity_fd)
     code = _exit_status(process)
-    if seen.exit_reason == ExitReason.MEMORY:
+    if snapshot.exit_reason == ExitReason.MEMORY:
         reason = "ran out of memory"
         problem = f"exceeded the memory limit of its worker process ({MAX_RESIDENT_BYTES >> 20} MiB)"
-    elif seen.exit_reason == ExitReason.SPINNING:
+    elif snapshot.exit_reason == ExitReason.SPINNING:
         reason = "was busy with a check that did not end"
         problem = "kept using the CPU after its timeout"
     elif code is None:
@@ -307,7 +309,7 @@ def _exit_failure(process: subprocess.Popen[bytes], record: int) -> Failure:
         is_external = -code in {signal.SIGKILL, signal.SIGTERM, signal.SIGHUP, signal.SIGINT}
         reason = f"ended with {describe_exit(code)}"
         problem = "" if is_external else f"crashed its worker process ({describe_exit(code)})"
-    return Failure(reason, problem, seen.suspects, seen.is_loading, activity.read_stacks(record))
+    return Failure(reason, problem, snapshot.suspects, snapshot.is_loading, activity.read_stacks(activity_fd))
 
 
 def _exit_status(process: subprocess.Popen[bytes]) -> int | None:
@@ -318,24 +320,24 @@ def _exit_status(process: subprocess.Popen[bytes]) -> int | None:
     return ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status
 
 
-async def _exited(process: subprocess.Popen[bytes], timeout_s: float) -> None:
+async def _wait_for_exit(process: subprocess.Popen[bytes], timeout_s: float) -> None:
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             while _exit_status(process) is None:  # noqa: ASYNC110 - bounded, and needs no pidfd
                 await asyncio.sleep(0.01)
 
 
-async def _kill(process: subprocess.Popen[bytes], record: int) -> None:
+async def _kill(process: subprocess.Popen[bytes], activity_fd: int) -> None:
     """Kill the worker and the commands that it started, whose timeouts nothing would enforce any more."""
     with contextlib.suppress(OSError):
         os.killpg(process.pid, signal.SIGKILL)
-    commands = activity.read(record).commands
+    commands = activity.read(activity_fd).commands
 
     def clean_up() -> None:
         for pid, started in commands:
             with contextlib.suppress(OSError, IndexError):
-                if int(stat_fields(pid)[STARTED]) == started:
+                if int(stat_fields(pid)[START_TIME_FIELD]) == started:
                     (os.killpg if os.getpgid(pid) == pid else os.kill)(pid, signal.SIGKILL)
         process.wait()
 
-    await asyncio.wait({in_thread(clean_up, "reap worker")}, timeout=STOP_S)  # a process in uninterruptible sleep ends later
+    await asyncio.wait({in_thread(clean_up, "reap worker")}, timeout=STOP_TIMEOUT_S)  # a process in uninterruptible sleep ends later

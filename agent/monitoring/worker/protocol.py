@@ -155,13 +155,13 @@ def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
     return Reply(
         check_id,
         Status(result.status),
-        _text(result.sentence, MAX_SENTENCE),
-        _number(result.latency_s) or 0.0,
-        tuple(_text(line) for line in islice(result.log, MAX_LOG_LINES)),
+        _bounded_text(result.sentence, MAX_SENTENCE),
+        _finite_float(result.latency_s) or 0.0,
+        tuple(_bounded_text(line) for line in islice(result.log, MAX_LOG_LINES)),
         None if isinstance(facts, FlatCloudspace) else facts,
         facts if isinstance(facts, FlatCloudspace) else None,
-        None if bug is None else Bug(_text(bug.origin), _text(bug.traceback, MAX_SENTENCE)),
-        _text(part),
+        None if bug is None else Bug(_bounded_text(bug.origin), _bounded_text(bug.traceback, MAX_SENTENCE)),
+        _bounded_text(part),
         result.causes,
         _encode_descriptions(outcome.measured.descriptions),
         outcome.measured.samples,
@@ -172,29 +172,31 @@ def reply_of(check_id: int, outcome: Outcome, part: str) -> Reply:
 
 def _flat_facts(facts: Facts) -> FlatFacts:
     values = flatten(facts)
-    parts: Mapping[str, Status] = {_text(name): Status(status) for name, status in islice(facts.parts.items(), MAX_PARTS)}
+    parts: Mapping[str, Status] = {_bounded_text(name): Status(status) for name, status in islice(facts.parts.items(), MAX_PARTS)}
     if not all(hasattr(facts, name) for name in ("pools", "name", "region")):
         return FlatFacts(values, parts)
     cloudspace: Any = facts
     pools = tuple(_pool(pool) for pool in islice(cloudspace.pools, MAX_PARTS))
-    available = _count(getattr(facts, "available_nodes", None))
-    ends_wall_s = _number(getattr(facts, "access_ends_wall_s", None))
-    return FlatCloudspace(values, parts, _text(cloudspace.name), _text(cloudspace.region), pools, available, ends_wall_s)
+    available = _optional_int(getattr(facts, "available_nodes", None))
+    ends_wall_s = _finite_float(getattr(facts, "access_ends_wall_s", None))
+    return FlatCloudspace(values, parts, _bounded_text(cloudspace.name), _bounded_text(cloudspace.region), pools, available, ends_wall_s)
 
 
 def _pool(pool: Any) -> Pool:
-    ready, wanted, least = (_count(getattr(pool, name, None)) for name in ("ready", "wanted", "min"))
-    terms = (getattr(pool, name, None) for name in ("max", "server_class", "bid_usd_per_hour"))
-    return Pool(_text(pool.name), ready, wanted, least, *(None if term is None else _text(term) for term in terms))
+    ready, wanted, minimum = (_optional_int(getattr(pool, name, None)) for name in ("ready", "wanted", "min"))
+    settings = (getattr(pool, name, None) for name in ("max", "server_class", "bid_usd_per_hour"))
+    return Pool(
+        _bounded_text(pool.name), ready, wanted, minimum, *(None if setting is None else _bounded_text(setting) for setting in settings)
+    )
 
 
-def _text(value: object, most: int = MAX_TEXT) -> str:
-    return str(value)[:most].encode("utf-8", "replace").decode()
+def _bounded_text(value: object, max_length: int = MAX_TEXT) -> str:
+    return str(value)[:max_length].encode("utf-8", "replace").decode()
 
 
-def _number(value: float | None) -> float | None:
+def _finite_float(value: float | None) -> float | None:
     return float(value) if value is not None and math.isfinite(value) else None
 
 
-def _count(value: int | None) -> int | None:
+def _optional_int(value: int | None) -> int | None:
     return None if value is None else int(value)

@@ -23,7 +23,7 @@ from agent.monitoring.worker.activity import CURRENT, STEPS, ExitReason
 from agent.monitoring.worker.confinement import MAX_RESIDENT_BYTES, inherited_memory_limit
 from agent.toolkit.clock import Clock
 from agent.toolkit.instant import NANOSECONDS
-from agent.toolkit.processes import STARTED, cpu_time_s, stat_fields
+from agent.toolkit.processes import START_TIME_FIELD, cpu_time_s, stat_fields
 from agent.toolkit.threads import in_thread
 from agent.toolkit.waiting import shielded
 
@@ -67,7 +67,7 @@ class Tracker:
         self._commands_lock = threading.Lock()
         self._thread_owner = threading.local()
         self._largest: Usage | None = None
-        self._began_s = 0.0
+        self._callback_started_s = 0.0
 
     def install(self, loop: asyncio.AbstractEventLoop) -> None:
         self._wrap_callbacks()
@@ -88,7 +88,7 @@ class Tracker:
         finally:
             self._cells[activity.LOADING] = 0
             self._cells[STEPS] += 1
-            self._began_s = self.now_s()
+            self._callback_started_s = self.now_s()
 
     def enforce_memory_limit(self) -> None:
         if self._resident_bytes() > MAX_RESIDENT_BYTES:
@@ -117,10 +117,10 @@ class Tracker:
             if usage is None or not usage.is_plugin:
                 run(handle)
             else:
-                self._began_s = self.now_s()
+                self._callback_started_s = self.now_s()
                 before_bytes = self._resident_bytes()
                 run(handle)
-                elapsed_s = self.now_s() - self._began_s
+                elapsed_s = self.now_s() - self._callback_started_s
                 usage.busy_s += elapsed_s
                 usage.is_slow |= elapsed_s >= SLOW_S
                 self._record_growth(usage, before_bytes)
@@ -158,7 +158,7 @@ class Tracker:
         with inherited_memory_limit():
             start(process, *arguments, **options)
         with self._commands_lock, contextlib.suppress(OSError):
-            started = int(stat_fields(process.pid)[STARTED])
+            started = int(stat_fields(process.pid)[START_TIME_FIELD])
             for cell in activity.COMMANDS:
                 if cell not in self._commands or self._commands[cell].returncode is not None:
                     self._commands[cell] = process

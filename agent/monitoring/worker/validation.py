@@ -17,7 +17,7 @@ from agent.monitoring.worker.protocol import MAX_REPLY_BYTES
 from agent.toolkit.errors import ConfigurationError
 from agent.toolkit.linux import memory_file
 
-VALIDATE_S = 40.0
+VALIDATE_TIMEOUT_S = 40.0
 
 
 def validate_in_child(path: Path, environment: Mapping[str, str]) -> None:
@@ -25,7 +25,7 @@ def validate_in_child(path: Path, environment: Mapping[str, str]) -> None:
     try:
         problems = _problems(path, environment)
     except subprocess.TimeoutExpired:
-        problems = [f"{path}: a check plugin did not load within {VALIDATE_S:g} s; fix the plugin or remove its checks"]
+        problems = [f"{path}: a check plugin did not load within {VALIDATE_TIMEOUT_S:g} s; fix the plugin or remove its checks"]
     except OSError as error:
         problems = [f"{path}: the process that validates check plugins could not be started ({error.strerror})"]
     if problems:
@@ -44,7 +44,7 @@ def _problems(path: Path, environment: Mapping[str, str]) -> list[str]:
             start_new_session=True,
         )
         try:
-            process.communicate(pickle.dumps((path, dict(environment))), VALIDATE_S)
+            process.communicate(pickle.dumps((path, dict(environment))), VALIDATE_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             with contextlib.suppress(subprocess.TimeoutExpired):

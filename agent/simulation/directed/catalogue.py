@@ -28,9 +28,9 @@ from agent.simulation.directed import (
     sites,
     strict,
 )
-from agent.simulation.directed.schedule import Directed
-from agent.simulation.directed.stage import play
-from agent.simulation.world import Ending, World
+from agent.simulation.directed.schedule import DirectedSchedule
+from agent.simulation.directed.stage import start_script
+from agent.simulation.world import RunResult, World
 
 _MODULES = (
     lease,
@@ -50,16 +50,16 @@ _MODULES = (
     sites,
     strict,
 )
-SCHEDULES = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, Directed))
+SCHEDULES = tuple(value for module in _MODULES for value in vars(module).values() if isinstance(value, DirectedSchedule))
 BY_NAME = {directed.name: directed for directed in SCHEDULES}
 
 
-def perform(directed: Directed, seed: int) -> Ending:
+def run_schedule(schedule: DirectedSchedule, seed: int) -> RunResult:
     """Run one variant of a schedule. Call it inside `run.quiet`."""
-    ending = run.perform(world_of(directed, seed))
+    result = run.run_world(build_world(schedule, seed))
     gc.collect()
-    return ending
+    return result
 
 
-def world_of(directed: Directed, seed: int, *, keeps_trace: bool = False) -> World:
-    return play(directed.plan(seed), directed.moves, seed, keeps_trace=keeps_trace)
+def build_world(schedule: DirectedSchedule, seed: int, *, keeps_trace: bool = False) -> World:
+    return start_script(schedule.plan(seed), schedule.script, seed, keeps_trace=keeps_trace)

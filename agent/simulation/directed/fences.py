@@ -6,149 +6,153 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from agent.decision.group import Durability
-from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import FORCED, directed, usual
-from agent.simulation.directed.stage import Moves, Stage, writes_lease, writes_receipt
+from agent.simulation.consul import Interception
+from agent.simulation.directed.schedule import FORCED_TAKEOVER_PLAN, default_plan, directed
+from agent.simulation.directed.stage import Scenario, Script, writes_lease, writes_receipt
 from agent.simulation.host import Host
-from agent.simulation.plan import CONSUL_NAMES, NAMES
+from agent.simulation.plan import CONSUL_NAMES, HOST_NAMES
 
 
-def _forced_out(stage: Stage, then: Callable[[Host], None]) -> Moves:
+def _force_takeover(scenario: Scenario, on_takeover: Callable[[Host], None]) -> Script:
     """Cause a forced takeover: the leader's server is unreachable, but its agent keeps renewing the lease and does not step down."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
     holder.disk.is_full = True
-    stage.part(holder.name, [name for name in NAMES if name != holder.name])
-    stage.gate(lambda r: any(writes_lease(r, host) for host in stage.world.voters if host is not holder), Fate(), lambda: then(holder))
-    yield from stage.until(lambda: stage.record is not None and stage.record.holder != holder.name, 30.0)
+    scenario.partition(holder.name, [name for name in HOST_NAMES if name != holder.name])
+    scenario.intercept(
+        lambda request: any(writes_lease(request, host) for host in scenario.world.voters if host is not holder),
+        Interception(),
+        lambda: on_takeover(holder),
+    )
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.holder != holder.name, 30.0)
 
 
-def force_out_unfenced(stage: Stage) -> Moves:
+def force_takeover_without_fencing(scenario: Scenario) -> Script:
     """Cause a forced takeover in which nothing fences the old primary, and one voter sees that it still accepts writes."""
-    found: list[Host] = []
+    frozen_hosts: list[Host] = []
 
     def freeze(holder: Host) -> None:
-        found.append(holder)
-        stage.isolate(holder)
+        frozen_hosts.append(holder)
+        scenario.isolate(holder)
         holder.watchdog.is_frozen = True
-        assert holder.life is not None
-        holder.life.is_frozen = True
+        assert holder.agent is not None
+        holder.agent.is_frozen = True
 
-    yield from _forced_out(stage, freeze)
-    taker, *_ = stage.cast()
-    stage.join(found[0].name, [name for name in NAMES if name not in {found[0].name, taker.name}])
+    yield from _force_takeover(scenario, freeze)
+    new_leader, *_ = scenario.hosts_by_role()
+    scenario.reconnect(frozen_hosts[0].name, [name for name in HOST_NAMES if name not in {frozen_hosts[0].name, new_leader.name}])
 
 
-@directed("forced-out-behind-a-cut", family="A2", plan=FORCED)
-def force_out_and_cut(stage: Stage) -> Moves:
+@directed("forced-out-behind-a-cut", family="A2", plan=FORCED_TAKEOVER_PLAN)
+def forced_out_leader_is_isolated(scenario: Scenario) -> Script:
     """The old leader never learns of a forced takeover.
 
     It accepts writes until its deadline.
     """
-    yield from _forced_out(stage, stage.isolate)
+    yield from _force_takeover(scenario, scenario.isolate)
 
 
-@directed("forced-out-then-replaced", family="A3", plan=FORCED)
-def force_out_and_replace(stage: Stage) -> Moves:
+@directed("forced-out-then-replaced", family="A3", plan=FORCED_TAKEOVER_PLAN)
+def new_leader_steps_down_after_forced_takeover(scenario: Scenario) -> Script:
     """The new leader releases the lease right after a forced takeover.
 
     Its successor must also wait until the old leader's lease has expired.
     """
-    yield from _forced_out(stage, stage.isolate)
-    taker, _, _ = stage.cast()
-    end_s = stage.world.now_s + 4.0
-    while stage.record is not None and stage.record.holder == taker.name and stage.world.now_s < end_s:
-        taker.watchdog.kill()
+    yield from _force_takeover(scenario, scenario.isolate)
+    new_leader, _, _ = scenario.hosts_by_role()
+    end_s = scenario.world.now_s + 4.0
+    while scenario.record is not None and scenario.record.holder == new_leader.name and scenario.world.now_s < end_s:
+        new_leader.watchdog.kill()
         yield 0.05
 
 
-@directed("forced-out-unfenced", family="veto", plan=FORCED)
-def forced_out_unfenced(stage: Stage) -> Moves:
+@directed("forced-out-unfenced", family="veto", plan=FORCED_TAKEOVER_PLAN)
+def forced_out_leader_is_not_fenced(scenario: Scenario) -> Script:
     """Nothing fences the old primary after a forced takeover."""
-    return force_out_unfenced(stage)
+    return force_takeover_without_fencing(scenario)
 
 
-@directed("forced-out-and-killed", family="A2", plan=FORCED)
-def force_out_and_kill(stage: Stage) -> Moves:
+@directed("forced-out-and-killed", family="A2", plan=FORCED_TAKEOVER_PLAN)
+def forced_out_agent_dies_while_confirming(scenario: Scenario) -> Script:
     """After a forced takeover, the old leader's agent dies while it writes its fencing confirmation."""
-    yield from _forced_out(stage, lambda _: None)
-    holder = next(host for host in stage.world.members if host.disk.is_full)
+    yield from _force_takeover(scenario, lambda _: None)
+    holder = next(host for host in scenario.world.members if host.disk.is_full)
     holder.disk.is_full = False
-    stage.gate(lambda r: writes_receipt(r, holder), Fate(), lambda: holder.kill_agent(restart_s=8.0))
+    scenario.intercept(lambda request: writes_receipt(request, holder), Interception(), lambda: holder.kill_agent(restart_s=8.0))
 
 
-@directed("pause-asked-for-then-cut", family="A17", plan=usual())
-def pause_and_cut(stage: Stage) -> Moves:
+@directed("pause-asked-for-then-cut", family="A17", plan=default_plan())
+def pause_never_commits(scenario: Scenario) -> Script:
     """A pause is requested but never commits.
 
     The leader is then isolated and its agent dies. Later the operator resumes the group.
     """
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stage.gate(lambda r: writes_lease(r, holder, lambda record: record.paused), Fate(is_dropped=True), times=20)
-    stage.strike("pause", holder, length_s=6.0 + stage.rng.uniform(0.0, 3.0))
-    yield from stage.until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 3.0)
-    stage.isolate(holder)
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    scenario.intercept(lambda request: writes_lease(request, holder, lambda record: record.paused), Interception(is_dropped=True), times=20)
+    scenario.inject_fault("pause", holder, length_s=6.0 + scenario.rng.uniform(0.0, 3.0))
+    yield from scenario.wait_until(lambda: holder.watchdog.state is not None and holder.watchdog.state.suspended, 3.0)
+    scenario.isolate(holder)
     holder.kill_agent(restart_s=20.0)
 
 
-@directed("frozen-with-its-watchdog", family="A18", plan=lambda seed: replace(usual()(seed), has_kernel_layer=True))
-def freeze_with_watchdog(stage: Stage) -> Moves:
+@directed("frozen-with-its-watchdog", family="A18", plan=lambda seed: replace(default_plan()(seed), has_kernel_layer=True))
+def agent_and_watchdog_freeze(scenario: Scenario) -> Script:
     """The leader's agent and watchdog both freeze.
 
     Only the kernel fence is left, with the deadline that it was last given.
     """
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stage.strike("freeze_agent_and_watchdog", holder, length_s=15.0)
-    stage.isolate(holder)
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    scenario.inject_fault("freeze_agent_and_watchdog", holder, length_s=15.0)
+    scenario.isolate(holder)
 
 
-@directed("frozen-as-it-promotes", family="D", plan=usual(durability=Durability.ASYNC))
-def freeze_as_it_promotes(stage: Stage) -> Moves:
+@directed("frozen-as-it-promotes", family="D", plan=default_plan(durability=Durability.ASYNC))
+def agent_freezes_during_promotion(scenario: Scenario) -> Script:
     """An agent freezes in the middle of a promotion.
 
     It freezes just before the promote step, and another member takes over. Then it runs one more step, and dies.
     """
-    yield from stage.led()
-    former, _, _ = stage.cast()
-    found: list[Host] = []
+    yield from scenario.wait_until_stable()
+    former_leader, _, _ = scenario.hosts_by_role()
+    frozen_hosts: list[Host] = []
 
-    def stop(host: Host) -> None:
-        if not found:
-            found.append(host)
-            stage.strike("freeze_agent", host, length_s=11.0 + stage.rng.uniform(0.0, 2.0))
+    def freeze_first_agent(host: Host) -> None:
+        if not frozen_hosts:
+            frozen_hosts.append(host)
+            scenario.inject_fault("freeze_agent", host, length_s=11.0 + scenario.rng.uniform(0.0, 2.0))
 
-    def die(host: Host) -> None:
-        stage.world.after(0.001, lambda: host.kill_agent(restart_s=8.0))
+    def kill_agent_soon(host: Host) -> None:
+        scenario.world.after(0.001, lambda: host.kill_agent(restart_s=8.0))
 
-    stage.at_step("PromoteService", "place_history", stop)
-    former.kill_service("it crashed")
-    yield from stage.until(lambda: bool(found))
-    stage.at_step("PromoteService", "promote", lambda host: die(host) if host in found else None)
+    scenario.at_step("PromoteService", "place_history", freeze_first_agent)
+    former_leader.kill_service("it crashed")
+    yield from scenario.wait_until(lambda: bool(frozen_hosts))
+    scenario.at_step("PromoteService", "promote", lambda host: kill_agent_soon(host) if host in frozen_hosts else None)
 
 
-@directed("foreign-hand", family="A8", plan=usual())
-def start_by_hand(stage: Stage) -> Moves:
+@directed("foreign-hand", family="A8", plan=default_plan())
+def former_primary_is_started_manually(scenario: Scenario) -> Script:
     """The former primary is started manually while another member is the leader."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
     holder.kill_service("it crashed")
-    yield from stage.until(lambda: stage.is_led_by_another(holder))
-    yield stage.rng.uniform(0.0, 1.0)
+    yield from scenario.wait_until(lambda: scenario.has_other_primary(holder))
+    yield scenario.rng.uniform(0.0, 1.0)
     holder.kill_service("an operator stops it")
     holder.start_service()
-    stage.world.invariants.look()
+    scenario.world.invariants.check_writers()
 
 
-@directed("address-by-hand", family="fault 51", plan=lambda seed: replace(usual()(seed), has_vip=True))
-def address_by_hand(stage: Stage) -> Moves:
+@directed("address-by-hand", family="fault 51", plan=lambda seed: replace(default_plan()(seed), has_vip=True))
+def vip_is_assigned_manually(scenario: Scenario) -> Script:
     """The VIP is assigned manually to a host outside the group, and then the leader changes."""
-    yield from stage.led()
-    holder, _, _ = stage.cast()
-    stranger = stage.world.hosts[CONSUL_NAMES[0]]
-    holder.take_address("somebody")
-    stranger.address.put(None)
+    yield from scenario.wait_until_stable()
+    holder, _, _ = scenario.hosts_by_role()
+    outside_host = scenario.world.hosts[CONSUL_NAMES[0]]
+    holder.remove_vip("somebody")
+    outside_host.vip.assign(None)
     holder.kill_service("it crashed")
     yield 10.0
-    stranger.take_address("somebody")
+    outside_host.remove_vip("somebody")

@@ -8,29 +8,36 @@ from functools import partial
 
 from agent.decision.group import Durability
 from agent.decision.lease import lease_key, order_key
-from agent.decision.order import SILENCE_S, OrderKind, OrderRequest
+from agent.decision.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
 from agent.decision.view import Branch, IntentKind
-from agent.simulation.consul import Fate, Request
-from agent.simulation.directed.schedule import configure, directed, usual
-from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat, writes_lease
-from agent.simulation.engines import EngineName, turned
+from agent.simulation.consul import Interception, Request
+from agent.simulation.directed.schedule import default_plan, directed, reconfigure_host
+from agent.simulation.directed.stage import Scenario, Script, writes_heartbeat, writes_lease
+from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.host import Host
-from agent.simulation.losses import NAME as SILENT_LOSS
+from agent.simulation.losses import NO_SILENT_LOSS as SILENT_LOSS
 from agent.simulation.plan import GROUP, Plan
 
-PROGRESS = "progress-after-heal"
+PROGRESS_AFTER_HEAL = "progress-after-heal"
 
 
-def _type(stage: Stage, kind: OrderKind, host: Host, *down: Host, restored: bool = False, then: Callable[[], None] | None = None) -> str:
+def _run_order(
+    scenario: Scenario,
+    kind: OrderKind,
+    host: Host,
+    *assumed_down: Host,
+    restored: bool = False,
+    on_submit: Callable[[], None] | None = None,
+) -> str:
     """Run the command on the host that it targets. Return the refusal message, or an empty string if the plan was accepted."""
-    request = OrderRequest(kind, host.name, tuple(other.name for other in down), restored=restored)
-    refusal = stage.world.operator.type(host, request, then=then).refusal
+    request = OrderRequest(kind, host.name, tuple(other.name for other in assumed_down), restored=restored)
+    refusal = scenario.world.operator.run_order(host, request, on_submit=on_submit).refusal
     return "" if refusal is None else refusal.sentence
 
 
-def _leads(stage: Stage, host: Host, within_s: float = 20.0) -> Moves:
-    yield from stage.until(lambda: host.database.serves, within_s)
-    stage.expect(host.database.serves, PROGRESS, f"{host.name} was not promoted as ordered")
+def _expect_promotion(scenario: Scenario, host: Host, within_s: float = 20.0) -> Script:
+    yield from scenario.wait_until(lambda: host.database.is_serving, within_s)
+    scenario.expect(host.database.is_serving, PROGRESS_AFTER_HEAL, f"{host.name} was not promoted as ordered")
 
 
 def _writes_order(request: Request) -> bool:
@@ -38,225 +45,227 @@ def _writes_order(request: Request) -> bool:
     return order_key(GROUP, "leader") in keys and lease_key(GROUP) not in keys
 
 
-def _lose_the_leader_alone(stage: Stage, holder: Host, others: tuple[Host, ...]) -> Moves:
+def _lose_leader_with_unreplicated_writes(scenario: Scenario, holder: Host, others: tuple[Host, ...]) -> Script:
     """Let the leader acknowledge writes with an empty sync set, and then power off its host."""
-    stage.part(holder.name, [host.name for host in others])
-    yield from stage.until(lambda: stage.record is not None and stage.record.sync_set == ())
+    scenario.partition(holder.name, [host.name for host in others])
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.sync_set == ())
     yield 1.0
     holder.power_off()
-    stage.join(holder.name, [host.name for host in others])
+    scenario.reconnect(holder.name, [host.name for host in others])
     yield 8.0
 
 
 # ------------------------------------------------------------------ failover
 
 
-def old_leader_returns(stage: Stage, *, with_archive: bool) -> Moves:
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    request = stage.world.operator.advised(third)
-    stage.expect(request and request.kind is OrderKind.FAILOVER, PROGRESS, "status does not name `failover`")
+def old_leader_returns(scenario: Scenario, *, with_archive: bool) -> Script:
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    yield from _lose_leader_with_unreplicated_writes(scenario, holder, (standby, third))
+    request = scenario.world.operator.advised_request(third)
+    scenario.expect(request and request.kind is OrderKind.FAILOVER, PROGRESS_AFTER_HEAL, "status does not name `failover`")
     assert request is not None
-    stage.world.operator.type(third, request)
-    chosen = stage.world.hosts[request.node]
-    yield from _leads(stage, chosen)
+    scenario.world.operator.run_order(third, request)
+    chosen = scenario.world.hosts[request.node]
+    yield from _expect_promotion(scenario, chosen)
     holder.database.archive = chosen.database if with_archive else None
     holder.power_on()
     yield 8.0
-    stage.expect(stage.world.situation_of(holder.name) == "diverged", SILENT_LOSS, "the old leader is not held")
+    scenario.expect(scenario.world.situation_of(holder.name) == "diverged", SILENT_LOSS, "the old leader is not held")
 
 
 # ------------------------------------------------------------------ a lost coordinator
 
 
-def recovery_moves_the_primary(stage: Stage, *, stops_streaming: bool) -> Moves:
+def recovery_moves_the_primary(scenario: Scenario, *, stops_streaming: bool) -> Script:
     """Consul is wiped, and the operator names a standby. The primary's agent learns of it late, or the standby stops streaming."""
-    yield from stage.led()
-    holder, standby, _ = stage.cast()
-    stage.strike("wipe_consul", holder)
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
+    scenario.inject_fault("wipe_consul", holder)
     yield 7.0
     if stops_streaming:
-        stage.gate(_writes_order, Fate(delay_s=1.0), then=lambda: stage.world.network.cut(holder.name, standby.name))
+        scenario.intercept(_writes_order, Interception(delay_s=1.0), on_match=lambda: scenario.world.network.cut(holder.name, standby.name))
     else:
-        stage.strike("freeze_agent", holder, 2.0)
-    _type(stage, OrderKind.RECOVER, standby)
+        scenario.inject_fault("freeze_agent", holder, 2.0)
+    _run_order(scenario, OrderKind.RECOVER, standby)
     if stops_streaming:
         yield 12.0
     else:
-        yield from _leads(stage, standby)
+        yield from _expect_promotion(scenario, standby)
 
 
 # ------------------------------------------------------------------ --assume-down
 
 
-def _continue_apart(stage: Stage, holder: Host, standby: Host, third: Host) -> None:
+def _partition_into_failsafe_mode(scenario: Scenario, holder: Host, standby: Host, third: Host) -> None:
     for host in (holder, standby):
-        stage.part_from_consul(host)
-    stage.part(third.name, [holder.name, standby.name])
+        scenario.partition_from_consul(host)
+    scenario.partition(third.name, [holder.name, standby.name])
 
 
-def mistaken_operator(stage: Stage, *, contact_after_s: float) -> Moves:
+def assume_live_nodes_down(scenario: Scenario, *, contact_after_s: float) -> Script:
     """Recover while assuming that two live nodes, which still have a primary, are down.
 
     They never reach this Consul again, but the hosts reconnect to each other `contact_after_s` after the recovery.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    _continue_apart(stage, holder, standby, third)
-    yield SILENCE_S + 5.0
-    stage.world.invariants.wrongly_assumed_down = holder
-    stage.world.invariants.tolerates_split_brain = contact_after_s > third.spec.terms.takeover_wait_s
-    _type(stage, OrderKind.RECOVER, third, holder, standby)
-    yield from stage.until(lambda: stage.record is not None and stage.record.holder == third.name)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    _partition_into_failsafe_mode(scenario, holder, standby, third)
+    yield ASSUME_DOWN_AFTER_S + 5.0
+    scenario.world.invariants.wrongly_assumed_down = holder
+    scenario.world.invariants.tolerates_split_brain = contact_after_s > third.spec.terms.takeover_wait_s
+    _run_order(scenario, OrderKind.RECOVER, third, holder, standby)
+    yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.holder == third.name)
     yield contact_after_s
-    stage.join(third.name, [holder.name, standby.name])
+    scenario.reconnect(third.name, [holder.name, standby.name])
     yield 3 * third.spec.renew_s + third.spec.terms.fence_budget_s
-    stage.expect(not holder.database.serves, "single-writer", "the old primary still accepts writes after contact")
-    stage.world.invariants.wrongly_assumed_down = None
-    yield from _leads(stage, third)
-    stage.world.invariants.tolerates_split_brain = False
+    scenario.expect(not holder.database.is_serving, "single-writer", "the old primary still accepts writes after contact")
+    scenario.world.invariants.wrongly_assumed_down = None
+    yield from _expect_promotion(scenario, third)
+    scenario.world.invariants.tolerates_split_brain = False
 
 
-def _recover_alone(stage: Stage, survivor: Host) -> Moves:
+def _recover_alone(scenario: Scenario, survivor: Host) -> Script:
     """Lose all other hosts and Consul's data, and then recover the group on the survivor."""
-    lost = [host for host in stage.world.voters if host is not survivor]
-    for host in lost:
+    lost_hosts = [host for host in scenario.world.voters if host is not survivor]
+    for host in lost_hosts:
         host.power_off()
-    stage.strike("wipe_consul", survivor)
-    yield SILENCE_S + 5.0
-    _type(stage, OrderKind.RECOVER, survivor, *lost)
-    yield from _leads(stage, survivor)
+    scenario.inject_fault("wipe_consul", survivor)
+    yield ASSUME_DOWN_AFTER_S + 5.0
+    _run_order(scenario, OrderKind.RECOVER, survivor, *lost_hosts)
+    yield from _expect_promotion(scenario, survivor)
 
 
-def _recover_alone_and_reboot(stage: Stage, survivor: Host) -> Moves:
-    yield from _recover_alone(stage, survivor)
+def _recover_alone_and_reboot(scenario: Scenario, survivor: Host) -> Script:
+    yield from _recover_alone(scenario, survivor)
     yield 2.0
     survivor.power_off()
     survivor.power_on()
-    yield from _leads(stage, survivor)
+    yield from _expect_promotion(scenario, survivor)
 
 
-def redis_restarts_empty(stage: Stage, *, after_the_lease: bool) -> Moves:
+def redis_restarts_empty(scenario: Scenario, *, after_the_lease: bool) -> Script:
     """Crash the Redis that the operator chose, so that it loses its data after the plan, either before or after it has the lease."""
-    yield from stage.led()
-    holder, standby, _ = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
     holder.power_off()
-    stage.strike("wipe_consul", holder)
-    yield SILENCE_S + 5.0
+    scenario.inject_fault("wipe_consul", holder)
+    yield ASSUME_DOWN_AFTER_S + 5.0
     crash = partial(standby.kill_service, "it crashed")
-    _type(stage, OrderKind.RECOVER, standby, holder, then=None if after_the_lease else crash)
+    _run_order(scenario, OrderKind.RECOVER, standby, holder, on_submit=None if after_the_lease else crash)
     if after_the_lease:
-        yield from stage.until(lambda: stage.record is not None and stage.record.holder == standby.name)
+        yield from scenario.wait_until(lambda: scenario.record is not None and scenario.record.holder == standby.name)
         crash()
     yield 14.0
-    stage.expect(not standby.database.serves, SILENT_LOSS, "an empty Redis was promoted in place of the data that the plan showed")
+    scenario.expect(not standby.database.is_serving, SILENT_LOSS, "an empty Redis was promoted in place of the data that the plan showed")
 
 
 # ------------------------------------------------------------------ --restored and reinit
 
 
-def restored_data(stage: Stage, *, forks: bool) -> Moves:
+def recover_restored_data(scenario: Scenario, *, forks: bool) -> Script:
     """Restore the paused leader's data to an earlier point, and run `recover --restored`.
 
     Without `forks`, the restored server has finished recovery by itself. Its new writes are on the group's timeline, beyond the other
     members' positions.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
     yield 2.0
-    stage.ask(IntentKind.PAUSE)
+    scenario.submit_request(IntentKind.PAUSE)
     yield 4.0
     holder.kill_service("the operator stopped it")
     database = holder.database
-    kept = database.lsn // 2
-    database.log[kept:] = [-1] if forks else range(-1, -2 * kept - 10, -1)
+    restored_lsn = database.lsn // 2
+    database.log[restored_lsn:] = [-1] if forks else range(-1, -2 * restored_lsn - 10, -1)
     if forks:
-        database.history = (*database.history, Branch(database.timeline, kept))
+        database.history = (*database.history, Branch(database.timeline, restored_lsn))
         database.timeline += 1
     database.checkpoint = database.lsn
     yield 2.0
     request = OrderRequest(OrderKind.RECOVER, holder.name, restored=True)
-    stage.expect(not forks or stage.world.operator.advised(third) == request, PROGRESS, "status does not name --restored")
-    stage.world.operator.type(third, request)
-    yield from _leads(stage, holder)
+    scenario.expect(
+        not forks or scenario.world.operator.advised_request(third) == request, PROGRESS_AFTER_HEAL, "status does not name --restored"
+    )
+    scenario.world.operator.run_order(third, request)
+    yield from _expect_promotion(scenario, holder)
     yield 4.0
-    stage.expect({stage.world.situation_of(host.name) for host in (standby, third)} == {"diverged"}, SILENT_LOSS, "they are not held")
+    scenario.expect({scenario.world.situation_of(host.name) for host in (standby, third)} == {"diverged"}, SILENT_LOSS, "they are not held")
 
 
-def _redis(plan_of: Callable[[int], Plan]) -> Callable[[int], Plan]:
-    return lambda seed: replace(turned(plan_of(seed), EngineName.REDIS), saves_every_s=None, appends=False)
+def _as_redis_without_persistence(make_plan: Callable[[int], Plan]) -> Callable[[int], Plan]:
+    return lambda seed: replace(with_engine(make_plan(seed), EngineName.REDIS), saves_every_s=None, appends=False)
 
 
-ASYNC = partial(usual, durability=Durability.ASYNC)
+async_plan = partial(default_plan, durability=Durability.ASYNC)
 
 
-@directed("forced-and-returned", family="orders", plan=usual(36.0))
-def forced_and_returned(stage: Stage) -> Moves:
+@directed("forced-and-returned", family="orders", plan=default_plan(36.0))
+def old_leader_returns_after_forced_failover(scenario: Scenario) -> Script:
     """The old leader returns after a forced failover."""
-    return old_leader_returns(stage, with_archive=False)
+    return old_leader_returns(scenario, with_archive=False)
 
 
-@directed("forced-with-archive", family="orders", plan=usual(36.0))
-def forced_with_archive(stage: Stage) -> Moves:
+@directed("forced-with-archive", family="orders", plan=default_plan(36.0))
+def old_leader_returns_with_wal_archive(scenario: Scenario) -> Script:
     """The old leader returns after a forced failover, and the WAL archive has the new timeline."""
-    return old_leader_returns(stage, with_archive=True)
+    return old_leader_returns(scenario, with_archive=True)
 
 
-@directed("forced-too-soon", family="orders", plan=usual())
-def failover_beside_a_live_leader(stage: Stage) -> Moves:
+@directed("forced-too-soon", family="orders", plan=default_plan())
+def failover_is_forced_while_leader_renews(scenario: Scenario) -> Script:
     """The operator forces a failover while the leader renews.
 
     Both standbys vote against a leader that they cannot reach. It still renews its lease, and serves other clients.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    stage.part(holder.name, [standby.name, third.name])
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [standby.name, third.name])
     yield 12.0
-    yield from stage.renewed()
-    stage.strike("freeze_agent", holder, 4.0)
+    yield from scenario.wait_for_renewal()
+    scenario.inject_fault("freeze_agent", holder, 4.0)
     yield 1.1
-    _type(stage, OrderKind.FAILOVER, standby)
+    _run_order(scenario, OrderKind.FAILOVER, standby)
 
 
-@directed("eligible-after-all", family="orders", plan=usual(32.0))
-def eligible_member_returns(stage: Stage) -> Moves:
+@directed("eligible-after-all", family="orders", plan=default_plan(32.0))
+def eligible_member_returns(scenario: Scenario) -> Script:
     """An eligible member returns between the plan and the takeover.
 
     The last leader comes back after the operator has confirmed, and has not been able to take its lease yet.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    stage.gate(lambda request: writes_lease(request, holder), Fate(is_dropped=True), times=10)
-    stage.gate(_writes_order, Fate(delay_s=4.0))
-    _type(stage, OrderKind.FAILOVER, standby, then=holder.power_on)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    yield from _lose_leader_with_unreplicated_writes(scenario, holder, (standby, third))
+    scenario.intercept(lambda request: writes_lease(request, holder), Interception(is_dropped=True), times=10)
+    scenario.intercept(_writes_order, Interception(delay_s=4.0))
+    _run_order(scenario, OrderKind.FAILOVER, standby, on_submit=holder.power_on)
     yield 8.0
-    stage.expect(not standby.database.serves, SILENT_LOSS, "writes were given up although a member that has them is eligible")
+    scenario.expect(not standby.database.is_serving, SILENT_LOSS, "writes were given up although a member that has them is eligible")
 
 
-@directed("failover-cancelled", family="orders", plan=usual())
-def cancelled_failover(stage: Stage) -> Moves:
+@directed("failover-cancelled", family="orders", plan=default_plan())
+def takeover_arrives_after_cancellation(scenario: Scenario) -> Script:
     """A takeover arrives after its order was withdrawn.
 
     The takeover hangs in Consul, the operator cancels, and then the takeover arrives.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    stage.gate(lambda request: writes_lease(request, standby), Fate(delay_s=1.5))
-    stage.world.operator.type(third, OrderRequest(OrderKind.FAILOVER, standby.name), cancel_after_s=0.5)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    yield from _lose_leader_with_unreplicated_writes(scenario, holder, (standby, third))
+    scenario.intercept(lambda request: writes_lease(request, standby), Interception(delay_s=1.5))
+    scenario.world.operator.run_order(third, OrderRequest(OrderKind.FAILOVER, standby.name), cancel_after_s=0.5)
     yield 5.0
 
 
-@directed("order-and-power-cut", family="orders", plan=usual(42.0))
-def failover_outlives_a_power_cut(stage: Stage) -> Moves:
+@directed("order-and-power-cut", family="orders", plan=default_plan(42.0))
+def hosts_restart_with_open_order(scenario: Scenario) -> Script:
     """All hosts restart while an order is open."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    stage.gate(_writes_order, Fate(delay_s=0.5))
-    _type(stage, OrderKind.FAILOVER, standby)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    yield from _lose_leader_with_unreplicated_writes(scenario, holder, (standby, third))
+    scenario.intercept(_writes_order, Interception(delay_s=0.5))
+    _run_order(scenario, OrderKind.FAILOVER, standby)
     yield 0.2
     standby.power_off()
     third.power_off()
@@ -264,286 +273,294 @@ def failover_outlives_a_power_cut(stage: Stage) -> Moves:
     standby.power_on()
     third.power_on()
     yield 14.0
-    stage.expect(not standby.database.serves, SILENT_LOSS, "an order from before a restart was carried out")
+    scenario.expect(not standby.database.is_serving, SILENT_LOSS, "an order from before a restart was carried out")
 
 
-@directed("order-in-next-outage", family="orders", plan=usual(52.0))
-def failover_outlives_its_outage(stage: Stage) -> Moves:
+@directed("order-in-next-outage", family="orders", plan=default_plan(52.0))
+def order_arrives_in_next_outage(scenario: Scenario) -> Script:
     """An order arrives during the next outage.
 
     The order hangs in Consul. Meanwhile the leader returns, acknowledges more writes, and dies again.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _lose_the_leader_alone(stage, holder, (standby, third))
-    stage.part(holder.name, [standby.name, third.name])
-    stage.gate(_writes_order, Fate(delay_s=24.0))
-    _type(stage, OrderKind.FAILOVER, standby, then=holder.power_on)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    yield from _lose_leader_with_unreplicated_writes(scenario, holder, (standby, third))
+    scenario.partition(holder.name, [standby.name, third.name])
+    scenario.intercept(_writes_order, Interception(delay_s=24.0))
+    _run_order(scenario, OrderKind.FAILOVER, standby, on_submit=holder.power_on)
     yield 12.0
     holder.power_off()
-    stage.join(holder.name, [standby.name, third.name])
+    scenario.reconnect(holder.name, [standby.name, third.name])
     yield 18.0
-    stage.expect(not standby.database.serves, SILENT_LOSS, "an order was carried out in a later outage")
+    scenario.expect(not standby.database.is_serving, SILENT_LOSS, "an order was carried out in a later outage")
 
 
-@directed("consul-lost", family="orders", plan=usual(34.0))
-def consul_is_lost(stage: Stage) -> Moves:
+@directed("consul-lost", family="orders", plan=default_plan(34.0))
+def consul_is_lost(scenario: Scenario) -> Script:
     """Consul loses the lease while all members are healthy.
 
     It is wiped, restored or edited. The primary runs throughout, and a failover works afterwards.
     """
-    yield from stage.led()
-    holder, _, third = stage.cast()
-    life = holder.database.life
+    yield from scenario.wait_until_stable()
+    holder, _, third = scenario.hosts_by_role()
+    generation = holder.database.generation
     yield 6.0
-    stage.strike(stage.rng.choice(("wipe_consul", "restore_snapshot", "overwrite_key")), holder)
+    scenario.inject_fault(scenario.rng.choice(("wipe_consul", "restore_snapshot", "overwrite_key")), holder)
     yield 9.0
-    request = stage.world.operator.advised(third)
-    stage.expect(request == OrderRequest(OrderKind.RECOVER, holder.name), PROGRESS, f"status names {request}")
-    stage.world.operator.type(third, OrderRequest(OrderKind.RECOVER, holder.name))
+    request = scenario.world.operator.advised_request(third)
+    scenario.expect(request == OrderRequest(OrderKind.RECOVER, holder.name), PROGRESS_AFTER_HEAL, f"status names {request}")
+    scenario.world.operator.run_order(third, OrderRequest(OrderKind.RECOVER, holder.name))
     yield 6.0
-    stage.expect(stage.world.is_well() and holder.database.life == life, PROGRESS, "the primary did not run throughout")
+    scenario.expect(
+        scenario.world.is_healthy() and holder.database.generation == generation, PROGRESS_AFTER_HEAL, "the primary did not run throughout"
+    )
     holder.kill_service("it crashed")
-    yield from stage.another_leads(holder, "no failover follows the recovery")
+    yield from scenario.expect_other_primary(holder, "no failover follows the recovery")
 
 
-@directed("restored-vote", family="orders", plan=ASYNC(34.0))
-def restored_vote_counts(stage: Stage) -> Moves:
+@directed("restored-vote", family="orders", plan=async_plan(34.0))
+def restored_vote_reaches_uninformed_node(scenario: Scenario) -> Script:
     """A restored Consul shows an old vote to a node that has missed the restore.
 
     The node was isolated throughout. It finds the vote and a delayed heartbeat, and tries to take the lease.
     """
-    yield from stage.led()
-    holder, voter, third = stage.cast()
-    stage.isolate(holder)
-    yield from stage.until(lambda: stage.says_down(voter.name))
-    image = stage.world.consul.store.image()
-    stage.isolate(third)
-    late_heartbeat = stage.copy_of(lambda request: writes_heartbeat(request, voter))
+    yield from scenario.wait_until_stable()
+    holder, voter, third = scenario.hosts_by_role()
+    scenario.isolate(holder)
+    yield from scenario.wait_until(lambda: scenario.has_voted_down(voter.name))
+    backup = scenario.world.consul.store.take_backup()
+    scenario.isolate(third)
+    late_heartbeat = scenario.record_duplicate(lambda request: writes_heartbeat(request, voter))
     yield 0.3
-    stage.join(holder.name, [voter.name, *stage.world.consul.servers])
+    scenario.reconnect(holder.name, [voter.name, *scenario.world.consul.servers])
     yield 5.0
-    stage.gate(lambda request: request.host is not third, Fate(is_dropped=True), times=1000)
-    stage.restore(image)
+    scenario.intercept(lambda request: request.host is not third, Interception(is_dropped=True), times=1000)
+    scenario.restore_consul(backup)
     yield 7.0
-    stage.join(third.name, stage.world.consul.servers)
+    scenario.reconnect(third.name, scenario.world.consul.servers)
     yield 3.0
     late_heartbeat()
     yield 4.0
 
 
-@directed("recovered-elsewhere", family="orders", plan=usual())
-def recovered_elsewhere(stage: Stage) -> Moves:
+@directed("recovered-elsewhere", family="orders", plan=default_plan())
+def recovery_names_standby(scenario: Scenario) -> Script:
     """A recovery names a standby, and the primary is slow to stop."""
-    return recovery_moves_the_primary(stage, stops_streaming=False)
+    return recovery_moves_the_primary(scenario, stops_streaming=False)
 
 
-@directed("recovered-behind", family="orders", plan=ASYNC())
-def recovered_behind(stage: Stage) -> Moves:
+@directed("recovered-behind", family="orders", plan=async_plan())
+def named_standby_stops_streaming(scenario: Scenario) -> Script:
     """The standby that a recovery names stops streaming after the plan was shown."""
-    return recovery_moves_the_primary(stage, stops_streaming=True)
+    return recovery_moves_the_primary(scenario, stops_streaming=True)
 
 
-@directed("chosen-member-dies", family="orders", plan=ASYNC(46.0, max_lag_bytes=10))
-def chosen_member_dies(stage: Stage) -> Moves:
+@directed("chosen-member-dies", family="orders", plan=async_plan(46.0, max_lag_bytes=10))
+def chosen_member_dies(scenario: Scenario) -> Script:
     """The member that a recovery names dies before its promotion.
 
     It already has the lease. The remaining standby has a history that the operator has rejected.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
     yield 2.0
     rejected = third.database
     rejected.upstream = None
     rejected.history = (*rejected.history, Branch(rejected.timeline, rejected.lsn))
     rejected.log = [*rejected.log, *range(-1, -500, -1)]
     rejected.timeline += 1
-    stage.strike("freeze_agent", third, 12.0)
-    stage.part(third.name, [holder.name])
+    scenario.inject_fault("freeze_agent", third, 12.0)
+    scenario.partition(third.name, [holder.name])
     yield 11.0
-    stage.strike("wipe_consul", holder)
+    scenario.inject_fault("wipe_consul", holder)
     yield 7.0
-    _type(stage, OrderKind.RECOVER, standby)
-    yield from stage.until(lambda: stage.record is not None)
+    _run_order(scenario, OrderKind.RECOVER, standby)
+    yield from scenario.wait_until(lambda: scenario.record is not None)
     standby.power_off()
-    stage.keep_frozen(holder, 12.0)
+    scenario.keep_frozen(holder, 12.0)
     yield 12.0
 
 
-@directed("leader-not-in-the-file", family="orders", plan=usual())
-def leader_missing_from_the_file(stage: Stage) -> Moves:
+@directed("leader-not-in-the-file", family="orders", plan=default_plan())
+def leader_is_removed_from_one_configuration(scenario: Scenario) -> Script:
     """A live leader is removed from one host's configuration.
 
     The other two continue without Consul. The operator removes them from one host's configuration, and recovers there.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    _continue_apart(stage, holder, standby, third)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    _partition_into_failsafe_mode(scenario, holder, standby, third)
     yield 1.0
-    stage.strike("wipe_consul", third)
-    configure(stage.world, third.name, replace(third.spec, members={third.name: third.spec.members[third.name]}))
+    scenario.inject_fault("wipe_consul", third)
+    reconfigure_host(scenario.world, third.name, replace(third.spec, members={third.name: third.spec.members[third.name]}))
     yield 7.0
-    _type(stage, OrderKind.RECOVER, third)
+    _run_order(scenario, OrderKind.RECOVER, third)
     yield 6.0
-    configure(stage.world, third.name, stage.world.plan.spec)
+    reconfigure_host(scenario.world, third.name, scenario.world.plan.spec)
 
 
-@directed("assumed-down-too-soon", family="orders", plan=usual())
-def assumed_down_too_soon(stage: Stage) -> Moves:
+@directed("assumed-down-too-soon", family="orders", plan=default_plan())
+def assumed_down_too_soon(scenario: Scenario) -> Script:
     """Live nodes are assumed down after a short partition."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    _continue_apart(stage, holder, standby, third)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    _partition_into_failsafe_mode(scenario, holder, standby, third)
     yield 10.0
-    _type(stage, OrderKind.RECOVER, third, holder, standby)
+    _run_order(scenario, OrderKind.RECOVER, third, holder, standby)
     yield 10.0
 
 
-@directed("mistaken-briefly", family="orders", plan=usual(90.0))
-def mistaken_briefly(stage: Stage) -> Moves:
+@directed("mistaken-briefly", family="orders", plan=default_plan(90.0))
+def wrong_assumption_is_noticed_quickly(scenario: Scenario) -> Script:
     """Nodes that were assumed down become reachable just after the recovery."""
-    return mistaken_operator(stage, contact_after_s=1.0)
+    return assume_live_nodes_down(scenario, contact_after_s=1.0)
 
 
-@directed("mistaken-for-long", family="orders", plan=usual(95.0))
-def mistaken_for_long(stage: Stage) -> Moves:
+@directed("mistaken-for-long", family="orders", plan=default_plan(95.0))
+def wrong_assumption_is_noticed_late(scenario: Scenario) -> Script:
     """Nodes that were assumed down become reachable when there are already two primaries."""
-    return mistaken_operator(stage, contact_after_s=10.0)
+    return assume_live_nodes_down(scenario, contact_after_s=10.0)
 
 
-@directed("survivor-reboots", family="orders", plan=usual(110.0))
-def survivor_reboots(stage: Stage) -> Moves:
+@directed("survivor-reboots", family="orders", plan=default_plan(110.0))
+def survivor_reboots(scenario: Scenario) -> Script:
     """The only survivor reboots, and then the lost hosts return.
 
     The survivor must become the primary again without the lost voters. When they return, they must accept the new Consul.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _recover_alone_and_reboot(stage, third)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    yield from _recover_alone_and_reboot(scenario, third)
     holder.power_on()
     standby.power_on()
     yield 6.0
-    stage.expect(stage.record and len(stage.record.voters) == 3, PROGRESS, "the returned nodes do not vote")
-    stage.expect(stage.world.situation_of(standby.name) != "went_back", PROGRESS, "a returned node does not accept the new Consul")
+    scenario.expect(scenario.record and len(scenario.record.voters) == 3, PROGRESS_AFTER_HEAL, "the returned nodes do not vote")
+    scenario.expect(
+        scenario.world.situation_of(standby.name) != "went_back", PROGRESS_AFTER_HEAL, "a returned node does not accept the new Consul"
+    )
 
 
-@directed("order-restored", family="orders", plan=usual(42.0))
-def restore_reopens_the_order(stage: Stage) -> Moves:
+@directed("order-restored", family="orders", plan=default_plan(42.0))
+def restore_reopens_the_order(scenario: Scenario) -> Script:
     """Consul is restored to a moment when an order was open.
 
     Consul is restored from a snapshot that was taken during a recovery. The order is open again, and blocks any other.
     """
-    yield from stage.led()
-    holder, standby, _ = stage.cast()
-    stage.strike("wipe_consul", holder)
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
+    scenario.inject_fault("wipe_consul", holder)
     yield 7.0
-    _type(stage, OrderKind.RECOVER, standby)
-    yield from stage.until(lambda: order_key(GROUP, "leader") in stage.world.consul.store.entries)
-    image = stage.world.consul.store.image()
-    yield from _leads(stage, standby)
+    _run_order(scenario, OrderKind.RECOVER, standby)
+    yield from scenario.wait_until(lambda: order_key(GROUP, "leader") in scenario.world.consul.store.entries)
+    backup = scenario.world.consul.store.take_backup()
+    yield from _expect_promotion(scenario, standby)
     yield 2.0
-    stage.restore(image)
-    stage.strike("freeze_agent", standby, 6.0)
+    scenario.restore_consul(backup)
+    scenario.inject_fault("freeze_agent", standby, 6.0)
     yield 13.0
-    _type(stage, OrderKind.RECOVER, standby)
-    yield from stage.somebody_leads("the restored order blocks a new recovery", 12.0)
+    _run_order(scenario, OrderKind.RECOVER, standby)
+    yield from scenario.expect_primary("the restored order blocks a new recovery", 12.0)
 
 
-@directed("recovered-twice", family="orders", plan=usual(180.0))
-def recovered_twice(stage: Stage) -> Moves:
+@directed("recovered-twice", family="orders", plan=default_plan(180.0))
+def recovered_twice(scenario: Scenario) -> Script:
     """Each side of a partition is recovered without the other.
 
     The first survivor is lost too. The other nodes, which never learned of its recovery, are recovered. When it returns, it must not
     outrank them.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    yield from _recover_alone_and_reboot(stage, third)
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    yield from _recover_alone_and_reboot(scenario, third)
     third.power_off()
-    stage.strike("wipe_consul", third)
+    scenario.inject_fault("wipe_consul", third)
     holder.power_on()
     standby.power_on()
-    yield SILENCE_S + 5.0
-    _type(stage, OrderKind.RECOVER, holder, third)
-    yield from _leads(stage, holder)
+    yield ASSUME_DOWN_AFTER_S + 5.0
+    _run_order(scenario, OrderKind.RECOVER, holder, third)
+    yield from _expect_promotion(scenario, holder)
     third.power_on()
     yield 6.0
-    stage.expect(stage.world.situation_of(third.name) == "diverged", PROGRESS, "the earlier recovery outranks the later one")
+    scenario.expect(
+        scenario.world.situation_of(third.name) == "diverged", PROGRESS_AFTER_HEAL, "the earlier recovery outranks the later one"
+    )
 
 
-@directed("same-timeline-twice", family="orders", plan=usual(90.0))
-def same_timeline_twice(stage: Stage) -> Moves:
+@directed("same-timeline-twice", family="orders", plan=default_plan(90.0))
+def same_timeline_twice(scenario: Scenario) -> Script:
     """Both sides have promoted to the same timeline number at the same LSN.
 
     A node that was assumed down has followed a promotion that no other node knows about.
     """
-    yield from stage.led()
-    _, standby, third = stage.cast()
-    yield from _recover_alone(stage, third)
+    yield from scenario.wait_until_stable()
+    _, standby, third = scenario.hosts_by_role()
+    yield from _recover_alone(scenario, third)
     database = standby.database
     chosen = third.database
-    fork = chosen.history[-1].switch_lsn
-    database.log = [*chosen.log[:fork], -1, -2]
+    fork_lsn = chosen.history[-1].switch_lsn
+    database.log = [*chosen.log[:fork_lsn], -1, -2]
     database.timeline = chosen.timeline
     database.history = chosen.history
     standby.power_on()
     yield 6.0
 
 
-@directed("named-redis-empty", family="orders", plan=_redis(usual(92.0)))
-def named_redis_empty(stage: Stage) -> Moves:
+@directed("named-redis-empty", family="orders", plan=_as_redis_without_persistence(default_plan(92.0)))
+def named_redis_restarts_empty_before_lease(scenario: Scenario) -> Script:
     """The Redis that a recovery names restarts empty after the plan was shown."""
-    return redis_restarts_empty(stage, after_the_lease=False)
+    return redis_restarts_empty(scenario, after_the_lease=False)
 
 
-@directed("chosen-redis-empty", family="orders", plan=_redis(usual(92.0)))
-def chosen_redis_empty(stage: Stage) -> Moves:
+@directed("chosen-redis-empty", family="orders", plan=_as_redis_without_persistence(default_plan(92.0)))
+def named_redis_restarts_empty_before_promotion(scenario: Scenario) -> Script:
     """The Redis that a recovery names restarts empty between taking the lease and its promotion."""
-    return redis_restarts_empty(stage, after_the_lease=True)
+    return redis_restarts_empty(scenario, after_the_lease=True)
 
 
-@directed("restore-installed", family="orders", plan=usual())
-def restore_installed(stage: Stage) -> Moves:
+@directed("restore-installed", family="orders", plan=default_plan())
+def point_in_time_restore_is_installed(scenario: Scenario) -> Script:
     """A point-in-time restore is installed."""
-    return restored_data(stage, forks=True)
+    return recover_restored_data(scenario, forks=True)
 
 
-@directed("restore-looks-ahead", family="orders", plan=usual())
-def restore_looks_ahead(stage: Stage) -> Moves:
+@directed("restore-looks-ahead", family="orders", plan=default_plan())
+def restored_data_seems_ahead(scenario: Scenario) -> Script:
     """Restored data seems to continue the other members' history."""
-    return restored_data(stage, forks=False)
+    return recover_restored_data(scenario, forks=False)
 
 
-@directed("consul-replaced-early", family="orders", plan=usual())
-def consul_replaced_before_bootstrap(stage: Stage) -> Moves:
+@directed("consul-replaced-early", family="orders", plan=default_plan())
+def consul_replaced_before_bootstrap(scenario: Scenario) -> Script:
     """Consul is replaced before the first lease.
 
     The agents have connected to one Consul, and find a different one before the last member is up.
     """
-    late = stage.world.members[-1]
-    stage.isolate(late)
+    late_host = scenario.world.members[-1]
+    scenario.isolate(late_host)
     yield 4.0
-    stage.strike("wipe_consul", late)
-    stage.join(late.name, stage.world.hosts)
-    stage.world.operator.attend(20.0)
-    yield from stage.somebody_leads("status names no command that bootstraps the group in the new coordinator")
+    scenario.inject_fault("wipe_consul", late_host)
+    scenario.reconnect(late_host.name, scenario.world.hosts)
+    scenario.world.operator.follow_advice(20.0)
+    yield from scenario.expect_primary("status names no command that bootstraps the group in the new coordinator")
 
 
-@directed("reinit-too-late", family="orders", plan=usual(48.0))
-def reinit_after_a_failover(stage: Stage) -> Moves:
+@directed("reinit-too-late", family="orders", plan=default_plan(48.0))
+def reinit_after_a_failover(scenario: Scenario) -> Script:
     """A reinit arrives after the leader has changed.
 
     The order hangs in Consul. By the time that it arrives, the member has writes that a forced failover gave up.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
-    stage.gate(lambda request: order_key(GROUP, f"reinit-{standby.name}") in (op.key for op in request.transaction), Fate(delay_s=22.0))
-    _type(stage, OrderKind.REINIT, standby)
-    stage.part(third.name, [holder.name])
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
+    scenario.intercept(
+        lambda request: order_key(GROUP, f"reinit-{standby.name}") in (op.key for op in request.transaction), Interception(delay_s=22.0)
+    )
+    _run_order(scenario, OrderKind.REINIT, standby)
+    scenario.partition(third.name, [holder.name])
     yield 3.0
     holder.power_off()
-    stage.keep_frozen(standby, 10.0)
+    scenario.keep_frozen(standby, 10.0)
     yield 8.0
-    _type(stage, OrderKind.FAILOVER, third)
-    yield from _leads(stage, third)
+    _run_order(scenario, OrderKind.FAILOVER, third)
+    yield from _expect_promotion(scenario, third)
     yield 16.0

@@ -7,154 +7,154 @@ from functools import partial
 
 from agent.decision.group import Durability
 from agent.decision.view import IntentKind
-from agent.simulation.directed.schedule import directed, usual
-from agent.simulation.directed.stage import Moves, Stage
+from agent.simulation.directed.schedule import default_plan, directed
+from agent.simulation.directed.stage import Scenario, Script
 from agent.simulation.host import Host
-from agent.simulation.losses import NAME as SILENT_LOSS
+from agent.simulation.losses import NO_SILENT_LOSS as SILENT_LOSS
 from agent.simulation.plan import Plan
-from agent.simulation.redis import Server
+from agent.simulation.redis import RedisServer
 
-PROGRESS = "progress-after-heal"
+PROGRESS_AFTER_HEAL = "progress-after-heal"
 MAX_LAG_WRITES = 20
 
 
-def _server(host: Host) -> Server:
-    assert isinstance(host.database, Server)
+def _server(host: Host) -> RedisServer:
+    assert isinstance(host.database, RedisServer)
     return host.database
 
 
-def _cut_replication(stage: Stage, for_s: float) -> Moves:
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    stage.part(holder.name, [heir.name, third.name])
-    yield for_s
+def _cut_replication(scenario: Scenario, duration_s: float) -> Script:
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    scenario.partition(holder.name, [candidate.name, third.name])
+    yield duration_s
 
 
-def _expect_saved_writes(stage: Stage, saved: set[int]) -> Moves:
-    yield from stage.somebody_leads("no member was promoted")
-    leader = stage.world.primary()
+def _expect_saved_writes(scenario: Scenario, saved_writes: set[int]) -> Script:
+    yield from scenario.expect_primary("no member was promoted")
+    leader = scenario.world.primary()
     assert leader is not None
-    missing = saved.difference(leader.database.log)
-    stage.expect(not missing, "no-acknowledged-loss", f"{leader.name} was promoted without {len(missing)} saved writes")
+    missing = saved_writes.difference(leader.database.log)
+    scenario.expect(not missing, "no-acknowledged-loss", f"{leader.name} was promoted without {len(missing)} saved writes")
 
 
-def crash_ahead_of_all(stage: Stage) -> Moves:
+def crash_while_replicas_lag(scenario: Scenario) -> Script:
     """The primary is killed while no replica is within max_lag."""
-    yield from _cut_replication(stage, 8.0 + stage.rng.uniform(0.0, 2.0))
-    holder, heir, third = stage.cast()
+    yield from _cut_replication(scenario, 8.0 + scenario.rng.uniform(0.0, 2.0))
+    holder, candidate, third = scenario.hosts_by_role()
     holder.kill_service("it was out of memory")
-    stage.join(holder.name, [heir.name, third.name])
-    yield from _expect_saved_writes(stage, set(holder.database.log))
+    scenario.reconnect(holder.name, [candidate.name, third.name])
+    yield from _expect_saved_writes(scenario, set(holder.database.log))
 
 
 def _plan(seed: int, *, appends: bool, saves_every_s: float | None = None, max_lag_bytes: int = MAX_LAG_WRITES) -> Plan:
-    plan = usual(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=max_lag_bytes)(seed)
+    plan = default_plan(60.0, engine="redis", durability=Durability.ASYNC, max_lag_bytes=max_lag_bytes)(seed)
     return replace(plan, appends=appends, saves_every_s=saves_every_s)
 
 
-APPEND_ONLY = partial(_plan, appends=True)
+append_only_plan = partial(_plan, appends=True)
 
 
-@directed("redis-file-ahead", family="late", plan=APPEND_ONLY)
-def redis_file_ahead(stage: Stage) -> Moves:
+@directed("redis-file-ahead", family="late", plan=append_only_plan)
+def append_only_redis_crashes_ahead(scenario: Scenario) -> Script:
     """A Redis with appendonly is killed while its replicas lag."""
-    return crash_ahead_of_all(stage)
+    return crash_while_replicas_lag(scenario)
 
 
 @directed("redis-dump-ahead", family="late", plan=partial(_plan, appends=False, saves_every_s=2.0))
-def redis_dump_ahead(stage: Stage) -> Moves:
+def redis_with_dump_crashes_ahead(scenario: Scenario) -> Script:
     """A Redis with a recent dump file is killed while its replicas lag."""
-    return crash_ahead_of_all(stage)
+    return crash_while_replicas_lag(scenario)
 
 
-@directed("redis-reboots-ahead", family="late", plan=APPEND_ONLY)
-def reboot_ahead_of_all(stage: Stage) -> Moves:
+@directed("redis-reboots-ahead", family="late", plan=append_only_plan)
+def append_only_redis_reboots_ahead(scenario: Scenario) -> Script:
     """The host of a Redis with appendonly reboots while its replicas lag.
 
     The host is down for longer than the lease lasts.
     """
-    yield from _cut_replication(stage, 8.0)
-    holder, heir, third = stage.cast()
+    yield from _cut_replication(scenario, 8.0)
+    holder, candidate, third = scenario.hosts_by_role()
     holder.power_off()
-    stage.join(holder.name, [heir.name, third.name])
-    saved = set(holder.database.log)
-    yield stage.rng.uniform(8.0, 15.0)
+    scenario.reconnect(holder.name, [candidate.name, third.name])
+    saved_writes = set(holder.database.log)
+    yield scenario.rng.uniform(8.0, 15.0)
     holder.power_on()
-    yield from _expect_saved_writes(stage, saved)
+    yield from _expect_saved_writes(scenario, saved_writes)
 
 
 @directed("redis-replicas-loading", family="late", plan=partial(_plan, appends=False))
-def crash_while_the_replicas_load(stage: Stage) -> Moves:
+def crash_while_the_replicas_load(scenario: Scenario) -> Script:
     """A Redis restarts from an old dump while its replicas cannot report their positions.
 
     The replicas have later writes.
     """
-    yield from stage.led()
-    holder, heir, third = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
     _server(holder).save()
     yield 4.0
-    for replica in (heir, third):
-        stage.keep_frozen(replica, 8.0)
+    for replica in (candidate, third):
+        scenario.keep_frozen(replica, 8.0)
     yield 2.5
     holder.kill_service("it was out of memory")
-    yield from _expect_saved_writes(stage, set(heir.database.log))
+    yield from _expect_saved_writes(scenario, set(candidate.database.log))
 
 
-@directed("redis-file-stale", family="late", plan=APPEND_ONLY)
-def lose_power_before_the_rewrite(stage: Stage) -> Moves:
+@directed("redis-file-stale", family="late", plan=append_only_plan)
+def lose_power_before_the_rewrite(scenario: Scenario) -> Script:
     """A new primary's append-only file predates its promotion.
 
     A replica is promoted before it has rewritten its append-only file after a full synchronisation. Then all hosts lose power.
     """
-    yield from stage.led()
-    holder, heir, third = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
     yield 2.0
-    server = _server(heir)
+    server = _server(candidate)
     old_log = list(server.log)
-    old_dates = list(server.dates)
-    stage.ask(IntentKind.SWITCHOVER, heir.name)
-    yield from stage.another_leads(holder, "the switchover has failed")
-    yield from stage.led()
+    old_positions = list(server.recorded_positions)
+    scenario.submit_request(IntentKind.SWITCHOVER, candidate.name)
+    yield from scenario.expect_other_primary(holder, "the switchover has failed")
+    yield from scenario.wait_until_stable()
     yield 4.0
-    for host in stage.world.members:
+    for host in scenario.world.members:
         host.power_off()
     server.log = old_log
-    server.dates = old_dates
-    saved = set(holder.database.log) & set(third.database.log)
-    for host in stage.world.members:
+    server.recorded_positions = old_positions
+    saved_writes = set(holder.database.log) & set(third.database.log)
+    for host in scenario.world.members:
         host.power_on()
-    yield from _expect_saved_writes(stage, saved)
+    yield from _expect_saved_writes(scenario, saved_writes)
 
 
-@directed("redis-file-replaced", family="late", plan=APPEND_ONLY)
-def crash_within_max_lag(stage: Stage) -> Moves:
+@directed("redis-file-replaced", family="late", plan=append_only_plan)
+def crash_within_max_lag(scenario: Scenario) -> Script:
     """A former primary is resynchronised after a failover.
 
     A replica is promoted, and the former primary's file is the only copy of its last writes.
     """
-    yield from _cut_replication(stage, 0.5)
-    holder, heir, third = stage.cast()
+    yield from _cut_replication(scenario, 0.5)
+    holder, candidate, third = scenario.hosts_by_role()
     holder.kill_service("it was out of memory")
-    stage.join(holder.name, [heir.name, third.name])
-    saved = set(holder.database.log)
-    yield from stage.another_leads(holder, "an eligible replica was not promoted")
-    yield from stage.until(lambda: holder.database.receiving)
-    missing = saved.difference(holder.database.log, _server(holder).kept)
-    stage.expect(not missing, SILENT_LOSS, f"a full synchronisation destroyed the only copy of {len(missing)} saved writes")
+    scenario.reconnect(holder.name, [candidate.name, third.name])
+    saved_writes = set(holder.database.log)
+    yield from scenario.expect_other_primary(holder, "an eligible replica was not promoted")
+    yield from scenario.wait_until(lambda: holder.database.receiving)
+    missing = saved_writes.difference(holder.database.log, _server(holder).preserved_writes)
+    scenario.expect(not missing, SILENT_LOSS, f"a full synchronisation destroyed the only copy of {len(missing)} saved writes")
 
 
 @directed("redis-late-heartbeats", family="late", plan=partial(_plan, appends=True, max_lag_bytes=3))
-def crash_between_heartbeats(stage: Stage) -> Moves:
+def crash_between_heartbeats(scenario: Scenario) -> Script:
     """A busy Redis is killed before its replicas have reported their positions.
 
     The replicas are current, but their heartbeats are older than the lease, so they seem to exceed max_lag.
     """
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    for replica in (heir, third):
-        stage.strike("freeze_agent", replica, 1.8)
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    for replica in (candidate, third):
+        scenario.inject_fault("freeze_agent", replica, 1.8)
     yield 1.1
     holder.kill_service("it was out of memory")
-    yield from stage.until(lambda: holder.database.is_running or stage.record is None or stage.record.holder != holder.name)
-    is_released = stage.record is not None and (stage.record.is_vacant or stage.record.holder != holder.name)
-    stage.expect(is_released, PROGRESS, "clients wait for the primary to load its data, although the replicas are current")
+    yield from scenario.wait_until(lambda: holder.database.is_running or scenario.record is None or scenario.record.holder != holder.name)
+    is_released = scenario.record is not None and (scenario.record.is_cleanly_released or scenario.record.holder != holder.name)
+    scenario.expect(is_released, PROGRESS_AFTER_HEAL, "clients wait for the primary to load its data, although the replicas are current")

@@ -5,193 +5,197 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from agent.decision.durability import SETTLED_S
+from agent.decision.durability import STABLE_STREAMING_S
 from agent.decision.group import Durability, GroupSpec, SyncStandby
-from agent.decision.order import SILENCE_S, OrderKind, OrderRequest
+from agent.decision.order import ASSUME_DOWN_AFTER_S, OrderKind, OrderRequest
 from agent.decision.view import IntentKind
-from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import WITH_WITNESS, directed, plan_of
-from agent.simulation.directed.stage import Moves, Stage, writes_lease
-from agent.simulation.engines import EngineName, turned
+from agent.simulation.consul import Interception
+from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, directed, directed_plan
+from agent.simulation.directed.stage import Scenario, Script, writes_lease
+from agent.simulation.engines import EngineName, with_engine
 from agent.simulation.host import Host
-from agent.simulation.losses import NAME as SILENT_LOSS
+from agent.simulation.losses import NO_SILENT_LOSS as SILENT_LOSS
 from agent.simulation.plan import CONSUL_NAMES, Plan, base_spec
-from agent.simulation.site_faults import EAST, WEST, WESTERN_CONSUL, hosts_in, in_three_sites, in_two_sites, links_of
+from agent.simulation.site_faults import EAST, WEST, WEST_CONSUL, hosts_in, in_three_sites, in_two_sites, links_of
 
-PROGRESS = "progress-after-heal"
+PROGRESS_AFTER_HEAL = "progress-after-heal"
 FAILOVER_DELAY_S = 30.0
 
 
-def _leader(stage: Stage) -> Host:
-    leader = stage.world.primary()
-    stage.expect(leader, PROGRESS, "there is no primary")
+def _require_primary(scenario: Scenario) -> Host:
+    leader = scenario.world.primary()
+    scenario.expect(leader, PROGRESS_AFTER_HEAL, "there is no primary")
     assert leader is not None
     return leader
 
 
-def _leads_in(stage: Stage, site: str, within_s: float = 20.0) -> Moves:
-    def serves() -> bool:
-        return any(host.database.serves for host in hosts_in(stage.world, site))
+def _expect_primary_in(scenario: Scenario, site: str, within_s: float = 20.0) -> Script:
+    def has_primary() -> bool:
+        return any(host.database.is_serving for host in hosts_in(scenario.world, site))
 
-    yield from stage.until(serves, within_s)
-    stage.expect(serves(), PROGRESS, f"site {site} has no primary")
-
-
-def _cut_off(stage: Stage, site: str) -> None:
-    stage.world.network.cuts.update(links_of(stage.world, site))
-    stage.world.changed()
+    yield from scenario.wait_until(has_primary, within_s)
+    scenario.expect(has_primary(), PROGRESS_AFTER_HEAL, f"site {site} has no primary")
 
 
-def _reconnect(stage: Stage) -> None:
-    stage.world.network.heal()
-    stage.world.changed()
+def _cut_off(scenario: Scenario, site: str) -> None:
+    scenario.world.network.cuts.update(links_of(scenario.world, site))
+    scenario.world.on_topology_change()
 
 
-def _power(stage: Stage, site: str, *, on: bool) -> None:
-    for host in hosts_in(stage.world, site):
+def _reconnect(scenario: Scenario) -> None:
+    scenario.world.network.heal()
+    scenario.world.on_topology_change()
+
+
+def _set_power(scenario: Scenario, site: str, *, on: bool) -> None:
+    for host in hosts_in(scenario.world, site):
         (host.power_on if on else host.power_off)()
 
 
-def _sync_site(stage: Stage) -> str | None:
-    record = stage.record
-    return stage.world.hosts[record.sync_set[0]].site if record is not None and record.sync_set else None
+def _sync_site(scenario: Scenario) -> str | None:
+    record = scenario.record
+    return scenario.world.hosts[record.sync_set[0]].site if record is not None and record.sync_set else None
 
 
 # ------------------------------------------------------------------ three sites
 
 
-def isolated_and_lost(stage: Stage) -> Moves:
+def isolate_then_lose_site(scenario: Scenario) -> Script:
     """Cut the leader's site off for less than failover_delay, and later power it off."""
-    yield from stage.led()
-    yield from stage.until(lambda: stage.world.plan.spec.durability is Durability.ASYNC or _sync_site(stage) == WEST)
-    _cut_off(stage, EAST)
+    yield from scenario.wait_until_stable()
+    yield from scenario.wait_until(lambda: scenario.world.plan.spec.durability is Durability.ASYNC or _sync_site(scenario) == WEST)
+    _cut_off(scenario, EAST)
     yield FAILOVER_DELAY_S - 8
-    _reconnect(stage)
-    yield from _leads_in(stage, EAST)
-    yield from stage.led()
-    _power(stage, EAST, on=False)
-    yield from _leads_in(stage, WEST, FAILOVER_DELAY_S + 15)
+    _reconnect(scenario)
+    yield from _expect_primary_in(scenario, EAST)
+    yield from scenario.wait_until_stable()
+    _set_power(scenario, EAST, on=False)
+    yield from _expect_primary_in(scenario, WEST, FAILOVER_DELAY_S + 15)
 
 
-def crash_stays_in_the_site(stage: Stage) -> Moves:
+def crash_primary_and_expect_same_site(scenario: Scenario) -> Script:
     """Crash the primary, and expect the next one in the same site, although the other member there is slow or not eligible."""
-    yield from stage.led()
-    leader = _leader(stage)
-    stage.strike("freeze_agent", next(host for host in stage.world.members if host.site == EAST and host is not leader), 1.5)
+    yield from scenario.wait_until_stable()
+    leader = _require_primary(scenario)
+    scenario.inject_fault("freeze_agent", next(host for host in scenario.world.members if host.site == EAST and host is not leader), 1.5)
     leader.kill_service("it crashed")
-    yield from _leads_in(stage, EAST)
+    yield from _expect_primary_in(scenario, EAST)
 
 
-def _leads_alone_in_its_site(stage: Stage) -> Moves:
-    yield from stage.led()
-    leader = _leader(stage)
-    next(host for host in stage.world.members if host.site == EAST and host is not leader).power_off()
+def _power_off_local_standby(scenario: Scenario) -> Script:
+    yield from scenario.wait_until_stable()
+    leader = _require_primary(scenario)
+    next(host for host in scenario.world.members if host.site == EAST and host is not leader).power_off()
     yield 6.0
 
 
 # ------------------------------------------------------------------ two sites
 
 
-def _started(stage: Stage) -> Moves:
-    yield from _leads_in(stage, EAST)
-    yield from stage.led()
+def _wait_for_primary_in_east(scenario: Scenario) -> Script:
+    yield from _expect_primary_in(scenario, EAST)
+    yield from scenario.wait_until_stable()
 
 
-def _recover_west(stage: Stage) -> Moves:
+def _recover_west(scenario: Scenario) -> Script:
     """Recover the west site with the command that `status` prints there, as soon as it offers one."""
-    west = stage.world.hosts["h4"]
-    operator = stage.world.operator
-    yield from stage.until(lambda: operator.advised(west) is not None, SILENCE_S + 10)
-    request = operator.advised(west)
-    stage.expect(request, PROGRESS, "status names no command that recovers the standby site")
+    west_host = scenario.world.hosts["h4"]
+    operator = scenario.world.operator
+    yield from scenario.wait_until(lambda: operator.advised_request(west_host) is not None, ASSUME_DOWN_AFTER_S + 10)
+    request = operator.advised_request(west_host)
+    scenario.expect(request, PROGRESS_AFTER_HEAL, "status names no command that recovers the standby site")
     assert request is not None
-    operator.type(west, request)
-    yield from _leads_in(stage, WEST)
+    operator.run_order(west_host, request)
+    yield from _expect_primary_in(scenario, WEST)
 
 
-def _lose_east_and_recover(stage: Stage) -> Moves:
-    yield from _started(stage)
-    _cut_off(stage, EAST)
+def _lose_east_and_recover(scenario: Scenario) -> Script:
+    yield from _wait_for_primary_in_east(scenario)
+    _cut_off(scenario, EAST)
     yield 1.0
-    _power(stage, EAST, on=False)
-    yield SILENCE_S - 2
-    yield from _recover_west(stage)
+    _set_power(scenario, EAST, on=False)
+    yield ASSUME_DOWN_AFTER_S - 2
+    yield from _recover_west(scenario)
 
 
-def _moved_there_and_back(stage: Stage) -> Moves:
-    yield from _started(stage)
+def _move_to_west_and_back(scenario: Scenario) -> Script:
+    yield from _wait_for_primary_in_east(scenario)
     for site in (WEST, EAST):
-        stage.world.operator.move(stage.rng.choice(stage.world.voters))
-        yield from _leads_in(stage, site)
-        yield from stage.led()
+        scenario.world.operator.switch_site(scenario.rng.choice(scenario.world.voters))
+        yield from _expect_primary_in(scenario, site)
+        yield from scenario.wait_until_stable()
         yield 3.0
 
 
-def old_site_finds_no_lease(stage: Stage, *, is_restored: bool) -> Moves:
+def old_site_finds_no_lease(scenario: Scenario, *, is_restored: bool) -> Script:
     """Wipe west's Consul, or restore it to before the recovery. East can then reach it, while west cannot write to it for a while."""
-    yield from _started(stage)
-    consul = stage.world.consuls[WEST]
-    image = consul.store.image()
-    yield from _lose_east_and_recover(stage)
-    _power(stage, EAST, on=True)
+    yield from _wait_for_primary_in_east(scenario)
+    consul = scenario.world.consuls[WEST]
+    backup = consul.store.take_backup()
+    yield from _lose_east_and_recover(scenario)
+    _set_power(scenario, EAST, on=True)
     yield 12.0
-    stage.gate(lambda request: request.host.site == WEST, Fate(is_dropped=True), times=3 if is_restored else 30)
+    scenario.intercept(lambda request: request.host.site == WEST, Interception(is_dropped=True), times=3 if is_restored else 30)
     if is_restored:
-        stage.restore(image)
+        scenario.restore_consul(backup)
     else:
-        stage.strike("wipe_consul", stage.world.hosts["h4"])
-    stage.join(WESTERN_CONSUL, [host.name for host in hosts_in(stage.world, EAST)])
+        scenario.inject_fault("wipe_consul", scenario.world.hosts["h4"])
+    scenario.reconnect(WEST_CONSUL, [host.name for host in hosts_in(scenario.world, EAST)])
     yield 14.0
 
 
-def old_site_stalls(stage: Stage, *, in_its_promotion: bool) -> Moves:
+def old_site_stalls(scenario: Scenario, *, during_promotion: bool) -> Script:
     """Stall east's storage while its agents keep running, and end the stall after west was recovered."""
-    yield from _started(stage)
-    leader = _leader(stage)
-    east = hosts_in(stage.world, EAST)
-    _cut_off(stage, EAST)
-    for host in east:
-        host.is_promotion_stuck = in_its_promotion
-        host.database.is_full = not in_its_promotion
+    yield from _wait_for_primary_in_east(scenario)
+    leader = _require_primary(scenario)
+    east_hosts = hosts_in(scenario.world, EAST)
+    _cut_off(scenario, EAST)
+    for host in east_hosts:
+        host.is_promotion_stuck = during_promotion
+        host.database.is_full = not during_promotion
     leader.kill_service("its storage stalled")
-    yield SILENCE_S - 1
-    yield from _recover_west(stage)
-    for host in east:
+    yield ASSUME_DOWN_AFTER_S - 1
+    yield from _recover_west(scenario)
+    for host in east_hosts:
         host.is_promotion_stuck = host.database.is_full = False
     yield 15.0
 
 
-def _recover_west_by_mistake(stage: Stage) -> Moves:
+def _recover_west_by_mistake(scenario: Scenario) -> Script:
     """Recover the west site although only the link is down, and east still has a primary."""
-    yield from _started(stage)
-    invariants = stage.world.invariants
-    _cut_off(stage, EAST)
-    yield SILENCE_S - 1
-    invariants.wrongly_assumed_down = _leader(stage)
+    yield from _wait_for_primary_in_east(scenario)
+    invariants = scenario.world.invariants
+    _cut_off(scenario, EAST)
+    yield ASSUME_DOWN_AFTER_S - 1
+    invariants.wrongly_assumed_down = _require_primary(scenario)
     invariants.tolerates_split_brain = True
-    yield from _recover_west(stage)
+    yield from _recover_west(scenario)
     yield 2.0
 
 
-def _three(lasts_s: float, durability: Durability, sync_standby: SyncStandby = SyncStandby.SAME_SITE) -> Callable[[int], Plan]:
+def _three_site_plan(duration_s: float, durability: Durability, sync_standby: SyncStandby = SyncStandby.SAME_SITE) -> Callable[[int], Plan]:
     spec = replace(base_spec(), durability=durability)
-    return lambda seed: in_three_sites(plan_of(seed, spec, lasts_s=lasts_s), sync_standby, FAILOVER_DELAY_S)
+    return lambda seed: in_three_sites(directed_plan(seed, spec, duration_s=duration_s), sync_standby, FAILOVER_DELAY_S)
 
 
-def _two(lasts_s: float, spec: GroupSpec = WITH_WITNESS, engine: EngineName = EngineName.POSTGRES) -> Callable[[int], Plan]:
-    return lambda seed: replace(turned(in_two_sites(plan_of(seed, spec, lasts_s=lasts_s), 1), engine), runs_everywhere=False)
+def _two_site_plan(
+    duration_s: float, spec: GroupSpec = SPEC_WITH_WITNESS, engine: EngineName = EngineName.POSTGRES
+) -> Callable[[int], Plan]:
+    return lambda seed: replace(
+        with_engine(in_two_sites(directed_plan(seed, spec, duration_s=duration_s), 1), engine), runs_everywhere=False
+    )
 
 
 def _without_persistence(seed: int) -> Plan:
-    return replace(_two(80.0, engine=EngineName.REDIS)(seed), saves_every_s=None, appends=False)
+    return replace(_two_site_plan(80.0, engine=EngineName.REDIS)(seed), saves_every_s=None, appends=False)
 
 
 def _with_rare_saves(seed: int) -> Plan:
-    return replace(_two(115.0, engine=EngineName.REDIS)(seed), saves_every_s=10.0, appends=False, consul_apart=True)
+    return replace(_two_site_plan(115.0, engine=EngineName.REDIS)(seed), saves_every_s=10.0, appends=False, consul_apart=True)
 
 
 def _with_appendonly(seed: int) -> Plan:
-    return replace(turned(_three(45.0, ASYNC)(seed), EngineName.REDIS), appends=True, runs_everywhere=False)
+    return replace(with_engine(_three_site_plan(45.0, ASYNC)(seed), EngineName.REDIS), appends=True, runs_everywhere=False)
 
 
 ASYNC = Durability.ASYNC
@@ -200,318 +204,322 @@ OTHER_SITE = SyncStandby.OTHER_SITE
 ONE_MEMBER = replace(base_spec(), members={"h1": base_spec().members["h1"]}, witnesses=("h2",), durability=ASYNC)
 
 
-@directed("site-isolated", family="sites", plan=_three(85.0, ASYNC))
-def site_isolated(stage: Stage) -> Moves:
+@directed("site-isolated", family="sites", plan=_three_site_plan(85.0, ASYNC))
+def site_isolated(scenario: Scenario) -> Script:
     """The leader's site is cut off, and later lost."""
-    return isolated_and_lost(stage)
+    return isolate_then_lose_site(scenario)
 
 
-@directed("site-isolated-sync", family="sites", plan=_three(85.0, SYNC, OTHER_SITE))
-def site_isolated_sync(stage: Stage) -> Moves:
+@directed("site-isolated-sync", family="sites", plan=_three_site_plan(85.0, SYNC, OTHER_SITE))
+def site_isolated_sync(scenario: Scenario) -> Script:
     """The leader's site is cut off and later lost, with the synchronous standby in the other site."""
-    return isolated_and_lost(stage)
+    return isolate_then_lose_site(scenario)
 
 
-@directed("site-crash", family="sites", plan=_three(28.0, ASYNC))
-def site_crash(stage: Stage) -> Moves:
+@directed("site-crash", family="sites", plan=_three_site_plan(28.0, ASYNC))
+def primary_crashes_with_slow_local_standby(scenario: Scenario) -> Script:
     """The primary crashes, and its site's standby is slow."""
-    return crash_stays_in_the_site(stage)
+    return crash_primary_and_expect_same_site(scenario)
 
 
-@directed("site-crash-sync", family="sites", plan=_three(28.0, SYNC, OTHER_SITE))
-def site_crash_sync(stage: Stage) -> Moves:
+@directed("site-crash-sync", family="sites", plan=_three_site_plan(28.0, SYNC, OTHER_SITE))
+def primary_crashes_with_remote_candidate(scenario: Scenario) -> Script:
     """The primary crashes, and the only candidate is in the other site."""
-    return crash_stays_in_the_site(stage)
+    return crash_primary_and_expect_same_site(scenario)
 
 
-@directed("site-switchover", family="sites", plan=_three(32.0, ASYNC))
-def switchover_stays_in_the_site(stage: Stage) -> Moves:
+@directed("site-switchover", family="sites", plan=_three_site_plan(32.0, ASYNC))
+def switchover_stays_in_the_site(scenario: Scenario) -> Script:
     """A switchover names no target, and the other site seems to be ahead.
 
     The standby in the leader's site seems to be behind, because its heartbeat is late.
     """
-    yield from stage.led()
-    leader = _leader(stage)
+    yield from scenario.wait_until_stable()
+    leader = _require_primary(scenario)
     yield 2.0
-    stage.strike("freeze_agent", next(host for host in stage.world.members if host.site == EAST and host is not leader), 1.5)
+    scenario.inject_fault("freeze_agent", next(host for host in scenario.world.members if host.site == EAST and host is not leader), 1.5)
     yield 0.9
-    stage.ask(IntentKind.SWITCHOVER)
-    yield from stage.until(lambda: not leader.database.serves)
-    yield from _leads_in(stage, EAST)
+    scenario.submit_request(IntentKind.SWITCHOVER)
+    yield from scenario.wait_until(lambda: not leader.database.is_serving)
+    yield from _expect_primary_in(scenario, EAST)
 
 
 @directed("site-redis-reloads", family="sites", plan=_with_appendonly)
-def redis_reloads_in_its_site(stage: Stage) -> Moves:
+def redis_reloads_in_its_site(scenario: Scenario) -> Script:
     """Redis is fenced, and every candidate is in the other site.
 
     The leader's site is cut off briefly, and its append-only file has writes that the other site lacks.
     """
-    yield from _leads_alone_in_its_site(stage)
-    _cut_off(stage, EAST)
+    yield from _power_off_local_standby(scenario)
+    _cut_off(scenario, EAST)
     yield 12.0
-    _reconnect(stage)
-    yield from _leads_in(stage, EAST, 12.0)
+    _reconnect(scenario)
+    yield from _expect_primary_in(scenario, EAST, 12.0)
 
 
 @directed("site-redis-crash", family="sites", plan=_with_appendonly)
-def redis_reloads_only_once(stage: Stage) -> Moves:
+def redis_reloads_only_once(scenario: Scenario) -> Script:
     """Redis crashes, and comes back with less data.
 
     The leader crashes under write load, so its file is not known to have all that the other site has.
     """
-    yield from _leads_alone_in_its_site(stage)
-    _leader(stage).kill_service("it crashed")
-    yield from stage.until(lambda: stage.world.primary() is not None, 6.0)
-    stage.expect(stage.world.primary(), PROGRESS, "the leader restarts its service again and again")
+    yield from _power_off_local_standby(scenario)
+    _require_primary(scenario).kill_service("it crashed")
+    yield from scenario.wait_until(lambda: scenario.world.primary() is not None, 6.0)
+    scenario.expect(scenario.world.primary(), PROGRESS_AFTER_HEAL, "the leader restarts its service again and again")
 
 
-@directed("sync-standby-returns", family="sites", plan=_three(62.0, SYNC))
-def sync_standby_returns(stage: Stage) -> Moves:
+@directed("sync-standby-returns", family="sites", plan=_three_site_plan(62.0, SYNC))
+def sync_standby_returns(scenario: Scenario) -> Script:
     """The preferred synchronous standby restarts."""
-    yield from stage.led()
-    _, standby, _ = stage.cast()
-    stage.expect(standby.site == EAST, PROGRESS, "the synchronous standby is not in the leader's site")
+    yield from scenario.wait_until_stable()
+    _, standby, _ = scenario.hosts_by_role()
+    scenario.expect(standby.site == EAST, PROGRESS_AFTER_HEAL, "the synchronous standby is not in the leader's site")
     standby.power_off()
-    yield from stage.until(lambda: _sync_site(stage) == WEST)
+    yield from scenario.wait_until(lambda: _sync_site(scenario) == WEST)
     standby.power_on()
-    yield SETTLED_S / 2
-    stage.expect(_sync_site(stage) == WEST, PROGRESS, "a standby that has only just come back is synchronous")
-    yield from stage.until(lambda: _sync_site(stage) == EAST, SETTLED_S)
-    stage.expect(_sync_site(stage) == EAST, PROGRESS, "the synchronous standby did not return to its site")
+    yield STABLE_STREAMING_S / 2
+    scenario.expect(_sync_site(scenario) == WEST, PROGRESS_AFTER_HEAL, "a standby that has only just come back is synchronous")
+    yield from scenario.wait_until(lambda: _sync_site(scenario) == EAST, STABLE_STREAMING_S)
+    scenario.expect(_sync_site(scenario) == EAST, PROGRESS_AFTER_HEAL, "the synchronous standby did not return to its site")
 
 
-@directed("there-and-back", family="sites", plan=_two(55.0))
-def there_and_back(stage: Stage) -> Moves:
+@directed("there-and-back", family="sites", plan=_two_site_plan(55.0))
+def move_to_other_site_and_back(scenario: Scenario) -> Script:
     """The group moves to the other site and back.
 
     A failover follows the two planned moves, and must stay in the active site.
     """
-    yield from _moved_there_and_back(stage)
-    _leader(stage).power_off()
-    yield from _leads_in(stage, EAST)
+    yield from _move_to_west_and_back(scenario)
+    _require_primary(scenario).power_off()
+    yield from _expect_primary_in(scenario, EAST)
 
 
-@directed("first-move-interrupted", family="sites", plan=_two(45.0))
-def first_move_is_interrupted(stage: Stage) -> Moves:
+@directed("first-move-interrupted", family="sites", plan=_two_site_plan(45.0))
+def first_move_is_interrupted(scenario: Scenario) -> Script:
     """A move fails before the group was bootstrapped.
 
     A move is ordered before the bootstrap. The named member changes to its own coordinator, and loses power before it has a lease.
     """
-    world = stage.world
-    west = stage.world.hosts["h4"]
-    world.consuls[WEST].gates.append(lambda request: Fate(is_dropped=True) if writes_lease(request, west) else None)
+    world = scenario.world
+    west_host = scenario.world.hosts["h4"]
+    world.consuls[WEST].interceptors.append(lambda request: Interception(is_dropped=True) if writes_lease(request, west_host) else None)
     yield 2.0
-    world.operator.move(west)
-    yield from stage.until(lambda: west.life is not None and west.life.knowledge.group.active_site == WEST)
-    west.power_off()
+    world.operator.switch_site(west_host)
+    yield from scenario.wait_until(lambda: west_host.agent is not None and west_host.agent.runtime_state.group.active_site == WEST)
+    west_host.power_off()
     yield 2.0
-    west.power_on()
-    yield from _leads_in(stage, EAST)
+    west_host.power_on()
+    yield from _expect_primary_in(scenario, EAST)
 
 
-@directed("recovery-after-failback", family="sites", plan=_two(70.0))
-def recovery_after_a_failback(stage: Stage) -> Moves:
+@directed("recovery-after-failback", family="sites", plan=_two_site_plan(70.0))
+def recovery_after_a_failback(scenario: Scenario) -> Script:
     """A recovery follows a move there and back.
 
     The nodes still have their sessions in the coordinator to which they return.
     """
-    yield from _moved_there_and_back(stage)
-    stage.strike("overwrite_key", _leader(stage))
-    yield from stage.until(lambda: stage.world.primary() is None)
-    stage.world.operator.attend(20.0)
-    yield from _leads_in(stage, EAST)
+    yield from _move_to_west_and_back(scenario)
+    scenario.inject_fault("overwrite_key", _require_primary(scenario))
+    yield from scenario.wait_until(lambda: scenario.world.primary() is None)
+    scenario.world.operator.follow_advice(20.0)
+    yield from _expect_primary_in(scenario, EAST)
 
 
 @directed("active-site-empty", family="sites", plan=_without_persistence)
-def active_site_restarts_empty(stage: Stage) -> Moves:
+def active_site_restarts_empty(scenario: Scenario) -> Script:
     """Only the standby site still has the data.
 
     Every Redis in the active site loses its data at once, so `status` must name the member in the standby site.
     """
-    yield from _started(stage)
+    yield from _wait_for_primary_in_east(scenario)
     yield 2.0
-    for host in hosts_in(stage.world, EAST):
+    for host in hosts_in(scenario.world, EAST):
         host.kill_service("its storage stalled")
-    yield from _recover_west(stage)
+    yield from _recover_west(scenario)
 
 
-@directed("link-fails-first", family="sites", plan=_two(105.0))
-def link_fails_first(stage: Stage) -> Moves:
+@directed("link-fails-first", family="sites", plan=_two_site_plan(105.0))
+def link_fails_first(scenario: Scenario) -> Script:
     """The active site is cut off, keeps serving its clients for a while, and is then lost."""
-    yield from _started(stage)
-    _cut_off(stage, EAST)
-    yield stage.rng.uniform(10.0, 20.0)
-    _power(stage, EAST, on=False)
-    yield SILENCE_S - 2
-    yield from _recover_west(stage)
+    yield from _wait_for_primary_in_east(scenario)
+    _cut_off(scenario, EAST)
+    yield scenario.rng.uniform(10.0, 20.0)
+    _set_power(scenario, EAST, on=False)
+    yield ASSUME_DOWN_AFTER_S - 2
+    yield from _recover_west(scenario)
 
 
-@directed("site-lost-with-lag", family="sites", plan=_two(105.0, engine=EngineName.REDIS))
-def replica_lags_when_east_is_lost(stage: Stage) -> Moves:
+@directed("site-lost-with-lag", family="sites", plan=_two_site_plan(105.0, engine=EngineName.REDIS))
+def replica_lags_when_east_is_lost(scenario: Scenario) -> Script:
     """The active site is lost while the other one lags.
 
     West's Redis is connected until the end, but what it receives is old.
     """
-    yield from _started(stage)
-    stage.world.plan = replace(stage.world.plan, stream_share=0.0)
-    yield stage.rng.uniform(10.0, 20.0)
-    _power(stage, EAST, on=False)
-    stage.world.plan = replace(stage.world.plan, stream_share=0.9)
-    yield SILENCE_S - 2
-    yield from _recover_west(stage)
+    yield from _wait_for_primary_in_east(scenario)
+    scenario.world.plan = replace(scenario.world.plan, stream_share=0.0)
+    yield scenario.rng.uniform(10.0, 20.0)
+    _set_power(scenario, EAST, on=False)
+    scenario.world.plan = replace(scenario.world.plan, stream_share=0.9)
+    yield ASSUME_DOWN_AFTER_S - 2
+    yield from _recover_west(scenario)
 
 
-@directed("old-site-boots", family="sites", plan=_two(105.0))
-def old_site_boots(stage: Stage) -> Moves:
+@directed("old-site-boots", family="sites", plan=_two_site_plan(105.0))
+def old_site_boots(scenario: Scenario) -> Script:
     """The lost site boots while the link is still down."""
-    yield from _lose_east_and_recover(stage)
-    _power(stage, EAST, on=True)
+    yield from _lose_east_and_recover(scenario)
+    _set_power(scenario, EAST, on=True)
     yield 20.0
-    stage.expect(stage.world.situation_of("h1") == "awaiting_site", PROGRESS, "the old site does not say that it waits")
+    scenario.expect(scenario.world.situation_of("h1") == "awaiting_site", PROGRESS_AFTER_HEAL, "the old site does not say that it waits")
 
 
-@directed("standby-consul-wiped", family="sites", plan=_two(115.0))
-def standby_consul_wiped(stage: Stage) -> Moves:
+@directed("standby-consul-wiped", family="sites", plan=_two_site_plan(115.0))
+def standby_consul_wiped(scenario: Scenario) -> Script:
     """The lost site boots, and finds an empty Consul in the other site."""
-    return old_site_finds_no_lease(stage, is_restored=False)
+    return old_site_finds_no_lease(scenario, is_restored=False)
 
 
-@directed("standby-consul-restored", family="sites", plan=_two(115.0))
-def standby_consul_restored(stage: Stage) -> Moves:
+@directed("standby-consul-restored", family="sites", plan=_two_site_plan(115.0))
+def standby_consul_restored(scenario: Scenario) -> Script:
     """The lost site boots, and finds the other site's Consul restored to before the recovery."""
-    return old_site_finds_no_lease(stage, is_restored=True)
+    return old_site_finds_no_lease(scenario, is_restored=True)
 
 
-@directed("old-site-stalls", family="sites", plan=_two(100.0, ONE_MEMBER))
-def old_site_stalls_schedule(stage: Stage) -> Moves:
+@directed("old-site-stalls", family="sites", plan=_two_site_plan(100.0, ONE_MEMBER))
+def old_site_storage_returns(scenario: Scenario) -> Script:
     """The lost site's storage comes back after the other site was recovered."""
-    return old_site_stalls(stage, in_its_promotion=False)
+    return old_site_stalls(scenario, during_promotion=False)
 
 
-@directed("old-site-promotes", family="sites", plan=_two(100.0, ONE_MEMBER))
-def old_site_promotes(stage: Stage) -> Moves:
+@directed("old-site-promotes", family="sites", plan=_two_site_plan(100.0, ONE_MEMBER))
+def old_site_promotes(scenario: Scenario) -> Script:
     """A promotion in the lost site finishes after the other site was recovered."""
-    return old_site_stalls(stage, in_its_promotion=True)
+    return old_site_stalls(scenario, during_promotion=True)
 
 
-@directed("standby-site-off", family="sites", plan=_two(165.0))
-def standby_site_is_off(stage: Stage) -> Moves:
+@directed("standby-site-off", family="sites", plan=_two_site_plan(165.0))
+def standby_site_is_off(scenario: Scenario) -> Script:
     """The standby site is off during a failover and a power cut.
 
     East fails over by itself long afterwards. After a power cut it needs the operator.
     """
-    yield from _started(stage)
-    _power(stage, WEST, on=False)
-    yield SILENCE_S
-    leader = _leader(stage)
+    yield from _wait_for_primary_in_east(scenario)
+    _set_power(scenario, WEST, on=False)
+    yield ASSUME_DOWN_AFTER_S
+    leader = _require_primary(scenario)
     leader.power_off()
-    yield from stage.another_leads(leader, "the active site does not fail over without the standby site")
-    _power(stage, EAST, on=False)
-    _power(stage, EAST, on=True)
-    stage.world.operator.attend(SILENCE_S + 20)
-    yield from _leads_in(stage, EAST, SILENCE_S + 25)
+    yield from scenario.expect_other_primary(leader, "the active site does not fail over without the standby site")
+    _set_power(scenario, EAST, on=False)
+    _set_power(scenario, EAST, on=True)
+    scenario.world.operator.follow_advice(ASSUME_DOWN_AFTER_S + 20)
+    yield from _expect_primary_in(scenario, EAST, ASSUME_DOWN_AFTER_S + 25)
 
 
 @directed("replica-outlives-recovery", family="sites", plan=_with_rare_saves)
-def replica_outlives_a_recovery(stage: Stage) -> Moves:
+def replica_outlives_a_recovery(scenario: Scenario) -> Script:
     """A cut-off Redis has writes that were given up.
 
     East restarts from an old file and is recovered. West's Redis has the later writes, and reaches its upstream before Consul.
     """
-    yield from _started(stage)
-    yield 15.0 - stage.world.now_s
-    _cut_off(stage, EAST)
-    _power(stage, EAST, on=False)
-    _power(stage, EAST, on=True)
-    yield SILENCE_S + 10
-    stage.world.operator.type(stage.world.hosts["h1"], OrderRequest(OrderKind.RECOVER, "h1", (WEST,)))
-    yield from _leads_in(stage, EAST)
+    yield from _wait_for_primary_in_east(scenario)
+    yield 15.0 - scenario.world.now_s
+    _cut_off(scenario, EAST)
+    _set_power(scenario, EAST, on=False)
+    _set_power(scenario, EAST, on=True)
+    yield ASSUME_DOWN_AFTER_S + 10
+    scenario.world.operator.run_order(scenario.world.hosts["h1"], OrderRequest(OrderKind.RECOVER, "h1", (WEST,)))
+    yield from _expect_primary_in(scenario, EAST)
     yield 2.0
-    stage.join("h4", ("h1", "h2"))
+    scenario.reconnect("h4", ("h1", "h2"))
     yield 3.0
-    _reconnect(stage)
+    _reconnect(scenario)
     yield 3.0
-    stage.expect(stage.world.situation_of("h4") == "diverged", SILENT_LOSS, "the replica with the later writes is not held")
+    scenario.expect(scenario.world.situation_of("h4") == "diverged", SILENT_LOSS, "the replica with the later writes is not held")
 
 
-@directed("mistaken-about-the-site", family="sites", plan=_two(100.0))
-def mistaken_about_the_site(stage: Stage) -> Moves:
+@directed("mistaken-about-the-site", family="sites", plan=_two_site_plan(100.0))
+def partitioned_site_is_assumed_down(scenario: Scenario) -> Script:
     """A site is assumed down although it is only cut off."""
-    yield from _recover_west_by_mistake(stage)
-    old = stage.world.invariants.wrongly_assumed_down
-    assert old is not None
-    _reconnect(stage)
+    yield from _recover_west_by_mistake(scenario)
+    old_primary = scenario.world.invariants.wrongly_assumed_down
+    assert old_primary is not None
+    _reconnect(scenario)
     yield 5.0
-    stage.expect(not old.database.serves, "single-writer", "the old primary still accepts writes after contact")
-    stage.world.invariants.wrongly_assumed_down = None
-    stage.world.invariants.tolerates_split_brain = False
+    scenario.expect(not old_primary.database.is_serving, "single-writer", "the old primary still accepts writes after contact")
+    scenario.world.invariants.wrongly_assumed_down = None
+    scenario.world.invariants.tolerates_split_brain = False
     yield 10.0
-    stage.expect(stage.world.situation_of(old.name) == "diverged", SILENT_LOSS, "the old primary is not held")
+    scenario.expect(scenario.world.situation_of(old_primary.name) == "diverged", SILENT_LOSS, "the old primary is not held")
 
 
-@directed("stale-site-returns", family="sites", plan=_two(113.0))
-def stale_site_returns(stage: Stage) -> Moves:
+@directed("stale-site-returns", family="sites", plan=_two_site_plan(113.0))
+def stale_site_returns(scenario: Scenario) -> Script:
     """A site that was recovered by mistake returns much later.
 
     West was recovered by mistake and has been down since. It has the newer lease, but the older data.
     """
-    yield from _recover_west_by_mistake(stage)
-    leader = stage.world.invariants.wrongly_assumed_down
+    yield from _recover_west_by_mistake(scenario)
+    leader = scenario.world.invariants.wrongly_assumed_down
     assert leader is not None
-    life = leader.database.life
-    _power(stage, WEST, on=False)
-    stage.world.invariants.tolerates_split_brain = False
-    stage.world.needs_person = True
+    generation = leader.database.generation
+    _set_power(scenario, WEST, on=False)
+    scenario.world.invariants.tolerates_split_brain = False
+    scenario.world.needs_operator = True
     yield 3.0  # no announcement of the recovery is in flight any more
-    _reconnect(stage)
+    _reconnect(scenario)
     yield 5.0
-    _power(stage, WEST, on=True)
+    _set_power(scenario, WEST, on=True)
     yield 20.0
-    stage.expect(leader.database.serves and leader.database.life == life, PROGRESS, "a primary was stopped for a site that had none")
+    scenario.expect(
+        leader.database.is_serving and leader.database.generation == generation,
+        PROGRESS_AFTER_HEAL,
+        "a primary was stopped for a site that had none",
+    )
 
 
-@directed("both-sites-recovered", family="sites", plan=_two(102.0))
-def both_recovered_at_once(stage: Stage) -> Moves:
+@directed("both-sites-recovered", family="sites", plan=_two_site_plan(102.0))
+def both_recovered_at_once(scenario: Scenario) -> Script:
     """Both sites are recovered in the same second.
 
     After a power cut in east, each site's operator assumes the other down in the same second.
     """
-    yield from _started(stage)
-    world = stage.world
-    leader = _leader(stage)
-    _cut_off(stage, EAST)
-    _power(stage, EAST, on=False)
-    _power(stage, EAST, on=True)
-    yield SILENCE_S + 10 - world.now_s % 1
+    yield from _wait_for_primary_in_east(scenario)
+    world = scenario.world
+    leader = _require_primary(scenario)
+    _cut_off(scenario, EAST)
+    _set_power(scenario, EAST, on=False)
+    _set_power(scenario, EAST, on=True)
+    yield ASSUME_DOWN_AFTER_S + 10 - world.now_s % 1
     world.invariants.tolerates_split_brain = world.invariants.tolerates_any_loss = True
-    world.operator.type(leader, OrderRequest(OrderKind.RECOVER, leader.name, (WEST,)), think_s=0.3)
-    world.operator.type(world.hosts["h4"], OrderRequest(OrderKind.RECOVER, "h4", (EAST,)), think_s=0.3)
+    world.operator.run_order(leader, OrderRequest(OrderKind.RECOVER, leader.name, (WEST,)), confirm_after_s=0.3)
+    world.operator.run_order(world.hosts["h4"], OrderRequest(OrderKind.RECOVER, "h4", (EAST,)), confirm_after_s=0.3)
     yield 12.0
-    _reconnect(stage)
+    _reconnect(scenario)
     yield 5.0
-    stage.expect(sum(host.database.serves for host in world.members) == 1, "single-writer", "neither site gives way")
+    scenario.expect(sum(host.database.is_serving for host in world.members) == 1, "single-writer", "neither site gives way")
 
 
-@directed("consent-forgotten", family="sites", plan=_two(40.0, engine=EngineName.SERVICE))
-def consent_is_forgotten(stage: Stage) -> Moves:
+@directed("consent-forgotten", family="sites", plan=_two_site_plan(40.0, engine=EngineName.SERVICE))
+def nodes_restart_after_consenting_to_move(scenario: Scenario) -> Script:
     """Nodes restart after they consent to a move.
 
     Two nodes consent to a move, lose the link and restart, and see the old primary once more before it stops.
     """
-    yield from _started(stage)
-    world = stage.world
-    leader = _leader(stage)
-    west = stage.world.hosts["h4"]
+    yield from _wait_for_primary_in_east(scenario)
+    world = scenario.world
+    leader = _require_primary(scenario)
+    west_host = scenario.world.hosts["h4"]
     others = [host for host in world.voters if host.site == EAST and host is not leader]
-    stage.strike("freeze_agent", leader, 2.0)
-    world.operator.move(west)
-    yield from stage.until(lambda: all(host.life is not None and bool(host.life.knowledge.consent) for host in others))
+    scenario.inject_fault("freeze_agent", leader, 2.0)
+    world.operator.switch_site(west_host)
+    yield from scenario.wait_until(lambda: all(host.agent is not None and bool(host.agent.runtime_state.consent) for host in others))
     yield 0.2
-    stage.part(west.name, [*CONSUL_NAMES, *(host.name for host in others)])
+    scenario.partition(west_host.name, [*CONSUL_NAMES, *(host.name for host in others)])
     for host in others:
-        stage.part(host.name, [WESTERN_CONSUL])
+        scenario.partition(host.name, [WEST_CONSUL])
         host.kill_agent()
-    yield from stage.until(lambda: leader.life is not None and leader.life.knowledge.tenure is None)
-    stage.part(leader.name, CONSUL_NAMES)
-    yield from _leads_in(stage, WEST)
+    yield from scenario.wait_until(lambda: leader.agent is not None and leader.agent.runtime_state.held_lease is None)
+    scenario.partition(leader.name, CONSUL_NAMES)
+    yield from _expect_primary_in(scenario, WEST)
     yield 15.0

@@ -17,22 +17,22 @@ from agent.decision.transaction import Operation
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.disk.state_folder import GroupState
 from agent.simulation import faults
-from agent.simulation.consul import Fate, Request
+from agent.simulation.consul import Interception, Request
 from agent.simulation.host import Host
 from agent.simulation.plan import GROUP, FaultEvent, Plan
-from agent.simulation.store import Image
-from agent.simulation.world import STRIKES, World
+from agent.simulation.store import StoreBackup
+from agent.simulation.world import INJECTORS, World
 
-LOOK_S = 0.005
+POLL_INTERVAL_S = 0.005
 """How often a script checks the condition that it is waiting for."""
-WITHIN_S = 15.0
+DEFAULT_TIMEOUT_S = 15.0
 
 Wait = float | Callable[[], bool]
-Moves = Iterator[Wait]
+Script = Iterator[Wait]
 
 
 @dataclass(slots=True)
-class Stage:
+class Scenario:
     """The interface through which a directed schedule acts on the world. `rng` makes each seed a different variant of the schedule."""
 
     world: World
@@ -45,172 +45,174 @@ class Stage:
         entry = self.world.consul.store.entries.get(lease_key(GROUP))
         return None if entry is None else decode_lease(entry.value)
 
-    def cast(self) -> tuple[Host, Host, Host]:
+    def hosts_by_role(self) -> tuple[Host, Host, Host]:
         """Return the leader, the standby that is its failover candidate, and the third host."""
         record = self.record
         assert record is not None
         holder = self.world.hosts[record.holder]
         others = [host for host in self.world.voters if host is not holder]
-        promised = [host for host in others if record.sync_set and host.name in record.sync_set]
-        heir = promised[0] if promised else next(host for host in others if host.is_member)
-        third = next(host for host in others if host is not heir)
-        return holder, heir, third
+        sync_standbys = [host for host in others if record.sync_set and host.name in record.sync_set]
+        candidate = sync_standbys[0] if sync_standbys else next(host for host in others if host.is_member)
+        third = next(host for host in others if host is not candidate)
+        return holder, candidate, third
 
     # ------------------------------------------------------------------ waiting
 
-    def until(self, what: Callable[[], bool], within_s: float = WITHIN_S) -> Moves:
+    def wait_until(self, condition: Callable[[], bool], within_s: float = DEFAULT_TIMEOUT_S) -> Script:
         """Wait until the condition is true, or for `within_s` at most.
 
         A timeout is not an error: the agent may rightly prevent the state that the schedule is trying to reach.
         """
         end_s = self.world.now_s + within_s
-        yield lambda: what() or self.world.now_s >= end_s
+        yield lambda: condition() or self.world.now_s >= end_s
 
-    def led(self) -> Moves:
+    def wait_until_stable(self) -> Script:
         """Wait until all members follow one primary, with a sync set in `sync` mode, and then for the next renewal."""
-        yield from self.until(self._is_settled)
-        yield from self.renewed()
+        yield from self.wait_until(self._is_stable)
+        yield from self.wait_for_renewal()
 
-    def _is_settled(self) -> bool:
+    def _is_stable(self) -> bool:
         record = self.record
-        if record is None or not self.world.is_well():
+        if record is None or not self.world.is_healthy():
             return False
         return self.world.plan.spec.durability is not Durability.SYNC or bool(record.sync_set)
 
-    def renewed(self) -> Moves:
+    def wait_for_renewal(self) -> Script:
         """Wait until the next renewal has committed and its response has arrived."""
         before = self.record
-        yield from self.until(lambda: self.record != before, 3.0)
+        yield from self.wait_until(lambda: self.record != before, 3.0)
         yield 0.03
 
     # ------------------------------------------------------------------ links
 
-    def part(self, one: str, others: Iterable[str]) -> None:
+    def partition(self, host_name: str, others: Iterable[str]) -> None:
         """Cut the links between the host and each of `others`, in both directions."""
         for other in others:
-            self.world.network.cut(one, other)
-            self.world.network.cut(other, one)
-        self.world.changed()
+            self.world.network.cut(host_name, other)
+            self.world.network.cut(other, host_name)
+        self.world.on_topology_change()
 
-    def join(self, one: str, others: Iterable[str]) -> None:
+    def reconnect(self, host_name: str, others: Iterable[str]) -> None:
         for other in others:
-            self.world.network.cuts.difference_update({(one, other), (other, one)})
-        self.world.changed()
+            self.world.network.cuts.difference_update({(host_name, other), (other, host_name)})
+        self.world.on_topology_change()
 
-    def part_from_consul(self, host: Host) -> None:
-        self.part(host.name, self.world.consul.servers)
+    def partition_from_consul(self, host: Host) -> None:
+        self.partition(host.name, self.world.consul.servers)
 
     def isolate(self, host: Host) -> None:
-        self.part(host.name, [name for name in self.world.hosts if name != host.name])
+        self.partition(host.name, [name for name in self.world.hosts if name != host.name])
 
     # ------------------------------------------------------------------ Consul
 
-    def gate(self, concerns: Callable[[Request], bool], fate: Fate, then: Callable[[], None] = lambda: None, times: int = 1) -> None:
+    def intercept(
+        self, matches: Callable[[Request], bool], interception: Interception, on_match: Callable[[], None] = lambda: None, times: int = 1
+    ) -> None:
         """Apply `interception` to the next `times` writes that match. `on_match` is called when each of them reaches Consul's leader."""
-        left = [times]
+        remaining = [times]
 
-        def meet(request: Request) -> Fate | None:
-            if not left[0] or not concerns(request):
+        def interceptor(request: Request) -> Interception | None:
+            if not remaining[0] or not matches(request):
                 return None
-            left[0] -= 1
-            self.world.after(0.0, then)
-            return fate
+            remaining[0] -= 1
+            self.world.after(0.0, on_match)
+            return interception
 
-        self.world.consul.gates.append(meet)
+        self.world.consul.interceptors.append(interceptor)
 
-    def copy_of(self, concerns: Callable[[Request], bool]) -> Callable[[], None]:
+    def record_duplicate(self, matches: Callable[[Request], bool]) -> Callable[[], None]:
         """Record the next write that matches, and return a function that delivers a duplicate of it."""
-        kept: list[Request] = []
+        recorded: list[Request] = []
 
-        def keep(request: Request) -> None:
-            if not kept and concerns(request):
-                kept.append(request)
+        def record_request(request: Request) -> None:
+            if not recorded and matches(request):
+                recorded.append(request)
 
-        def arrive() -> None:
-            for request in kept:
-                self.world.consul.do(request)
+        def deliver_duplicate() -> None:
+            for request in recorded:
+                self.world.consul.execute(request)
 
-        self.world.consul.gates.append(keep)
-        return arrive
+        self.world.consul.interceptors.append(record_request)
+        return deliver_duplicate
 
-    def restore(self, image: Image) -> None:
+    def restore_consul(self, backup: StoreBackup) -> None:
         """Restore Consul from the backup. The group then needs an operator."""
-        self.world.images = [image]
-        self.world.needs_person = True
+        self.world.consul_backups = [backup]
+        self.world.needs_operator = True
         self.world.consul.restore()
 
     def vote_of(self, voter: str) -> VoteValue | None:
         entry = self.world.consul.store.entries.get(vote_key(GROUP, voter))
         return None if entry is None else decode(VoteValue, entry.value)
 
-    def says_down(self, voter: str) -> bool:
+    def has_voted_down(self, voter: str) -> bool:
         vote = self.vote_of(voter)
         record = self.record
         return vote is not None and record is not None and vote.down and vote.epoch == record.epoch
 
     # ------------------------------------------------------------------ faults and expectations
 
-    def at_step(self, command: str, step: str, then: Callable[[Host], None]) -> None:
+    def at_step(self, command: str, step: str, callback: Callable[[Host], None]) -> None:
         """Call `callback` whenever an agent is about to run this step of this command."""
         world = self.world
-        before = self.world.passing
+        previous_hook = self.world.before_step
 
-        def passing(host: Host, name: str, about: str) -> None:
-            before(host, name, about)
-            if (name, about) == (command, step):
-                then(host)
+        def before_step(host: Host, command_name: str, step_name: str) -> None:
+            previous_hook(host, command_name, step_name)
+            if (command_name, step_name) == (command, step):
+                callback(host)
 
-        world.passing = passing  # type: ignore[method-assign, assignment]
+        world.before_step = before_step  # type: ignore[method-assign, assignment]
 
-    def strike(self, kind: str, host: Host, length_s: float = 0.0) -> None:
+    def inject_fault(self, kind: str, host: Host, length_s: float = 0.0) -> None:
         """Inject one fault of this kind now."""
-        self.world.say(host.name, f"FAULT {kind}", "as the schedule has it")
-        STRIKES[kind](self.world, host, FaultEvent(self.world.now_s, kind, host.name, length_s, self.rng.random()))
+        self.world.log_event(host.name, f"FAULT {kind}", "as the schedule has it")
+        INJECTORS[kind](self.world, host, FaultEvent(self.world.now_s, kind, host.name, length_s, self.rng.random()))
 
-    def ask(self, kind: IntentKind, node: str | None = None) -> None:
+    def submit_request(self, kind: IntentKind, node: str | None = None) -> None:
         """Submit an operator's request for the current epoch."""
-        faults.ask(self.world, kind, node)
+        faults.submit_request(self.world, kind, node)
 
-    def keep_frozen(self, host: Host, for_s: float) -> None:
+    def keep_frozen(self, host: Host, duration_s: float) -> None:
         """Freeze the host's service (SIGSTOP) for `duration_s`, including any process that is started in its place."""
-        end_s = self.world.now_s + for_s
+        end_s = self.world.now_s + duration_s
 
-        def again() -> None:
+        def freeze_repeatedly() -> None:
             host.database.is_frozen = host.database.is_running and self.world.now_s < end_s
             if self.world.now_s < end_s:
-                self.world.after(0.02, again)
+                self.world.after(0.02, freeze_repeatedly)
 
-        again()
+        freeze_repeatedly()
 
-    def expect(self, holds: object, invariant: str, otherwise: str) -> None:
-        if not holds:
-            self.world.invariants.broken(invariant, otherwise)
+    def expect(self, condition: object, invariant: str, message: str) -> None:
+        if not condition:
+            self.world.invariants.fail(invariant, message)
 
-    def somebody_leads(self, otherwise: str, within_s: float = 20.0) -> Moves:
+    def expect_primary(self, message: str, within_s: float = 20.0) -> Script:
         """Wait until a member serves clients, and fail with `message` if none does in time."""
 
-        def leads() -> bool:
-            return any(host.database.serves for host in self.world.members)
+        def has_primary() -> bool:
+            return any(host.database.is_serving for host in self.world.members)
 
-        yield from self.until(leads, within_s)
-        if not leads():
-            self.world.invariants.broken("progress-after-heal", otherwise)
+        yield from self.wait_until(has_primary, within_s)
+        if not has_primary():
+            self.world.invariants.fail("progress-after-heal", message)
 
-    def another_leads(self, than: Host, otherwise: str, within_s: float = 20.0) -> Moves:
+    def expect_other_primary(self, former_leader: Host, message: str, within_s: float = 20.0) -> Script:
         """Wait until a member other than `former_leader` is the primary, and fail with `message` if none is in time."""
-        yield from self.until(lambda: self.is_led_by_another(than), within_s)
-        if not self.is_led_by_another(than):
-            self.world.invariants.broken("progress-after-heal", otherwise)
+        yield from self.wait_until(lambda: self.has_other_primary(former_leader), within_s)
+        if not self.has_other_primary(former_leader):
+            self.world.invariants.fail("progress-after-heal", message)
 
-    def is_led_by_another(self, than: Host) -> bool:
+    def has_other_primary(self, former_leader: Host) -> bool:
         """Return whether a member other than `former_leader` is a primary."""
-        return any(host is not than and host.database.state is ServiceState.PRIMARY for host in self.world.members)
+        return any(host is not former_leader and host.database.state is ServiceState.PRIMARY for host in self.world.members)
 
 
-def writes_lease(request: Request, host: Host, fits: Callable[[LeaseRecord], bool] = lambda _: True) -> bool:
+def writes_lease(request: Request, host: Host, matches: Callable[[LeaseRecord], bool] = lambda _: True) -> bool:
     """Return whether the request is a write of the lease by `host`, with a record that `matches` accepts."""
     value = _value_of(request, lease_key(GROUP))
-    return request.host is host and value is not None and fits(decode_record(value))
+    return request.host is host and value is not None and matches(decode_record(value))
 
 
 def writes_vote(request: Request, host: Host, *, down: bool) -> bool:
@@ -232,7 +234,7 @@ def _value_of(request: Request, key: str) -> bytes | None:
     return next((op.value for op in operations if op.key == key and op.value is not None), None)
 
 
-def play(plan: Plan, moves: Callable[[Stage], Moves], seed: int, *, keeps_trace: bool = False) -> World:
+def start_script(plan: Plan, make_script: Callable[[Scenario], Script], seed: int, *, keeps_trace: bool = False) -> World:
     """Return a world in which the script has started. Its code up to the first wait runs before any agent starts.
 
     Every host gets an empty state directory. An agent cannot distinguish a missing directory from a lost one, and would have to assume that
@@ -241,20 +243,20 @@ def play(plan: Plan, moves: Callable[[Stage], Moves], seed: int, *, keeps_trace:
     world = World(plan, keeps_trace=keeps_trace)
     for host in world.hosts.values():
         host.disk.state = GroupState()
-    script = moves(Stage(world, Random(seed)))  # noqa: S311 - a simulation is seeded, not secret
+    script = make_script(Scenario(world, Random(seed)))  # noqa: S311 - a simulation is seeded, not secret
 
-    def go_on() -> None:
+    def resume() -> None:
         wait = next(script, None)
         if isinstance(wait, int | float):
-            world.after(wait, go_on)
+            world.after(wait, resume)
         elif wait is not None:
-            look(wait)
+            poll(wait)
 
-    def look(what: Callable[[], bool]) -> None:
-        if what():
-            go_on()
+    def poll(condition: Callable[[], bool]) -> None:
+        if condition():
+            resume()
         else:
-            world.after(LOOK_S, lambda: look(what))
+            world.after(POLL_INTERVAL_S, lambda: poll(condition))
 
-    go_on()
+    resume()
     return world

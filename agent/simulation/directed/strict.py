@@ -6,146 +6,146 @@ from dataclasses import replace
 
 from agent.decision.group import Durability
 from agent.decision.view import IntentKind, ServiceState
-from agent.simulation.consul import Fate
-from agent.simulation.directed.schedule import WITH_WITNESS, configure, directed, usual
-from agent.simulation.directed.stage import Moves, Stage, writes_heartbeat
+from agent.simulation.consul import Interception
+from agent.simulation.directed.schedule import SPEC_WITH_WITNESS, default_plan, directed, reconfigure_host
+from agent.simulation.directed.stage import Scenario, Script, writes_heartbeat
 from agent.simulation.host import Host
 
-STRICT = usual(50.0, is_strict=True)
-STRICT_PAIR = usual(60.0, is_strict=True, members=WITH_WITNESS.members, witnesses=WITH_WITNESS.witnesses)
+STRICT_PLAN = default_plan(50.0, is_strict=True)
+STRICT_PAIR_PLAN = default_plan(60.0, is_strict=True, members=SPEC_WITH_WITNESS.members, witnesses=SPEC_WITH_WITNESS.witnesses)
 
 
-def _commits_resume(stage: Stage, primary: Host, otherwise: str, within_s: float) -> Moves:
-    written = primary.database.lsn
-    yield from stage.until(lambda: primary.database.acknowledged > written, within_s)
-    if primary.database.acknowledged <= written:
-        stage.world.invariants.broken("progress-after-heal", otherwise)
+def _expect_commits_resume(scenario: Scenario, primary: Host, message: str, within_s: float) -> Script:
+    start_lsn = primary.database.lsn
+    yield from scenario.wait_until(lambda: primary.database.acknowledged_lsn > start_lsn, within_s)
+    if primary.database.acknowledged_lsn <= start_lsn:
+        scenario.world.invariants.fail("progress-after-heal", message)
 
 
-def _is_never_awaited(stage: Stage, primary: Host, standby: Host, for_s: float) -> Moves:
-    def is_awaited() -> bool:
+def _expect_never_synchronous(scenario: Scenario, primary: Host, standby: Host, duration_s: float) -> Script:
+    def is_synchronous() -> bool:
         return primary.database.state is ServiceState.PRIMARY and standby.name in primary.database.sync_names
 
-    yield from stage.until(is_awaited, for_s)
-    if is_awaited():
-        stage.world.invariants.broken("progress-after-heal", f"{standby.name} is the synchronous standby, which it must never be")
+    yield from scenario.wait_until(is_synchronous, duration_s)
+    if is_synchronous():
+        scenario.world.invariants.fail("progress-after-heal", f"{standby.name} is the synchronous standby, which it must never be")
 
 
-def _keep_out_of_the_sync_set(stage: Stage, holder: Host, barred: Host, third: Host) -> Moves:
+def _expect_excluded_from_sync_set(scenario: Scenario, holder: Host, excluded: Host, third: Host) -> Script:
     """Expect that the standby leaves the sync set even without a replacement, and is not added after its restart or a failover."""
-    yield from stage.until(lambda: barred.name not in holder.database.sync_names, 3.0)
-    yield from _is_never_awaited(stage, holder, barred, 2.0)
-    barred.kill_service("it crashed")
+    yield from scenario.wait_until(lambda: excluded.name not in holder.database.sync_names, 3.0)
+    yield from _expect_never_synchronous(scenario, holder, excluded, 2.0)
+    excluded.kill_service("it crashed")
     yield 0.1
-    stage.gate(lambda request: writes_heartbeat(request, barred), Fate(delay_s=1.0), times=2)
-    yield from _is_never_awaited(stage, holder, barred, 5.0)
+    scenario.intercept(lambda request: writes_heartbeat(request, excluded), Interception(delay_s=1.0), times=2)
+    yield from _expect_never_synchronous(scenario, holder, excluded, 5.0)
     third.power_on()
-    yield from stage.led()
+    yield from scenario.wait_until_stable()
     holder.power_off()
-    yield from _is_never_awaited(stage, third, barred, 12.0)
+    yield from _expect_never_synchronous(scenario, third, excluded, 12.0)
 
 
-@directed("strict-standbys-lost", family="strict", plan=STRICT)
-def lose_the_standbys_in_turn(stage: Stage) -> Moves:
+@directed("strict-standbys-lost", family="strict", plan=STRICT_PLAN)
+def standbys_are_lost_one_by_one(scenario: Scenario) -> Script:
     """Both standbys are lost, one after the other.
 
     The second standby replaces the first. When it shuts down too, commits wait until the setting is changed.
     """
-    yield from stage.led()
-    holder, standby, third = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
     standby.power_off()
     yield 0.5
-    yield from _commits_resume(stage, holder, "a streaming standby did not replace the dead one", 6.0)
-    yield stage.rng.uniform(0.0, 2.0)
+    yield from _expect_commits_resume(scenario, holder, "a streaming standby did not replace the dead one", 6.0)
+    yield scenario.rng.uniform(0.0, 2.0)
     third.shut_down()
     yield 10.0
-    configure(stage.world, holder.name, replace(holder.spec, is_strict=False))
-    yield from _commits_resume(stage, holder, "commits still wait after strict mode was turned off", 3.0)
+    reconfigure_host(scenario.world, holder.name, replace(holder.spec, is_strict=False))
+    yield from _expect_commits_resume(scenario, holder, "commits still wait after strict mode was turned off", 3.0)
 
 
-@directed("strict-standby-returns", family="strict", plan=STRICT_PAIR)
-def lose_the_standby_and_then_the_primary(stage: Stage) -> Moves:
+@directed("strict-standby-returns", family="strict", plan=STRICT_PAIR_PLAN)
+def lose_the_standby_and_then_the_primary(scenario: Scenario) -> Script:
     """The standby returns after the primary died.
 
     Nothing was acknowledged while the standby was away, so it can take over when it returns.
     """
-    yield from stage.led()
-    holder, standby, _ = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
     standby.power_off()
-    yield stage.rng.uniform(6.0, 9.0)
+    yield scenario.rng.uniform(6.0, 9.0)
     holder.power_off()
     standby.power_on()
-    yield from stage.another_leads(holder, "the standby has every acknowledged write, but was not promoted", 25.0)
+    yield from scenario.expect_other_primary(holder, "the standby has every acknowledged write, but was not promoted", 25.0)
 
 
-@directed("strict-last-member", family="strict", plan=STRICT_PAIR)
-def promote_the_last_member(stage: Stage) -> Moves:
+@directed("strict-last-member", family="strict", plan=STRICT_PAIR_PLAN)
+def promote_the_last_member(scenario: Scenario) -> Script:
     """The last member is promoted and restarted.
 
     The new primary has no standby, also after a restart in place, until the old primary returns.
     """
-    yield from stage.led()
-    holder, standby, _ = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, standby, _ = scenario.hosts_by_role()
     holder.power_off()
-    yield from stage.another_leads(holder, "the synchronous standby did not take over")
-    yield stage.rng.uniform(4.0, 6.0)
+    yield from scenario.expect_other_primary(holder, "the synchronous standby did not take over")
+    yield scenario.rng.uniform(4.0, 6.0)
     standby.kill_service("it crashed")
-    yield from stage.somebody_leads("the only member was not restarted")
+    yield from scenario.expect_primary("the only member was not restarted")
     yield 4.0
     holder.power_on()
-    yield from _commits_resume(stage, standby, "commits still wait although a standby has returned", 15.0)
+    yield from _expect_commits_resume(scenario, standby, "commits still wait although a standby has returned", 15.0)
 
 
-@directed("strict-standby-never-comes", family="strict", plan=STRICT)
-def promote_beside_a_dying_standby(stage: Stage) -> Moves:
+@directed("strict-standby-never-comes", family="strict", plan=STRICT_PLAN)
+def new_primary_is_partitioned_from_standby(scenario: Scenario) -> Script:
     """A new primary's standby cannot reach it.
 
     The new primary waits for a standby that never connects.
     """
-    yield from stage.led()
-    holder, heir, third = stage.cast()
-    stage.part(heir.name, [third.name])
+    yield from scenario.wait_until_stable()
+    holder, candidate, third = scenario.hosts_by_role()
+    scenario.partition(candidate.name, [third.name])
     holder.power_off()
-    yield from stage.another_leads(holder, "the synchronous standby did not take over")
+    yield from scenario.expect_other_primary(holder, "the synchronous standby did not take over")
     yield 8.0
 
 
-@directed("delayed-standby-is-left", family="strict", plan=usual(45.0, durability=Durability.ASYNC))
-def fail_over_beside_a_delayed_standby(stage: Stage) -> Moves:
+@directed("delayed-standby-is-left", family="strict", plan=default_plan(45.0, durability=Durability.ASYNC))
+def only_standby_is_delayed(scenario: Scenario) -> Script:
     """The primary crashes, and the only standby is delayed.
 
     The standby with the higher priority is delayed. Neither a switchover nor a failover promotes it.
     """
-    yield from stage.led()
-    holder, delayed, third = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, delayed, third = scenario.hosts_by_role()
     delayed.database.is_delayed = True
     yield 2.0
-    stage.ask(IntentKind.SWITCHOVER, delayed.name)
+    scenario.submit_request(IntentKind.SWITCHOVER, delayed.name)
     yield 3.0
     third.power_off()
     holder.kill_service("it crashed")
-    yield from stage.until(lambda: delayed.database.state is ServiceState.PRIMARY, 15.0)
+    yield from scenario.wait_until(lambda: delayed.database.state is ServiceState.PRIMARY, 15.0)
     if delayed.database.state is ServiceState.PRIMARY:
-        stage.world.invariants.broken("progress-after-heal", "a delayed standby was promoted")
+        scenario.world.invariants.fail("progress-after-heal", "a delayed standby was promoted")
 
 
-@directed("sync-standby-delayed", family="strict", plan=usual(55.0))
-def delay_the_synchronous_standby(stage: Stage) -> Moves:
+@directed("sync-standby-delayed", family="strict", plan=default_plan(55.0))
+def delay_the_synchronous_standby(scenario: Scenario) -> Script:
     """The synchronous standby gets a replay delay."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
     third.power_off()
     standby.database.is_delayed = True
-    yield from _keep_out_of_the_sync_set(stage, holder, standby, third)
+    yield from _expect_excluded_from_sync_set(scenario, holder, standby, third)
 
 
-@directed("sync-standby-nosync", family="strict", plan=usual(55.0))
-def set_nosync_on_the_synchronous_standby(stage: Stage) -> Moves:
+@directed("sync-standby-nosync", family="strict", plan=default_plan(55.0))
+def set_nosync_on_the_synchronous_standby(scenario: Scenario) -> Script:
     """The synchronous standby gets nosync."""
-    yield from stage.led()
-    holder, standby, third = stage.cast()
+    yield from scenario.wait_until_stable()
+    holder, standby, third = scenario.hosts_by_role()
     third.power_off()
     members = {**holder.spec.members, standby.name: replace(holder.spec.members[standby.name], nosync=True)}
-    for host in stage.world.voters:
-        configure(stage.world, host.name, replace(host.spec, members=members))
-    yield from _keep_out_of_the_sync_set(stage, holder, standby, third)
+    for host in scenario.world.voters:
+        reconfigure_host(scenario.world, host.name, replace(host.spec, members=members))
+    yield from _expect_excluded_from_sync_set(scenario, holder, standby, third)

@@ -30,9 +30,9 @@ from agent.simulation.mutants import (
     strict,
 )
 from agent.simulation.mutants.mutant import Mutant
-from agent.simulation.world import Ending
+from agent.simulation.world import RunResult
 
-MOST_RUNS = 2000
+MAX_RUNS = 2000
 """Each mutant must be caught within this many runs."""
 
 _MODULES = (
@@ -57,7 +57,7 @@ BY_NAME = {mutant.name: mutant for mutant in MUTANTS}
 
 
 @dataclass(frozen=True, slots=True)
-class Hunted:
+class MutantSearchResult:
     """The result for one mutant. `seed` is the run that violated its invariant, or None if it survived all `runs`.
 
     `other_violations` lists the other invariants that runs violated. They show an effect of the mutant, but not the expected one.
@@ -68,35 +68,35 @@ class Hunted:
     runs: int
     seed: int | None
     sentence: str = ""
-    others: tuple[str, ...] = ()
+    other_violations: tuple[str, ...] = ()
 
     @property
     def is_caught(self) -> bool:
         return self.seed is not None
 
 
-def try_once(mutant: Mutant, seed: int) -> Ending:
+def run_mutated(mutant: Mutant, seed: int) -> RunResult:
     """Run one seed with the mutant applied. Call it inside `run.quiet`."""
     with mutant.apply():
-        return play(mutant, seed)
+        return run_seed_for(mutant, seed)
 
 
-def play(mutant: Mutant, seed: int) -> Ending:
+def run_seed_for(mutant: Mutant, seed: int) -> RunResult:
     """Run one seed of the mutant's schedule or engine, without applying the mutant. Call it inside `run.quiet`."""
     if mutant.schedule is not None:
-        return directed.perform(directed.BY_NAME[mutant.schedule], seed)
+        return directed.run_schedule(directed.BY_NAME[mutant.schedule], seed)
     return run.run(run.draw(seed, engine=mutant.engine))
 
 
-def hunt(mutant: Mutant, seeds: Iterable[int]) -> Hunted:
+def search_for_violation(mutant: Mutant, seeds: Iterable[int]) -> MutantSearchResult:
     """Run seeds until the mutant violates its invariant. The patch is removed after each run. Call it inside `run.quiet`."""
     runs = 0
-    others = list[str]()
+    other_violations = list[str]()
     for seed in seeds:
         runs += 1
-        ending = try_once(mutant, seed)
-        if ending.broken == mutant.invariant:
-            return Hunted(mutant.name, mutant.invariant, runs, seed, ending.sentence, tuple(others))
-        if ending.broken is not None:
-            others.append(ending.broken)
-    return Hunted(mutant.name, mutant.invariant, runs, None, others=tuple(others))
+        result = run_mutated(mutant, seed)
+        if result.violation == mutant.invariant:
+            return MutantSearchResult(mutant.name, mutant.invariant, runs, seed, result.sentence, tuple(other_violations))
+        if result.violation is not None:
+            other_violations.append(result.violation)
+    return MutantSearchResult(mutant.name, mutant.invariant, runs, None, other_violations=tuple(other_violations))

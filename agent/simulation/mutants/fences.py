@@ -16,7 +16,7 @@ from agent.group.tools import ExecutorContext
 from agent.routing.vips import Vips
 from agent.simulation.clocks import HostClocks
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, everywhere, member, together
+from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
 from agent.simulation.postgres import Database
 from agent.simulation.watchdog import HostWatchdog
 from agent.toolkit import instant
@@ -24,18 +24,18 @@ from agent.toolkit.instant import NANOSECONDS, Instant, observer_elapsed_s
 from agent.watchdog import deadline
 
 
-def never_fires() -> Patch:
-    return member(HostWatchdog, "turn", lambda _: None)
+def disable_watchdog() -> Patch:
+    return patch_member(HostWatchdog, "enforce", lambda _: None)
 
 
-def _always(tools: ExecutorContext, command: Command) -> Callable[[], None]:
+def _always_permitted(tools: ExecutorContext, command: Command) -> Callable[[], None]:
     return lambda: None
 
 
 @mutant("watchdog-never-fires", family="A18", violates="single-writer", schedule="agent-gone")
 def watchdog_never_fires() -> Patch:
     """Nothing fences a service whose agent is gone."""
-    return never_fires()
+    return disable_watchdog()
 
 
 @mutant("port-left-open", family="A18", violates="single-writer", schedule="frozen-with-its-watchdog")
@@ -43,73 +43,75 @@ def port_left_open() -> Patch:
     """The kernel fence opens the port permanently instead of for the rest of the lease."""
 
     async def arm(kernel: KernelLease, epoch: int, until: Instant) -> None:
-        await kernel._do(kernel._open_standing, epoch)
+        await kernel._run(kernel._open_permanently, epoch)
 
-    return member(KernelLease, "arm", arm)
+    return patch_member(KernelLease, "arm", arm)
 
 
 @mutant("address-without-a-lease", family="fault 52", violates="single-vip")
-def address_for_good() -> Patch:
+def vip_never_expires() -> Patch:
     """The VIP is assigned without a lifetime."""
-    return everywhere(route_runner.lifetime_s, lambda _tools: None)
+    return patch_everywhere(route_runner.vip_lifetime_s, lambda _tools: None)
 
 
 @mutant("raised-unasked", family="fault 51", violates="single-vip", schedule="address-by-hand")
-def raised_unasked() -> Patch:
+def vip_is_assigned_without_probe() -> Patch:
     """The VIP is assigned without checking whether another host answers for it."""
-    return member(Vips, "_was_just_asked", lambda _routes, _follower: True)
+    return patch_member(Vips, "_has_fresh_probe", lambda _vips, _driver: True)
 
 
 @mutant("no-permission", family="D", violates="single-writer", schedule="frozen-as-it-promotes")
-def no_permission() -> Patch:
+def promotion_does_not_check_lease() -> Patch:
     """The lease is not checked just before and after a promotion, and the watchdog never fences."""
-    return together(member(ExecutorContext, "_permission", _always), never_fires())
+    return patch_all(patch_member(ExecutorContext, "_lease_check", _always_permitted), disable_watchdog())
 
 
 @mutant("no-latch", family="E", violates="single-writer", schedule="frozen-as-it-promotes")
-def no_latch() -> Patch:
+def expired_deadline_is_not_latched() -> Patch:
     """The watchdog ignores an expired deadline, and the lease is not checked before a promotion.
 
     The check before each step would hide the missing latch, so it is removed too.
     """
-    return together(everywhere(deadline.is_due, lambda _state, _now: False), member(ExecutorContext, "_permission", _always))
+    return patch_all(
+        patch_everywhere(deadline.is_due, lambda _state, _now: False), patch_member(ExecutorContext, "_lease_check", _always_permitted)
+    )
 
 
 @mutant("adopted-by-its-read", family="A13", violates="single-writer", schedule="started-again-on-hearsay")
-def adopted_by_its_read() -> Patch:
+def adopted_lease_is_dated_by_read() -> Patch:
     """A restarted agent counts its lease from the time at which it read it."""
-    real = GroupLoop.__dict__["_adopt_tenure"]
+    original = GroupLoop.__dict__["_adopt_lease"]
 
-    def adopt(loop: GroupLoop) -> None:
-        before = loop._knowledge.tenure
-        real(loop)
-        tenure = loop._knowledge.tenure
-        if before is None and tenure is not None and tenure.dated is None:
-            loop._knowledge.tenure = replace(tenure, dated=loop._clock.now())
-            asyncio.ensure_future(lease_writer.hand_over(loop.tools))  # noqa: RUF006 - the simulated event loop keeps a reference
+    def adopt_lease(loop: GroupLoop) -> None:
+        before = loop._runtime_state.held_lease
+        original(loop)
+        held_lease = loop._runtime_state.held_lease
+        if before is None and held_lease is not None and held_lease.confirmed_sent_at is None:
+            loop._runtime_state.held_lease = replace(held_lease, confirmed_sent_at=loop._clock.now())
+            asyncio.ensure_future(lease_writer.arm_fences(loop.context))  # noqa: RUF006 - the simulated event loop keeps a reference
 
-    return member(GroupLoop, "_adopt_tenure", adopt)
+    return patch_member(GroupLoop, "_adopt_lease", adopt_lease)
 
 
 @mutant("paused-by-a-wish", family="A17", violates="single-writer", schedule="pause-asked-for-then-cut")
-def disarmed_by_a_wish() -> Patch:
+def disarms_on_pause_request() -> Patch:
     """The fences are disarmed as soon as a pause is requested, before it is committed and observed."""
 
-    def may_disarm(tools: ExecutorContext) -> bool:
-        reading = tools.knowledge.reading
-        return reading is not None and any(i.kind is IntentKind.PAUSE for i in reading.intents)
+    def can_disarm(tools: ExecutorContext) -> bool:
+        reading = tools.runtime_state.reading
+        return reading is not None and any(intent.kind is IntentKind.PAUSE for intent in reading.intents)
 
-    return everywhere(lease_writer.may_disarm, may_disarm)
+    return patch_everywhere(lease_writer.can_disarm, can_disarm)
 
 
 @mutant("no-seal", family="A8", violates="single-writer", schedule="foreign-hand")
-def unsealed() -> Patch:
+def former_primary_is_not_sealed() -> Patch:
     """A former primary is writable after a manual start."""
-    return member(Database, "sealed", property(lambda _: False, lambda _self, _value: None))
+    return patch_member(Database, "sealed", property(lambda _: False, lambda _self, _value: None))
 
 
 @mutant("one-clock-ends", family="A21", violates="single-writer", schedule="slewed-clock")
-def one_clock_ends() -> Patch:
+def deadline_uses_one_clock() -> Patch:
     """The leader's deadline uses only one of the two clocks, which can be slewed.
 
     This applies to the agent, its watchdog and the kernel fence.
@@ -121,15 +123,15 @@ def one_clock_ends() -> Patch:
     def until_s(clocks: HostClocks, moment: Instant, now_s: float) -> float:
         return (moment.boot_ns - clocks.instant(now_s).boot_ns) / NANOSECONDS / clocks.boot_rate
 
-    return together(
-        everywhere(instant.has_passed, lambda until, now: now.boot_ns >= until.boot_ns),
-        everywhere(deadline.has_passed, lambda at, now: now.boot_ns >= at.boot_ns),
-        everywhere(instant.remaining_s, remaining),
-        member(HostClocks, "until_s", until_s),
+    return patch_all(
+        patch_everywhere(instant.has_passed, lambda until, now: now.boot_ns >= until.boot_ns),
+        patch_everywhere(deadline.has_passed, lambda at, now: now.boot_ns >= at.boot_ns),
+        patch_everywhere(instant.remaining_s, remaining),
+        patch_member(HostClocks, "until_s", until_s),
     )
 
 
 @mutant("one-clock-waits", family="A21", violates="single-writer", schedule="slewed-clock")
-def one_clock_waits() -> Patch:
+def observers_use_one_clock() -> Patch:
     """Observers use only one of the two clocks, which can be slewed."""
-    return everywhere(observer_elapsed_s, lambda since, now: (now.boot_ns - since.boot_ns) / NANOSECONDS)
+    return patch_everywhere(observer_elapsed_s, lambda since, now: (now.boot_ns - since.boot_ns) / NANOSECONDS)

@@ -9,47 +9,54 @@ import functools
 from collections.abc import Callable, Sequence
 from contextlib import closing
 
-from agent.simulation.mutants.catalogue import BY_NAME, MOST_RUNS, MUTANTS, hunt, play
-from agent.simulation.pool import spread
-from agent.simulation.report import Failed, MutantResult
+from agent.simulation.mutants.catalogue import BY_NAME, MAX_RUNS, MUTANTS, run_seed_for, search_for_violation
+from agent.simulation.pool import parallel_map
+from agent.simulation.report import FailedRun, MutantResult
 
 
-def hunt_all(
-    told: Callable[[MutantResult], None], jobs: int, *, first: int = 0, most: int = MOST_RUNS, names: Sequence[str] | None = None
+def check_all_mutants(
+    on_result: Callable[[MutantResult], None],
+    jobs: int,
+    *,
+    first_seed: int = 0,
+    max_runs: int = MAX_RUNS,
+    names: Sequence[str] | None = None,
 ) -> bool:
     """Test the mutants, and call `on_result` as each finishes. Return False if Ctrl-C interrupted it. Call it inside `run.quiet`."""
-    wanted = [mutant.name for mutant in MUTANTS] if names is None else names
+    selected = [mutant.name for mutant in MUTANTS] if names is None else names
     try:
-        with closing(spread(functools.partial(hunt_one, first=first, most=most), wanted, jobs)) as results:
+        with closing(parallel_map(functools.partial(check_mutant, first_seed=first_seed, max_runs=max_runs), selected, jobs)) as results:
             for result in results:
-                told(result)
+                on_result(result)
     except KeyboardInterrupt:
         return False
     return True
 
 
-def failures_of_the_whole(results: Sequence[MutantResult], jobs: int) -> list[Failed]:
+def unmutated_failures(results: Sequence[MutantResult], jobs: int) -> list[FailedRun]:
     """Repeat each run that caught a mutant with the unmodified agent, and return the failures, of which there must be none.
 
     Call it inside `run.quiet`.
     """
     caught = [result for result in results if result.seed is not None]
-    with closing(spread(_whole, caught, jobs)) as endings:
-        failed = [each for each in endings if each is not None]
-    return sorted(failed, key=lambda each: (each.sentence, each.seed))
+    with closing(parallel_map(_run_unmutated, caught, jobs)) as failures:
+        failed = [failure for failure in failures if failure is not None]
+    return sorted(failed, key=lambda failure: (failure.sentence, failure.seed))
 
 
-def _whole(result: MutantResult) -> Failed | None:
+def _run_unmutated(result: MutantResult) -> FailedRun | None:
     seed = result.seed or 0
     mutant = BY_NAME[result.name]
-    ending = play(mutant, seed)
-    if ending.broken is None:
+    run_result = run_seed_for(mutant, seed)
+    if run_result.violation is None:
         return None
-    return Failed(seed, ending.broken, round(ending.at_s, 3), f"{mutant.schedule or 'the seed'}, with all rules: {ending.sentence}")
+    return FailedRun(
+        seed, run_result.violation, round(run_result.at_s, 3), f"{mutant.schedule or 'the seed'}, with all rules: {run_result.sentence}"
+    )
 
 
-def hunt_one(name: str, *, first: int = 0, most: int = MOST_RUNS) -> MutantResult:
+def check_mutant(name: str, *, first_seed: int = 0, max_runs: int = MAX_RUNS) -> MutantResult:
     """Test one mutant, given its name. Call it inside `run.quiet`."""
     mutant = BY_NAME[name]
-    hunted = hunt(mutant, range(first, first + most))
-    return MutantResult(name, mutant.invariant, hunted.is_caught, hunted.runs, hunted.seed, mutant.sentence)
+    search = search_for_violation(mutant, range(first_seed, first_seed + max_runs))
+    return MutantResult(name, mutant.invariant, search.is_caught, search.runs, search.seed, mutant.sentence)

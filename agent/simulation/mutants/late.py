@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.coordination.reading import Heard
+from agent.coordination.reading import SeenHeartbeat
 from agent.decision import candidate, failsafe, lease, records, safeguards
 from agent.decision.context import Context
 from agent.decision.group import Durability
-from agent.decision.lease import CountedVote, LeaseRecord, Tenure
+from agent.decision.lease import CountedVote, HeldLease, LeaseRecord
 from agent.decision.transaction import Transaction, Verb
 from agent.decision.view import IntentKind
 from agent.engines.redis.rules import RedisEngine
@@ -18,178 +18,184 @@ from agent.group.commands import votes as vote_writer
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, everywhere, member
+from agent.simulation.mutants.patching import Patch, patch_everywhere, patch_member
 from agent.simulation.mutants.restores import without_acknowledged_position
 from agent.toolkit.files import StorageError
 from agent.toolkit.instant import Instant
 
 
-def words_are_kept() -> Patch:
-    real = lease.formation
+def keep_bootstrap_confirmations() -> Patch:
+    original = lease.bootstrap_transaction
 
-    def formation(record: LeaseRecord, session: str, words: tuple[CountedVote, ...]) -> Transaction:
-        return tuple([operation for operation in real(record, session, words) if operation.verb is not Verb.DELETE_CAS])
+    def bootstrap_transaction(record: LeaseRecord, session: str, confirmations: tuple[CountedVote, ...]) -> Transaction:
+        return tuple([operation for operation in original(record, session, confirmations) if operation.verb is not Verb.DELETE_CAS])
 
-    return everywhere(real, formation)
-
-
-def heartbeats_know_all() -> Patch:
-    real = candidate.last_known
-    return everywhere(real, lambda group, record, *facts: real(group, replace(record, wrote_to=None), *facts))
+    return patch_everywhere(original, bootstrap_transaction)
 
 
-def copies_are_signs_of_life() -> Patch:
-    return member(Heard, "is_beyond", lambda _heard, _value: False)
+def ignore_recorded_leader_position() -> Patch:
+    original = candidate.last_leader_position
+    return patch_everywhere(original, lambda group, record, *args: original(group, replace(record, wrote_to=None), *args))
+
+
+def accept_duplicate_heartbeats() -> Patch:
+    return patch_member(SeenHeartbeat, "is_newer_than", lambda _history, _value: False)
 
 
 @mutant("any-other-life-is-new", family="late", violates="single-writer", schedule="copy-of-an-earlier-life")
-def any_other_life_is_new() -> Patch:
+def heartbeat_of_previous_run_counts() -> Patch:
     """A heartbeat from another run of the agent counts as new, even if that run has ended."""
-    return member(Heard, "is_beyond", lambda heard, value: heard.beats[-1][0] == value.incarnation and value.beat <= heard.beats[-1][1])
+    return patch_member(
+        SeenHeartbeat,
+        "is_newer_than",
+        lambda history, value: history.beats[-1][0] == value.incarnation and value.beat <= history.beats[-1][1],
+    )
 
 
 @mutant("copies-tell-what-they-saw", family="late", violates="single-writer", schedule="veto-lifted")
-def copies_tell_what_they_saw() -> Patch:
+def old_heartbeat_replaces_current_report() -> Patch:
     """A duplicate of an old heartbeat replaces its sender's current observations."""
-    return copies_are_signs_of_life()
+    return accept_duplicate_heartbeats()
 
 
 @mutant("pause-before-it-leads", family="late", violates="progress-after-heal", schedule="pause-then-lost")
-def any_pause_comes_first() -> Patch:
+def pauses_before_promotion() -> Patch:
     """A new leader acts on its predecessor's pause request before it has promoted its server."""
-    return everywhere(safeguards.wants_pause, lambda ctx: ctx.pause_intent is not None and ctx.pause_intent.kind is IntentKind.PAUSE)
+    return patch_everywhere(safeguards.should_pause, lambda ctx: ctx.pause_intent is not None and ctx.pause_intent.kind is IntentKind.PAUSE)
 
 
 @mutant("no-renewal-on-a-full-disk", family="late", violates="progress-after-heal", schedule="pause-on-a-full-disk")
-def a_full_disk_stops_renewals() -> Patch:
+def full_disk_stops_renewals() -> Patch:
     """A change that cannot be saved to disk blocks the renewal."""
 
-    def with_charter_of(record: LeaseRecord, known: LeaseRecord) -> LeaseRecord:
-        raise StorageError(f"no space for {record.sequence}, after {known.sequence}")
+    def with_charter_of(record: LeaseRecord, confirmed_record: LeaseRecord) -> LeaseRecord:
+        raise StorageError(f"no space for {record.sequence}, after {confirmed_record.sequence}")
 
-    return everywhere(failsafe.with_charter_of, with_charter_of)
+    return patch_everywhere(failsafe.with_failsafe_fields_of, with_charter_of)
 
 
 @mutant("promise-to-who-waits", family="late", violates="progress-after-heal", schedule="standby-out-of-reach")
-def promises_whatever_it_awaits() -> Patch:
+def acknowledges_leader_with_blocked_commits() -> Patch:
     """A voter keeps a leader in failsafe mode although its commits wait for a healthy standby."""
-    real = failsafe.why_not_promise
-    return everywhere(real, lambda question, *facts: real(replace(question, awaits=()), *facts))
+    original = failsafe.refusal_reason
+    return patch_everywhere(original, lambda request, *args: original(replace(request, awaits=()), *args))
 
 
 @mutant("silent-questions", family="late", violates="no-acknowledged-loss", schedule="written-by-promises")
-def questions_say_nothing() -> Patch:
+def failsafe_requests_omit_position() -> Patch:
     """The leader's WAL position is not shared in failsafe mode."""
-    return member(GroupRuntimeState, "hear_leader", lambda *_: None)
+    return patch_member(GroupRuntimeState, "note_failsafe_request", lambda *_: None)
 
 
 @mutant("new-ttl-from-the-old-renewal", family="late", violates="progress-after-heal", schedule="shorter-ttl")
-def a_new_ttl_counts_from_the_old_renewal() -> Patch:
+def new_ttl_counts_from_old_renewal() -> Patch:
     """A shorter ttl counts from the last renewal, before any observer can have seen it."""
 
-    def end_of(tenure: Tenure, since: Instant) -> Instant:
-        return since.after(min(each.terms.ttl_s for each in (tenure.record, *(a.record for a in tenure.attempts))))
+    def deadline_from(held_lease: HeldLease, since: Instant) -> Instant:
+        return since.after(
+            min(sent_record.terms.ttl_s for sent_record in (held_lease.record, *(attempt.record for attempt in held_lease.attempts)))
+        )
 
-    return member(Tenure, "_end_of", end_of)
+    return patch_member(HeldLease, "_deadline_from", deadline_from)
 
 
 @mutant("async-ends-a-set", family="late", violates="no-acknowledged-loss", schedule="async-on-the-way")
-def sets_end_with_their_holder() -> Patch:
+def async_leader_drops_sync_set() -> Patch:
     """A new leader that is configured as async discards its predecessor's sync set."""
-    real = records._inherited_set
-    return everywhere(real, lambda ctx: None if ctx.group.durability is Durability.ASYNC else real(ctx))
+    original = records._inherited_sync_set
+    return patch_everywhere(original, lambda ctx: None if ctx.group.durability is Durability.ASYNC else original(ctx))
 
 
 @mutant("taker-records-its-own-terms", family="C5", violates="progress-after-heal", schedule="witness-on-the-way")
-def takers_record_their_own_terms() -> Patch:
+def new_leader_records_own_settings() -> Patch:
     """A new leader records its own settings, which makes every member with a different configuration ineligible."""
-    return everywhere(records._shared, lambda ctx, _record: ctx.group.shared)
+    return patch_everywhere(records._shared_settings, lambda ctx, _record: ctx.group.shared)
 
 
 @mutant("redis-awaits-its-memory", family="late", violates="progress-after-heal", schedule="master-ahead-of-all")
-def awaits_what_memory_had() -> Patch:
+def redis_lag_includes_lost_memory() -> Patch:
     """A replica's lag is measured against writes that existed only in the crashed primary's memory."""
-    return member(RedisEngine, "survives_a_crash", new=True)
+    return patch_member(RedisEngine, "survives_a_crash", new=True)
 
 
 @mutant("lag-by-heartbeats-alone", family="late", violates="no-acknowledged-loss", schedule="rebooted-without-a-standby")
-def lag_by_heartbeats_alone() -> Patch:
+def lag_uses_only_heartbeats() -> Patch:
     """The last leader's position is taken only from its heartbeat, even after a reboot."""
-    return without_acknowledged_position(heartbeats_know_all())
+    return without_acknowledged_position(ignore_recorded_leader_position())
 
 
 @mutant("disarms-under-a-resume", family="late", violates="single-writer", schedule="resume-comes-late")
-def disarms_under_a_resume() -> Patch:
+def disarms_while_resume_is_in_flight() -> Patch:
     """A pause disarms the fences while a renewal that ends it is in flight."""
-    real = lease_writer.may_disarm
+    original = lease_writer.can_disarm
 
-    def may_disarm(tools: ExecutorContext) -> bool:
-        knowledge = tools.knowledge
-        tenure = tools.knowledge.tenure
-        knowledge.tenure = None if tenure is None else replace(tenure, attempts=())
+    def can_disarm(tools: ExecutorContext) -> bool:
+        runtime_state = tools.runtime_state
+        held_lease = tools.runtime_state.held_lease
+        runtime_state.held_lease = None if held_lease is None else replace(held_lease, attempts=())
         try:
-            return real(tools)
+            return original(tools)
         finally:
-            knowledge.tenure = tenure
+            runtime_state.held_lease = held_lease
 
-    return everywhere(real, may_disarm)
+    return patch_everywhere(original, can_disarm)
 
 
 @mutant("names-after-a-restart", family="late", violates="no-acknowledged-loss", schedule="forgotten-growth")
-def names_after_a_restart() -> Patch:
+def restart_changes_sync_standby() -> Patch:
     """A restarted agent makes commits wait for other standbys than those that it may have recorded before the restart."""
-    return everywhere(records._forgot_promises, lambda _: False)
+    return patch_everywhere(records._may_have_unknown_sync_set, lambda _: False)
 
 
 @mutant("words-not-used-up", family="late", violates="epoch-monotonic", schedule="formed-late")
-def words_not_used_up() -> Patch:
+def bootstrap_confirmations_are_reusable() -> Patch:
     """A bootstrap does not delete the confirmations that it uses."""
-    return words_are_kept()
+    return keep_bootstrap_confirmations()
 
 
 @mutant("asks-the-listed-only", family="late", violates="single-writer", schedule="holder-off-the-list")
-def asks_the_listed_only() -> Patch:
+def bootstrap_checks_only_configured_members() -> Patch:
     """A node that has forgotten the lease checks only the members in its own configuration."""
 
-    def never_formed(ctx: Context) -> bool:
+    def needs_bootstrap(ctx: Context) -> bool:
         listed = (ctx.view.members.get(name) for name in ctx.group.members)
-        known = ctx.view.highest_epoch or any(node.highest_epoch for node in listed if node is not None)
-        return not ctx.is_blind and not ctx.view.lease.exists and not known
+        known_epoch = ctx.view.highest_epoch or any(node.highest_epoch for node in listed if node is not None)
+        return not ctx.is_coordinator_unreachable and not ctx.view.lease.exists and not known_epoch
 
-    return member(Context, "never_formed", property(never_formed))
+    return patch_member(Context, "needs_bootstrap", property(needs_bootstrap))
 
 
 @mutant("votes-against-any-lease", family="late", violates="single-writer", schedule="copy-of-a-vote")
 def votes_against_any_lease() -> Patch:
     """A vote is written without checking that the lease is unchanged."""
-    real = vote_writer.commit
+    original = vote_writer.commit
 
     async def commit(tools: ExecutorContext, transaction: Transaction) -> None:
-        vote = lease.vote_key(tools.knowledge.group.name, tools.knowledge.node)
-        await real(tools, transaction[-1:] if transaction[-1].key == vote else transaction)
+        vote = lease.vote_key(tools.runtime_state.group.name, tools.runtime_state.node)
+        await original(tools, transaction[-1:] if transaction[-1].key == vote else transaction)
 
-    return everywhere(real, commit)
+    return patch_everywhere(original, commit)
 
 
 @mutant("copies-are-signs-of-life", family="late", violates="single-writer", schedule="copy-of-a-heartbeat")
-def copies_are_signs_of_life_mutant() -> Patch:
+def duplicate_heartbeat_counts_as_new() -> Patch:
     """A duplicate of an old heartbeat counts as a new one."""
-    return copies_are_signs_of_life()
+    return accept_duplicate_heartbeats()
 
 
 @mutant("promises-after-a-loss", family="late", violates="single-writer", schedule="forgotten-voters")
-def promises_after_a_loss() -> Patch:
+def uses_failsafe_after_losing_state() -> Patch:
     """A leader that has lost the record of what it sent uses failsafe mode."""
-    return everywhere(promise_asker._refuse_when_forgotten, lambda _tools, _tenure: None)
+    return patch_everywhere(promise_asker._refuse_if_state_lost, lambda _tools, _held_lease: None)
 
 
 @mutant("silence-is-death", family="late", violates="single-writer", schedule="hidden-leader")
-def silence_is_death() -> Patch:
+def unreachable_node_is_assumed_not_leader() -> Patch:
     """A node that has been unreachable for long is assumed not to be the leader."""
-    return member(Context, "was_alone", property(lambda _: True))
+    return patch_member(Context, "was_only_eligible_member", property(lambda _: True))
 
 
 @mutant("only-the-set-is-durable", family="late", violates="single-writer", schedule="pause-restored-away")
-def only_the_set_is_durable() -> Patch:
+def only_sync_set_is_saved() -> Patch:
     """An observed pause or change of timeouts is not saved to disk."""
-    return everywhere(failsafe.promises_of, lambda record: (record.sync_set,))
+    return patch_everywhere(failsafe.guaranteed_fields, lambda record: (record.sync_set,))

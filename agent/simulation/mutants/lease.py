@@ -7,105 +7,118 @@ from dataclasses import replace
 from agent.coordination.coordinator import Snapshot
 from agent.decision import lease, quorum, records, safeguards
 from agent.decision.context import Context
-from agent.decision.lease import CountedVote, LeaseRecord, LeaseState, Tenure, Terms
+from agent.decision.lease import CountedVote, HeldLease, LeaseRecord, LeaseState, Terms
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
 from agent.decision.view import View
 from agent.group.commands import lease as lease_writer
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, everywhere, member, together
+from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
 from agent.toolkit.instant import Instant
 
 
-def takeover_wait(seconds: object) -> Patch:
-    return member(Terms, "takeover_wait_s", property(seconds))  # type: ignore[arg-type]
+def patch_takeover_wait(compute_wait_s: object) -> Patch:
+    return patch_member(Terms, "takeover_wait_s", property(compute_wait_s))  # type: ignore[arg-type]
 
 
-def _vacant_since(ctx: Context) -> Instant | None:
-    sight = ctx.view.lease.sight
-    return None if sight is None or ctx.record is None else sight.since
+def _free_since(ctx: Context) -> Instant | None:
+    observed_lease = ctx.view.lease.observed_lease
+    return None if observed_lease is None or ctx.record is None else observed_lease.since
 
 
-def dated_by_the_newest() -> Patch:
-    real = lease.settle
+def date_lease_by_newest_attempt() -> Patch:
+    original = lease.reconcile
 
-    def settle(tenure: Tenure, record: LeaseRecord, index: int) -> Tenure | None:
-        after = real(tenure, record, index)
-        if after is None or after.dated is None or not tenure.attempts or after.dated == tenure.dated:
-            return after
-        return replace(after, dated=tenure.attempts[-1].sent)
+    def reconcile(held_lease: HeldLease, record: LeaseRecord, index: int) -> HeldLease | None:
+        reconciled = original(held_lease, record, index)
+        if (
+            reconciled is None
+            or reconciled.confirmed_sent_at is None
+            or not held_lease.attempts
+            or reconciled.confirmed_sent_at == held_lease.confirmed_sent_at
+        ):
+            return reconciled
+        return replace(reconciled, confirmed_sent_at=held_lease.attempts[-1].sent_at)
 
-    return everywhere(real, settle)
-
-
-def no_prior_wait() -> Patch:
-    return together(everywhere(records._prior_wait_s, lambda _ctx, _record: 0.0), everywhere(lease.look, _look_at_this_record_alone))
-
-
-_real_look = lease.look
+    return patch_everywhere(original, reconcile)
 
 
-def _look_at_this_record_alone(sight: lease.ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> lease.ObservedLease:
-    found = _real_look(sight, record, index, seen)
+def remove_prior_wait() -> Patch:
+    return patch_all(
+        patch_everywhere(records._prior_wait_s, lambda _ctx, _record: 0.0), patch_everywhere(lease.observe, _observe_without_earlier_waits)
+    )
+
+
+_original_observe = lease.observe
+
+
+def _observe_without_earlier_waits(
+    observed_lease: lease.ObservedLease | None, record: LeaseRecord, index: int, seen_at: Instant
+) -> lease.ObservedLease:
+    observed = _original_observe(observed_lease, record, index, seen_at)
     wait_s = max(record.terms.takeover_wait_s, record.prior_wait_s)
-    return replace(found, wait_s=wait_s, record_wait_s=wait_s)
+    return replace(observed, wait_s=wait_s, record_wait_s=wait_s)
 
 
 @mutant("dated-by-the-reply", family="D", violates="single-writer", schedule="late-news")
-def dated_by_the_reply() -> Patch:
+def lease_is_dated_by_response() -> Patch:
     """The lease counts from when its commit was confirmed, not from when it was sent."""
-    real = lease_writer._hold
+    original = lease_writer._apply_commit
 
-    async def hold(tools: ExecutorContext, record: LeaseRecord, index: int, sent: Instant) -> None:
+    async def apply_commit(tools: ExecutorContext, record: LeaseRecord, index: int, sent_at: Instant) -> None:
         now = tools.clock.now()
-        tenure = tools.knowledge.tenure
-        if tenure is not None:
-            tools.knowledge.tenure = replace(tenure, attempts=tuple(replace(a, sent=now) for a in tenure.attempts))
-        await real(tools, record, index, now)
+        held_lease = tools.runtime_state.held_lease
+        if held_lease is not None:
+            tools.runtime_state.held_lease = replace(
+                held_lease, attempts=tuple(replace(attempt, sent_at=now) for attempt in held_lease.attempts)
+            )
+        await original(tools, record, index, now)
 
-    real_settle = GroupRuntimeState.__dict__["take_snapshot"]
+    original_take_snapshot = GroupRuntimeState.__dict__["apply_snapshot"]
 
-    def take_snapshot(knowledge: GroupRuntimeState, snapshot: Snapshot, floor: int, arrived: Instant) -> bool:
-        tenure = knowledge.tenure
-        if tenure is not None:
-            knowledge.tenure = replace(tenure, attempts=tuple(replace(a, sent=arrived) for a in tenure.attempts))
-        return bool(real_settle(knowledge, snapshot, floor, arrived))
+    def take_snapshot(runtime_state: GroupRuntimeState, snapshot: Snapshot, min_index: int, received_at: Instant) -> bool:
+        held_lease = runtime_state.held_lease
+        if held_lease is not None:
+            runtime_state.held_lease = replace(
+                held_lease, attempts=tuple(replace(attempt, sent_at=received_at) for attempt in held_lease.attempts)
+            )
+        return bool(original_take_snapshot(runtime_state, snapshot, min_index, received_at))
 
-    return together(everywhere(real, hold), member(GroupRuntimeState, "take_snapshot", take_snapshot))
+    return patch_all(patch_everywhere(original, apply_commit), patch_member(GroupRuntimeState, "apply_snapshot", take_snapshot))
 
 
 @mutant("no-drift-margin", family="A15", violates="single-writer", schedule="edge-of-the-clocks")
 def no_drift_margin() -> Patch:
     """takeover_wait has no margin for clocks of different rates."""
-    return takeover_wait(lambda terms: terms.ttl_s + terms.fence_budget_s)
+    return patch_takeover_wait(lambda terms: terms.ttl_s + terms.fence_budget_s)
 
 
 @mutant("no-fence-budget", family="A15", violates="single-writer", schedule="slow-fence")
 def no_fence_budget() -> Patch:
     """takeover_wait leaves no time for the fence."""
-    return takeover_wait(lambda terms: terms.ttl_s * (1 + lease.RATE_ERROR) / (1 - lease.RATE_ERROR))
+    return patch_takeover_wait(lambda terms: terms.ttl_s * (1 + lease.RATE_ERROR) / (1 - lease.RATE_ERROR))
 
 
 @mutant("takeover-without-lease-index", family="A1", violates="epoch-monotonic", schedule="holder-returns-as-it-is-taken")
-def no_lease_index() -> Patch:
+def takeover_ignores_lease_index() -> Patch:
     """A takeover does not check that the lease is unchanged."""
 
     def release(group: str, entry: Entry) -> Transaction:
         return () if entry.session is None else (Operation(Verb.UNLOCK, lease.lease_key(group), session=entry.session),)
 
-    return everywhere(lease._release, release)
+    return patch_everywhere(lease._check_and_unlock, release)
 
 
 @mutant("takeover-without-vote-index", family="votes", violates="quorate-action", schedule="voter-restarts-as-it-is-counted")
 def no_vote_index() -> Patch:
     """A takeover does not check the votes it counts."""
-    real = lease.takeover
+    original = lease.takeover_transaction
 
     def takeover(record: LeaseRecord, session: str, entry: Entry, votes: tuple[CountedVote, ...]) -> Transaction:
-        return real(record, session, entry, ())
+        return original(record, session, entry, ())
 
-    return everywhere(real, takeover)
+    return patch_everywhere(original, takeover)
 
 
 @mutant("renewal-by-set", family="A9", violates="epoch-monotonic")
@@ -115,7 +128,7 @@ def renewal_by_set() -> Patch:
     def renewal(record: LeaseRecord, session: str, index: int) -> Transaction:
         return (Operation(Verb.SET, lease.lease_key(record.group), value=lease.encode_record(record)),)
 
-    return everywhere(lease.renewal, renewal)
+    return patch_everywhere(lease.renewal_transaction, renewal)
 
 
 @mutant("renewal-without-index", family="A14", violates="epoch-monotonic")
@@ -129,94 +142,101 @@ def renewal_without_index() -> Patch:
             Operation(Verb.SET, key, value=lease.encode_record(record)),
         )
 
-    return everywhere(lease.renewal, renewal)
+    return patch_everywhere(lease.renewal_transaction, renewal)
 
 
 @mutant("unlocked-is-vacant", family="A4", violates="quorate-action", schedule="session-ended-behind-a-cut")
-def unlocked_is_vacant() -> Patch:
+def unlocked_key_is_free() -> Patch:
     """A lease key that no session locks is treated as free."""
-    real = Context.__dict__["is_vacancy"].func
+    original = Context.__dict__["is_lease_free"].func
 
-    def is_vacancy(ctx: Context) -> bool:
+    def is_lease_free(ctx: Context) -> bool:
         entry = ctx.view.lease.entry
-        return bool(real(ctx)) or (ctx.is_led_by_other and entry is not None and entry.session is None)
+        return bool(original(ctx)) or (ctx.is_led_by_other and entry is not None and entry.session is None)
 
-    return together(member(Context, "is_vacancy", property(is_vacancy)), member(Context, "vacancy_began", property(_vacant_since)))
+    return patch_all(
+        patch_member(Context, "is_lease_free", property(is_lease_free)), patch_member(Context, "lease_free_since", property(_free_since))
+    )
 
 
 @mutant("retries-share-a-name", family="A14", violates="single-writer", schedule="late-news")
-def retries_share_a_name() -> Patch:
+def retries_share_a_nonce() -> Patch:
     """A committed renewal is dated by the newest attempt, as if all attempts had the same nonce."""
-    return dated_by_the_newest()
+    return date_lease_by_newest_attempt()
 
 
 @mutant("restarted-after-a-give-up", family="A7", violates="single-writer", schedule="wish-taken-back")
-def vacating_forgotten() -> Patch:
+def pending_release_is_forgotten() -> Patch:
     """A server is restarted and promoted although a release of the lease was sent and may still commit.
 
     Normally the restart waits for a renewal that reserves its timeline, and that renewal would supersede the release. The reservation is
     therefore removed too.
     """
-    real = safeguards.reserved_timeline
+    original = safeguards.reserved_timeline
 
     def reserved_timeline(ctx: Context) -> int | None:
         position = ctx.view.service.position
-        return real(ctx) or (None if position is None else position.timeline + 1)
+        return original(ctx) or (None if position is None else position.timeline + 1)
 
-    return together(
-        member(Tenure, "vacating", property(lambda tenure: tenure.record.state is LeaseState.VACATED)), everywhere(real, reserved_timeline)
+    return patch_all(
+        patch_member(HeldLease, "is_releasing", property(lambda held_lease: held_lease.record.state is LeaseState.VACATED)),
+        patch_everywhere(original, reserved_timeline),
     )
 
 
 @mutant("shorter-ttl-cuts-nothing", family="A11", violates="single-writer", schedule="shorter-terms")
-def shorter_cuts_nothing() -> Patch:
+def shorter_ttl_keeps_old_deadline() -> Patch:
     """A shorter ttl does not shorten the leader's own deadline, while the other nodes wait only for the shorter one."""
 
-    def deadline(tenure: Tenure) -> Instant | None:
-        committed = tenure.adopted_deadline if tenure.dated is None else tenure.dated.after(tenure.record.terms.ttl_s)
-        if tenure.promised is None:
+    def deadline(held_lease: HeldLease) -> Instant | None:
+        committed = (
+            held_lease.adopted_deadline
+            if held_lease.confirmed_sent_at is None
+            else held_lease.confirmed_sent_at.after(held_lease.record.terms.ttl_s)
+        )
+        if held_lease.extended_at is None:
             return committed
-        promised = tenure.promised.after(tenure.record.terms.ttl_s)
-        return promised if committed is None or committed.boot_ns < promised.boot_ns else committed
+        extended = held_lease.extended_at.after(held_lease.record.terms.ttl_s)
+        return extended if committed is None or committed.boot_ns < extended.boot_ns else committed
 
-    return together(member(Tenure, "deadline", property(deadline)), no_prior_wait())
+    return patch_all(patch_member(HeldLease, "deadline", property(deadline)), remove_prior_wait())
 
 
 @mutant("prior-wait-dropped", family="A11", violates="single-writer", schedule="shorter-terms-then-death")
 def prior_wait_dropped() -> Patch:
     """After the timeouts are shortened, observers do not wait for the earlier, longer ones."""
-    return no_prior_wait()
+    return remove_prior_wait()
 
 
 @mutant("votes-of-any-epoch", family="C3", violates="quorate-action", schedule="vote-of-an-older-epoch")
 def votes_of_any_epoch() -> Patch:
     """A vote also counts in later epochs."""
 
-    def counted(record: LeaseRecord, view: View, now: Instant) -> tuple[CountedVote, ...]:
+    def counted_votes(record: LeaseRecord, view: View, now: Instant) -> tuple[CountedVote, ...]:
         return tuple(
             CountedVote(voter, view.votes[voter].index)
             for voter in sorted(record.voters)
             if voter in view.votes and view.votes[voter].down and quorum.is_fresh(view.members.get(voter), view.group.renew_s, now)
         )
 
-    return everywhere(quorum.counted_votes, counted)
+    return patch_everywhere(quorum.counted_votes, counted_votes)
 
 
 @mutant("votes-of-the-silent", family="C3", violates="quorate-action", schedule="vote-of-the-dead")
-def votes_of_the_silent() -> Patch:
+def votes_of_unreachable_voters_count() -> Patch:
     """A vote counts although its voter has been unreachable for long."""
 
-    def counted(record: LeaseRecord, view: View, _now: Instant) -> tuple[CountedVote, ...]:
-        against = {voter: vote for voter, vote in view.votes.items() if vote.down and vote.epoch == record.epoch}
-        return tuple(CountedVote(voter, against[voter].index) for voter in sorted(record.voters) if voter in against)
+    def counted_votes(record: LeaseRecord, view: View, _now: Instant) -> tuple[CountedVote, ...]:
+        down_votes = {voter: vote for voter, vote in view.votes.items() if vote.down and vote.epoch == record.epoch}
+        return tuple(CountedVote(voter, down_votes[voter].index) for voter in sorted(record.voters) if voter in down_votes)
 
-    return everywhere(quorum.counted_votes, counted)
+    return patch_everywhere(quorum.counted_votes, counted_votes)
 
 
 @mutant("votes-from-a-gap", family="C3", violates="quorate-action", schedule="vote-of-who-died-in-a-gap")
-def votes_from_a_gap() -> Patch:
+def votes_from_before_reconnect_count() -> Patch:
     """A vote counts although its voter was last seen before this node could read from the coordinator again."""
-    return everywhere(quorum.has_spoken, lambda _member, _since: True)
+    return patch_everywhere(quorum.has_heartbeat_since, lambda _member, _since: True)
 
 
 @mutant("one-vote-too-few", family="votes", violates="quorate-action")
@@ -224,27 +244,31 @@ def one_vote_too_few() -> Patch:
     """A takeover needs one vote less than a majority."""
 
     def has_quorum(ctx: Context) -> bool:
-        return ctx.record is not None and len(ctx.votes) >= ctx.record.votes_needed - 1
+        return ctx.record is not None and len(ctx.down_votes) >= ctx.record.votes_needed - 1
 
-    return member(Context, "has_quorum", property(has_quorum))
+    return patch_member(Context, "has_quorum", property(has_quorum))
 
 
 @mutant("takeover-after-half-a-ttl", family="D", violates="single-writer", schedule="holder-cut-off")
-def expired_at_once() -> Patch:
+def lease_expires_after_half_ttl() -> Patch:
     """The lease counts as expired after half the ttl."""
 
-    def stood(ctx: Context) -> bool:
-        return ctx.lease_silence_s >= ctx.group.terms.ttl_s / 2
+    def has_wait_elapsed(ctx: Context) -> bool:
+        return ctx.lease_unchanged_s >= ctx.group.terms.ttl_s / 2
 
-    return member(Context, "has_stood_still", property(stood))
+    return patch_member(Context, "has_takeover_wait_elapsed", property(has_wait_elapsed))
 
 
 @mutant("time-runs-on-over-changes", family="D", violates="single-writer")
-def time_runs_on_over_changes() -> Patch:
+def renewal_does_not_restart_wait() -> Patch:
     """An observed renewal does not restart the observer's wait."""
 
-    def look(sight: lease.ObservedLease | None, record: LeaseRecord, index: int, seen: Instant) -> lease.ObservedLease:
-        found = _real_look(sight, record, index, seen)
-        return replace(found, since=sight.since) if sight is not None and sight.epoch == record.epoch else found
+    def observe(observed_lease: lease.ObservedLease | None, record: LeaseRecord, index: int, seen_at: Instant) -> lease.ObservedLease:
+        observed = _original_observe(observed_lease, record, index, seen_at)
+        return (
+            replace(observed, since=observed_lease.since)
+            if observed_lease is not None and observed_lease.epoch == record.epoch
+            else observed
+        )
 
-    return everywhere(_real_look, look)
+    return patch_everywhere(_original_observe, observe)

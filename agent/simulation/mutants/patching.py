@@ -11,7 +11,7 @@ Patch = AbstractContextManager[None]
 
 
 @contextmanager
-def member(owner: type, name: str, new: object) -> Iterator[None]:
+def patch_member(owner: type, name: str, new: object) -> Iterator[None]:
     """Replace a method or property of a class."""
     old = owner.__dict__[name]
     setattr(owner, name, new)
@@ -22,28 +22,28 @@ def member(owner: type, name: str, new: object) -> Iterator[None]:
 
 
 @contextmanager
-def everywhere(old: object, new: object) -> Iterator[None]:
+def patch_everywhere(old: object, new: object) -> Iterator[None]:
     """Replace a function or value in every agent module that has a name for it."""
-    places = [
+    references = [
         (module, name)
-        for title, module in tuple(sys.modules.items())
-        if title.startswith("agent.") and not title.startswith("agent.simulation.mutants.")
+        for module_name, module in tuple(sys.modules.items())
+        if module_name.startswith("agent.") and not module_name.startswith("agent.simulation.mutants.")
         for name, value in tuple(vars(module).items())
         if value is old
     ]
-    if not places:
+    if not references:
         raise ValueError(f"{old!r} is in no module of ours")
-    for module, name in places:
+    for module, name in references:
         setattr(module, name, new)
     try:
         yield
     finally:
-        for module, name in places:
+        for module, name in references:
             setattr(module, name, old)
 
 
 @contextmanager
-def together(*patches: Patch) -> Iterator[None]:
+def patch_all(*patches: Patch) -> Iterator[None]:
     """Apply several patches at once. This is needed when a second rule would hide the absence of the first."""
     with ExitStack() as stack:
         for patch in patches:

@@ -10,31 +10,31 @@ from agent.decision.context import Context
 from agent.group.commands import lease as lease_writer
 from agent.group.tools import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, everywhere
-from agent.simulation.mutants.service import row
+from agent.simulation.mutants.patching import Patch, patch_everywhere
+from agent.simulation.mutants.service import replace_rule_commands
 
 
 @mutant("rearmed-in-a-pause", family="pause", violates="pause-disarms", schedule="paused-and-stalled-twice")
-def disarming_is_not_final() -> Patch:
+def watchdog_is_rearmed_during_pause() -> Patch:
     """A renewal arms the watchdog of a paused group whenever no voter's heartbeat is fresh."""
-    real = lease_writer.may_disarm
+    original = lease_writer.can_disarm
 
-    def may_disarm(tools: ExecutorContext) -> bool:
-        fences = tools.knowledge.fences
-        tools.knowledge.fences = replace(fences, suspended=False)
+    def can_disarm(tools: ExecutorContext) -> bool:
+        fences = tools.runtime_state.fences
+        tools.runtime_state.fences = replace(fences, suspended=False)
         try:
-            return real(tools)
+            return original(tools)
         finally:
-            tools.knowledge.fences = fences
+            tools.runtime_state.fences = fences
 
-    return everywhere(real, may_disarm)
+    return patch_everywhere(original, can_disarm)
 
 
 @mutant("no-failsafe-in-a-pause", family="pause", violates="pause-disarms", schedule="stalled-before-disarming")
 def no_failsafe_in_a_pause() -> Patch:
     """The leader stops extending its lease by failsafe before its watchdog is disarmed."""
 
-    def ask(ctx: Context) -> tuple[Command, ...]:
-        return () if conditions.paused(ctx) else command_builders.ask_promises(ctx)
+    def request_promises(ctx: Context) -> tuple[Command, ...]:
+        return () if conditions.is_paused(ctx) else command_builders.request_promises(ctx)
 
-    return row("ask-promises", ask)
+    return replace_rule_commands("ask-promises", request_promises)

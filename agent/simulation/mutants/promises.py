@@ -7,121 +7,121 @@ from dataclasses import replace
 from agent.decision import failsafe
 from agent.decision.context import Context
 from agent.decision.failsafe import Promise, VoterSet, VoterState
-from agent.decision.lease import LeaseRecord, Tenure, Terms
+from agent.decision.lease import HeldLease, LeaseRecord, Terms
 from agent.group import failsafe_voter
 from agent.group.disk.state_folder import GroupState
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, everywhere, member, together
+from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere, patch_member
 from agent.toolkit.instant import Instant
 
 
-def dated_by_the_newest() -> Patch:
+def date_by_newest_request() -> Patch:
     def newest(moments: list[Instant]) -> Instant | None:
         return max(moments, key=lambda moment: moment.boot_ns, default=None)
 
-    return everywhere(failsafe._oldest, newest)
+    return patch_everywhere(failsafe._oldest, newest)
 
 
-def standing_without(**known: object) -> Patch:
+def override_voter_state(**overrides: object) -> Patch:
     """Return a patch that hides from the voter some of the state that forbids a failsafe acknowledgement."""
-    real = failsafe_voter.standing_of
+    original = failsafe_voter.voter_state
 
-    def standing_of(knowledge: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:
-        return replace(real(knowledge, epoch, now), **known)  # type: ignore[arg-type]
+    def voter_state(runtime_state: GroupRuntimeState, epoch: int, now: Instant) -> VoterState:
+        return replace(original(runtime_state, epoch, now), **overrides)  # type: ignore[arg-type]
 
-    return everywhere(real, standing_of)
+    return patch_everywhere(original, voter_state)
 
 
-def _recalling(change: object) -> Patch:
-    real = failsafe_voter.recall
+def _alter_restored_state(change: object) -> Patch:
+    original = failsafe_voter.restore_saved_state
 
-    def recall(knowledge: GroupRuntimeState, state: GroupState, now: Instant) -> None:
-        real(knowledge, change(state), now)  # type: ignore[operator]
+    def restore_saved_state(runtime_state: GroupRuntimeState, state: GroupState, now: Instant) -> None:
+        original(runtime_state, change(state), now)  # type: ignore[operator]
 
-    return everywhere(real, recall)
+    return patch_everywhere(original, restore_saved_state)
 
 
 @mutant("promise-too-short", family="A15", violates="single-writer", schedule="promised-then-cut")
-def shorter_promise() -> Patch:
+def acknowledgement_binds_too_briefly() -> Patch:
     """A failsafe acknowledgement binds its voter for only half of takeover_wait."""
-    real = failsafe.wait_s
+    original = failsafe.binding_period_s
 
-    def wait_s(promise: Promise, own: Terms, record: LeaseRecord | None) -> float:
-        return real(promise, own, record) / 2
+    def wait_s(promise: Promise, local_terms: Terms, record: LeaseRecord | None) -> float:
+        return original(promise, local_terms, record) / 2
 
-    return everywhere(real, wait_s)
+    return patch_everywhere(original, wait_s)
 
 
 @mutant("one-promise-too-few", family="A5", violates="single-writer", schedule="holder-cut-off")
-def one_too_few() -> Patch:
+def one_acknowledgement_too_few() -> Patch:
     """Failsafe mode extends the lease with one acknowledgement too few."""
-    return everywhere(failsafe.promises_needed, lambda voters, votes_needed: max(1, voters - votes_needed))
+    return patch_everywhere(failsafe.promises_needed, lambda voters, votes_needed: max(1, voters - votes_needed))
 
 
 @mutant("promises-dated-by-the-newest", family="A6", violates="single-writer", schedule="promised-then-cut")
-def promises_dated_by_the_newest() -> Patch:
+def extension_is_dated_by_newest_request() -> Patch:
     """A failsafe extension counts from the newest of the acknowledged requests, not from the oldest."""
-    return dated_by_the_newest()
+    return date_by_newest_request()
 
 
 @mutant("vote-and-promise-at-once", family="votes", violates="fence-before-promote", schedule="frozen-service-behind-a-cut")
-def promises_beside_a_vote() -> Patch:
+def acknowledges_despite_vote() -> Patch:
     """A voter sends a failsafe acknowledgement although it has voted against that epoch's leader."""
-    return standing_without(vote_is_out=False)
+    return override_voter_state(has_pending_vote=False)
 
 
 @mutant("promise-ignored", family="A10", violates="single-writer", schedule="promised-then-cut")
-def ignored() -> Patch:
+def acknowledgement_is_ignored() -> Patch:
     """A failsafe acknowledgement does not prevent a vote or a takeover."""
-    return together(
-        member(ExecutorContext, "refuse_when_bound", lambda _tools, _epoch: None),
-        member(Context, "is_promised_to_holder", property(lambda _: False)),
-        member(Context, "is_promised_to_predecessor", property(lambda _: False)),
+    return patch_all(
+        patch_member(ExecutorContext, "refuse_if_promised", lambda _tools, _epoch: None),
+        patch_member(Context, "is_promised_to_holder", property(lambda _: False)),
+        patch_member(Context, "is_promised_to_predecessor", property(lambda _: False)),
     )
 
 
 @mutant("promise-forgotten-on-restart", family="A16", violates="single-writer", schedule="voter-dies-after-its-promise")
-def forgotten_on_restart() -> Patch:
+def acknowledgement_forgotten_on_restart() -> Patch:
     """A restarted agent forgets its failsafe acknowledgement."""
-    return _recalling(lambda state: replace(state, promise=None))
+    return _alter_restored_state(lambda state: replace(state, promise=None))
 
 
 @mutant("vote-forgotten-on-restart", family="A9", violates="fence-before-promote", schedule="voter-dies-after-its-vote")
 def vote_forgotten_on_restart() -> Patch:
     """A restarted agent does not know that its vote may yet commit."""
-    return _recalling(lambda state: replace(state, vote=None, takeover=None))
+    return _alter_restored_state(lambda state: replace(state, vote=None, takeover=None))
 
 
 @mutant("lost-folder-forgotten", family="A16", violates="single-writer", schedule="voter-loses-its-folder")
-def loss_forgotten() -> Patch:
+def lost_state_is_ignored() -> Patch:
     """An agent that has lost its state directory behaves as if it had never voted or acknowledged."""
-    return _recalling(lambda state: replace(state, lost=False))
+    return _alter_restored_state(lambda state: replace(state, lost=False))
 
 
 @mutant("voters-of-the-confirmed-record", family="A5", violates="single-writer", schedule="voters-change-in-the-dark")
-def confirmed_voters_alone() -> Patch:
+def failsafe_counts_only_confirmed_voters() -> Patch:
     """Failsafe mode counts only the voters of the last confirmed lease, and ignores writes that were sent since."""
 
-    def voter_sets(tenure: Tenure) -> tuple[VoterSet, ...]:
-        return ((frozenset(tenure.record.voters), tenure.record.votes_needed),)
+    def voter_sets(held_lease: HeldLease) -> tuple[VoterSet, ...]:
+        return ((frozenset(held_lease.record.voters), held_lease.record.votes_needed),)
 
-    return everywhere(failsafe.voter_sets, voter_sets)
+    return patch_everywhere(failsafe.voter_sets, voter_sets)
 
 
 @mutant("kept-records-not-united", family="A5", violates="single-writer", schedule="voters-change-and-the-agent-dies")
-def kept_records_not_united() -> Patch:
+def only_newest_sent_record_is_saved() -> Patch:
     """A restarted leader knows only the newest lease record that it sent.
 
     Only that record is saved to disk, whether or not it committed.
     """
 
-    def kept_with(kept: tuple[LeaseRecord, ...], record: LeaseRecord) -> tuple[LeaseRecord, ...]:
+    def records_to_store(stored_records: tuple[LeaseRecord, ...], record: LeaseRecord) -> tuple[LeaseRecord, ...]:
         return (record,)
 
-    return together(
-        everywhere(failsafe.kept_with, kept_with),
-        everywhere(failsafe.kept_after, lambda kept, _tenure: kept),
-        everywhere(failsafe.undecided_of, lambda _kept, _record, _deadline: ()),
+    return patch_all(
+        patch_everywhere(failsafe.records_to_store_before, records_to_store),
+        patch_everywhere(failsafe.records_to_store_after, lambda stored_records, _held_lease: stored_records),
+        patch_everywhere(failsafe.restored_attempts, lambda _stored_records, _record, _deadline: ()),
     )

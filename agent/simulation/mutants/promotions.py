@@ -8,64 +8,66 @@ from agent.decision import candidate, command_builders, conditions, safeguards
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import ServiceState, ServiceView
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.orders import returns
-from agent.simulation.mutants.patching import Patch, everywhere
+from agent.simulation.mutants.orders import always_returns
+from agent.simulation.mutants.patching import Patch, patch_everywhere
 from agent.simulation.mutants.restores import without_acknowledged_position
-from agent.simulation.mutants.service import row
+from agent.simulation.mutants.service import replace_rule_commands
 
 
-def whoever_had_all_still_has() -> Patch:
-    def as_given_up(record: LeaseRecord, node: str, _service: ServiceView) -> LeaseRecord:
+def restore_previous_sync_set_on_release() -> Patch:
+    def record_for_release(record: LeaseRecord, node: str, _service: ServiceView) -> LeaseRecord:
         if record.holder != node or not record.had_all:
             return record
         return replace(record, sync_set=tuple(name for name in record.had_all if name != node))
 
-    return everywhere(candidate.as_given_up, as_given_up)
+    return patch_everywhere(candidate.record_for_release, record_for_release)
 
 
 @mutant("starting-for-good", family="late", violates="progress-after-heal", schedule="stuck-starting")
-def starts_are_waited_for() -> Patch:
+def stuck_standby_is_not_restarted() -> Patch:
     """The agent keeps waiting for a server that needs a restart before it accepts connections."""
-    return row("restart-standby", lambda ctx: command_builders.stop("restart")(ctx) if ctx.state is ServiceState.STANDBY else ())
+    return replace_rule_commands(
+        "restart-standby", lambda ctx: command_builders.stop("restart")(ctx) if ctx.state is ServiceState.STANDBY else ()
+    )
 
 
 @mutant("waits-with-less-data", family="loss", violates="progress-after-heal", schedule="back-with-older-data")
-def waits_with_less_data() -> Patch:
+def keeps_lease_with_less_data() -> Patch:
     """A Redis that has less data than another member keeps the lease for as long as after a failed promotion."""
-    return returns(safeguards._came_back_with_less, value=False)
+    return always_returns(safeguards._has_restarted_with_less_data, value=False)
 
 
 @mutant("busy-is-dead", family="lab", violates="progress-after-heal", schedule="busy-primary")
-def busy_is_dead() -> Patch:
+def busy_primary_is_treated_as_hung() -> Patch:
     """A busy primary is killed as early as a frozen one."""
-    return everywhere(conditions.hung_limit_s, lambda ctx: ctx.group.terms.ttl_s)
+    return patch_everywhere(conditions.hung_limit_s, lambda ctx: ctx.group.terms.ttl_s)
 
 
 @mutant("standbys-stay-as-they-are", family="late", violates="progress-after-heal", schedule="outdated-standbys")
-def standbys_stay_as_they_are() -> Patch:
+def outdated_standby_is_not_restarted() -> Patch:
     """A standby that needs a restart before it can be promoted is not restarted."""
-    return row("restart-standby", command_builders.nothing)
+    return replace_rule_commands("restart-standby", command_builders.no_commands)
 
 
 @mutant("nobody-had-all", family="late", violates="progress-after-heal", schedule="heir-without-room")
-def nobody_had_all() -> Patch:
+def failed_leader_stays_only_candidate() -> Patch:
     """A new leader that cannot promote remains the only eligible member for ever."""
-    return everywhere(candidate.as_given_up, lambda record, _node, _service: record)
+    return patch_everywhere(candidate.record_for_release, lambda record, _node, _service: record)
 
 
 @mutant("passed-around", family="late", violates="progress-after-heal", schedule="nobody-can-promote")
-def as_often_as_they_like() -> Patch:
+def failed_promotions_have_no_backoff() -> Patch:
     """When no member can promote, the lease changes hands without any delay."""
-    return everywhere(safeguards.tries_for_s, lambda _: 0.0)
+    return patch_everywhere(safeguards.min_promotion_time_s, lambda _: 0.0)
 
 
 @mutant("tries-forgotten", family="late", violates="progress-after-heal", schedule="two-cannot-promote")
-def tries_are_forgotten() -> Patch:
+def failed_promotions_are_not_counted() -> Patch:
     """Two members that cannot promote pass the lease to each other, and never to the third."""
-    return everywhere(candidate._tried_in_vain, lambda _member, _record: 0)
+    return patch_everywhere(candidate._failed_promotions, lambda _member, _record: 0)
 
 
 @mutant("led-and-handed-back", family="late", violates="no-acknowledged-loss", schedule="led-unrecorded")
-def led_and_handed_back() -> Patch:
+def release_restores_outdated_sync_set() -> Patch:
     """A leader that has briefly accepted writes hands the lease back to members that lack them."""
-    return without_acknowledged_position(whoever_had_all_still_has())
+    return without_acknowledged_position(restore_previous_sync_set_on_release())

@@ -9,7 +9,7 @@ from agent.decision.engine_contract import Engine, Loss
 from agent.decision.lease import LeaseRecord
 from agent.decision.view import View
 from agent.simulation.mutants.mutant import mutant
-from agent.simulation.mutants.patching import Patch, everywhere, together
+from agent.simulation.mutants.patching import Patch, patch_all, patch_everywhere
 from agent.toolkit.instant import Instant
 
 
@@ -18,45 +18,45 @@ def without_acknowledged_position(patch: Patch) -> Patch:
 
     The rule is still needed: it alone protects later writes, and older agents record no position.
     """
-    return together(patch, everywhere(acknowledged.advanced, lambda *_: None))
+    return patch_all(patch, patch_everywhere(acknowledged.next_position, lambda *_: None))
 
 
 @mutant("restored-leader-promotes", family="restore", violates="no-acknowledged-loss", schedule="leader-restored")
-def position_is_ignored() -> Patch:
+def acknowledged_position_is_ignored() -> Patch:
     """A leader that is behind the acknowledged position is promoted."""
-    return everywhere(acknowledged.missing_bytes, lambda _member, _record: 0)
+    return patch_everywhere(acknowledged.missing_bytes, lambda _member, _record: 0)
 
 
 @mutant("restored-standby-elected", family="restore", violates="quorate-action", schedule="standby-restored")
-def candidates_are_trusted() -> Patch:
+def restored_standby_is_elected() -> Patch:
     """A synchronous standby that is behind the acknowledged position takes the lease."""
-    return everywhere(candidate._lost_data, lambda _member, _record: None)
+    return patch_everywhere(candidate._data_loss_objection, lambda _member, _record: None)
 
 
 @mutant("behind-a-standby", family="restore", violates="no-acknowledged-loss", schedule="last-moment-restored")
 def standbys_are_ignored() -> Patch:
     """The last primary is promoted although a live standby has more WAL."""
-    return everywhere(acknowledged._is_ahead, lambda *_: False)
+    return patch_everywhere(acknowledged._is_ahead, lambda *_: False)
 
 
 @mutant("restored-holder-never-led", family="restore", violates="no-acknowledged-loss", schedule="promotion-restored-away")
-def restored_data_is_proof() -> Patch:
+def restored_leader_seems_never_promoted() -> Patch:
     """Restored data without a promotion is accepted as proof that the leader never acknowledged a write."""
-    return everywhere(candidate._went_back, lambda _service, _record: False)
+    return patch_everywhere(candidate._is_behind_acknowledged, lambda _service, _record: False)
 
 
 @mutant("restored-leader-does-not-wait", family="restore", violates="no-acknowledged-loss", schedule="restored-in-async")
-def nobody_is_waited_for() -> Patch:
+def restored_leader_does_not_wait_for_standbys() -> Patch:
     """An asynchronous leader that lost data is promoted before its standbys are up."""
-    real = acknowledged.loss
+    original = acknowledged.data_loss
 
     def loss(view: View, record: LeaseRecord, candidates: tuple[str, ...], engine: Engine, now: Instant) -> Loss | None:
-        return real(replace(view, group=replace(view.group, restart_timeout_s=0.0)), record, candidates, engine, now)
+        return original(replace(view, group=replace(view.group, restart_timeout_s=0.0)), record, candidates, engine, now)
 
-    return everywhere(real, loss)
+    return patch_everywhere(original, loss)
 
 
 @mutant("resumed-over-a-restore", family="restore", violates="pause-disarms", schedule="resumed-before-the-restore")
-def always_resumes() -> Patch:
+def resumes_despite_pending_restore() -> Patch:
     """A resume ends the pause although a point-in-time restore is pending."""
-    return everywhere(safeguards.resume_refusal, lambda _: "")
+    return patch_everywhere(safeguards.resume_refusal, lambda _: "")

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from agent.coordination.coordinator import Snapshot
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import RATE_ERROR, LeaseRecord, LeaseState, Tenure, Terms, encode_record, lease_key
+from agent.decision.lease import RATE_ERROR, HeldLease, LeaseRecord, LeaseState, Terms, encode_record, lease_key
 from agent.decision.memory import Memory
 from agent.decision.quorum import votes_needed
 from agent.decision.situation import Situation
@@ -19,9 +19,9 @@ from agent.decision.transaction import Entry
 from agent.decision.view import FenceView, ServiceState
 from agent.group.disk.state_folder import GroupState, Writer
 from agent.group.runtime_state import GroupRuntimeState
-from agent.simulation.postgres import SYSTEM
+from agent.simulation.postgres import SYSTEM_IDENTIFIER
 from agent.simulation.stepped.edges import Database
-from agent.simulation.stepped.host import Kept, Setting
+from agent.simulation.stepped.host import HostSettings, HostSnapshot
 from agent.simulation.store import Store
 from agent.toolkit.instant import Instant
 from agent.watchdog.deadline import Deadline, Moment, Target
@@ -32,8 +32,8 @@ TERMS = Terms(2.0, 0.3)
 TICK_S = 0.76
 """Three ticks exceed the ttl on the leader's clock. Four exceed takeover_wait on the others' clocks, and three do not."""
 RENEW_S = 0.7
-FAULTS = frozenset({"crash", "service", "freeze", "cut", "session", "stale", "hold"})
-NEVER_S = 1000.0
+FAULT_KINDS = frozenset({"crash", "service", "freeze", "cut", "session", "stale", "hold"})
+UNREACHED_TIMEOUT_S = 1000.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,27 +47,27 @@ class Configuration:
     from_tick: int = 0
     """Before this tick there is only one schedule, which runs the urgent steps in a fixed order. From it on, all orders are explored."""
     failsafe: bool = True
-    cut_off: str | None = None
+    cut_off_host: str | None = None
     """The host that is cut off from the store at the start. It may reconnect at any time, and this does not count as the fault."""
-    may_see: frozenset[str] = frozenset()
+    may_see_primary: frozenset[str] = frozenset()
     """The hosts that may, at any time, begin to see the leader accept writes. Until then no host does."""
     faults: int = 1
-    kinds: frozenset[str] = FAULTS
-    struck: frozenset[str] | None = None
+    kinds: frozenset[str] = FAULT_KINDS
+    fault_targets: frozenset[str] | None = None
     """The hosts that the fault may affect, or None for all. A fault that delays a single message may affect any host."""
     tick_s: float = TICK_S
 
 
 @dataclass(frozen=True, slots=True)
-class Beginning:
+class InitialState:
     """The initial store, and each host with its clock rate."""
 
     spec: GroupSpec
     store: Store
-    hosts: tuple[tuple[str, float, Kept], ...]
+    hosts: tuple[tuple[str, float, HostSnapshot], ...]
 
 
-def group_of(members: tuple[str, ...], witnesses: tuple[str, ...] = ()) -> GroupSpec:
+def make_group_spec(members: tuple[str, ...], witnesses: tuple[str, ...] = ()) -> GroupSpec:
     return GroupSpec(
         name=GROUP,
         engine="postgres",
@@ -75,19 +75,19 @@ def group_of(members: tuple[str, ...], witnesses: tuple[str, ...] = ()) -> Group
         witnesses=witnesses,
         terms=TERMS,
         renew_s=RENEW_S,
-        patience_s=NEVER_S,
+        patience_s=UNREACHED_TIMEOUT_S,
         durability=Durability.ASYNC,
         max_lag_bytes=10**9,
         on_crash=OnCrash.FAILOVER,
-        restart_timeout_s=NEVER_S,
-        sync_timeout_s=NEVER_S,
-        cooldown_s=NEVER_S,
+        restart_timeout_s=UNREACHED_TIMEOUT_S,
+        sync_timeout_s=UNREACHED_TIMEOUT_S,
+        cooldown_s=UNREACHED_TIMEOUT_S,
         required_fences=frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}),
         failsafe=True,
     )
 
 
-def begin(configuration: Configuration) -> Beginning:
+def initial_state(configuration: Configuration) -> InitialState:
     """Return the initial state: the first voter holds epoch 1 and is the primary, and the other members follow it."""
     spec = replace(configuration.spec, failsafe=configuration.failsafe)
     holder = spec.voters[0]
@@ -102,8 +102,8 @@ def begin(configuration: Configuration) -> Beginning:
         state=LeaseState.HELD,
         voters=spec.voters,
         votes_needed=votes_needed(len(spec.voters)),
-        system_identifier=SYSTEM,
-        shared=spec.shared,
+        system_identifier=SYSTEM_IDENTIFIER,
+        shared=spec.shared_settings,
     )
     entries = {lease_key(GROUP): Entry(encode_record(record), 10, f"{holder}#0")}
     store = Store(10, entries, {f"{voter}#0" for voter in spec.voters})
@@ -111,62 +111,73 @@ def begin(configuration: Configuration) -> Beginning:
     hosts = []
     for voter in spec.voters:
         rate = 1 - RATE_ERROR if voter == holder else 1 + RATE_ERROR
-        setting = Setting(voter, spec, configuration.tick_s, rate, [], may_see=False)
-        hosts.append((voter, rate, _kept(setting, record, snapshot)))
-    return Beginning(spec, store, tuple(hosts))
+        settings = HostSettings(voter, spec, configuration.tick_s, rate, [], may_see_primary=False)
+        hosts.append((voter, rate, _initial_host_snapshot(settings, record, snapshot)))
+    return InitialState(spec, store, tuple(hosts))
 
 
-def _kept(setting: Setting, record: LeaseRecord, snapshot: Snapshot) -> Kept:
-    leads = setting.name == record.holder
-    spec = setting.spec
-    name = setting.name
-    now = Instant(setting.now_ns(0), setting.now_ns(0))
+def _initial_host_snapshot(settings: HostSettings, record: LeaseRecord, snapshot: Snapshot) -> HostSnapshot:
+    is_leader = settings.name == record.holder
+    spec = settings.spec
+    name = settings.name
+    now = Instant(settings.now_ns(0), settings.now_ns(0))
     deadline = now.after(spec.terms.ttl_s)
-    knowledge = GroupRuntimeState(name, f"{name}.0-1", spec, HighWaterMark(1, 1), session=f"{name}#0")
-    knowledge.take_snapshot(snapshot, 0, now)
+    runtime_state = GroupRuntimeState(name, f"{name}.0-1", spec, HighWaterMark(1, 1), session=f"{name}#0")
+    runtime_state.apply_snapshot(snapshot, 0, now)
     disk = GroupState(highest=HighWaterMark(1, 1), writer=Writer(f"{name}.0", name, f"{name}.0-1"))
-    guard = WatchdogState(Target("/data", 1000, spec.terms.fence_budget_s))
-    if leads:
-        knowledge.committed_index = snapshot.index
-        knowledge.tenure = Tenure(record, snapshot.index, f"{name}#0", dated=now, began=now)
-        knowledge.fences = FenceView(frozenset(), armed_epoch=1, armed_deadline=deadline)
+    watchdog_state = WatchdogState(Target("/data", 1000, spec.terms.fence_budget_s))
+    if is_leader:
+        runtime_state.committed_index = snapshot.index
+        runtime_state.held_lease = HeldLease(record, snapshot.index, f"{name}#0", confirmed_sent_at=now, acquired_at=now)
+        runtime_state.fences = FenceView(frozenset(), armed_epoch=1, armed_deadline=deadline)
         disk = replace(disk, kept_records=(record,))
-        guard = guard._replace(highest_epoch=1, deadline=Deadline(1, Moment(deadline.boot_ns, deadline.raw_ns), record.nonce))
-    database = Database(ServiceState.PRIMARY) if leads else Database(ServiceState.STANDBY, upstream=record.holder)
-    if setting.is_member:
-        knowledge.service = replace(knowledge.service, state=database.state, upstream=database.upstream, since=now, sealed=True)
+        watchdog_state = watchdog_state._replace(
+            highest_epoch=1, deadline=Deadline(1, Moment(deadline.boot_ns, deadline.raw_ns), record.nonce)
+        )
+    database = Database(ServiceState.PRIMARY) if is_leader else Database(ServiceState.STANDBY, upstream=record.holder)
+    if settings.is_member:
+        runtime_state.service = replace(runtime_state.service, state=database.state, upstream=database.upstream, since=now, sealed=True)
     else:
         database = Database(ServiceState.DOWN)
-    return Kept(
-        *(0, 1, True, disk, HighWaterMark(1, 1), guard, database, 0, False, True, False, None),
+    return HostSnapshot(
+        *(0, 1, True, disk, HighWaterMark(1, 1), watchdog_state, database, 0, False, True, False, None),
         memory=Memory(situation=Situation.UNFORMED),
-        remembered=disk,
-        knowledge=knowledge,
+        persistent_state=disk,
+        runtime_state=runtime_state,
     )
 
 
-_PAIR = group_of(("a", "b"))
-_TRIO = group_of(("a", "b"), ("w",))
+_PAIR = make_group_spec(("a", "b"))
+_TRIO = make_group_spec(("a", "b"), ("w",))
 
 CONFIGURATIONS: tuple[Configuration, ...] = (
     Configuration("a calm pair, one fault", _PAIR, ticks=6, fault_ticks=1),
-    Configuration("vote against promise", _PAIR, cut_off="a", from_tick=2, ticks=3, faults=0),
-    Configuration("vote against promise, one fault", _PAIR, cut_off="a", from_tick=2, ticks=3, fault_ticks=3),
-    Configuration("taking over", _PAIR, cut_off="a", from_tick=3, ticks=5, faults=0, failsafe=False),
-    Configuration("taking over, one fault", _PAIR, cut_off="a", from_tick=4, ticks=5, fault_ticks=5, failsafe=False),
-    Configuration("vote against promise, with a witness", _TRIO, cut_off="a", from_tick=2, ticks=3, faults=0, may_see=frozenset({"w"})),
+    Configuration("vote against promise", _PAIR, cut_off_host="a", from_tick=2, ticks=3, faults=0),
+    Configuration("vote against promise, one fault", _PAIR, cut_off_host="a", from_tick=2, ticks=3, fault_ticks=3),
+    Configuration("taking over", _PAIR, cut_off_host="a", from_tick=3, ticks=5, faults=0, failsafe=False),
+    Configuration("taking over, one fault", _PAIR, cut_off_host="a", from_tick=4, ticks=5, fault_ticks=5, failsafe=False),
     Configuration(
-        "taking over, with a witness", _TRIO, cut_off="a", from_tick=4, ticks=5, faults=0, failsafe=False, may_see=frozenset({"w"})
+        "vote against promise, with a witness", _TRIO, cut_off_host="a", from_tick=2, ticks=3, faults=0, may_see_primary=frozenset({"w"})
+    ),
+    Configuration(
+        "taking over, with a witness",
+        _TRIO,
+        cut_off_host="a",
+        from_tick=4,
+        ticks=5,
+        faults=0,
+        failsafe=False,
+        may_see_primary=frozenset({"w"}),
     ),
     Configuration(
         "promised, and the voter dies",
         _PAIR,
-        cut_off="a",
+        cut_off_host="a",
         from_tick=3,
         ticks=5,
         fault_ticks=4,
         kinds=frozenset({"crash"}),
-        struck=frozenset({"b"}),
+        fault_targets=frozenset({"b"}),
     ),
 )
 BY_NAME = {configuration.name: configuration for configuration in CONFIGURATIONS}

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar, cast
 from actions.base import ActionError, Guard
 from agent.coordination.coordinator import Committed, Coordinator, Refused, Snapshot
 from agent.decision.command import RejoinMode
-from agent.decision.failsafe import PromiseReply, Question
+from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.decision.lease import Position, Promotion
 from agent.decision.transaction import Transaction
 from agent.decision.view import Branch, ServiceState, ServiceView
@@ -24,11 +24,11 @@ from agent.group.disk.journal import JournalOutcome
 from agent.group.disk.state_folder import GroupState, Writer
 from agent.group.fences.watchdog_client import Armed
 from agent.group.tools import CommandJournal
-from agent.simulation.postgres import SYSTEM
+from agent.simulation.postgres import SYSTEM_IDENTIFIER
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
 from agent.watchdog import deadline as rules
-from agent.watchdog.deadline import Deadline, Kind, Moment, Refusal
+from agent.watchdog.deadline import Deadline, Moment, Refusal, TargetKind
 from agent.watchdog.deadline import GroupState as WatchdogState
 
 if TYPE_CHECKING:
@@ -49,15 +49,15 @@ class Database(NamedTuple):
     """The timeline that it is being promoted to. The agent that requested it may have died since."""
 
 
-class Edge:
+class SteppedIO:
     """The clock, coordinator, disk, journal and peer transport of one agent process."""
 
     def __init__(self, host: SteppedHost) -> None:
         self._host = host
-        self.arriving: Callable[[], Snapshot] | None = None
+        self.next_read: Callable[[], Snapshot] | None = None
         """Returns the response to the next read, if that response is already known."""
 
-    def end(self) -> None:
+    def detach(self) -> None:
         """Detach from the host when the agent process dies, so that its leftover coroutines cannot change it."""
         del self._host
 
@@ -77,8 +77,8 @@ class Edge:
         return 0.0
 
     def nonce(self) -> str:
-        self._host.nonces += 1
-        return f"{self._host.name}{self._host.nonces}"
+        self._host.nonce_count += 1
+        return f"{self._host.name}{self._host.nonce_count}"
 
     def fraction(self) -> float:
         return 0.5
@@ -86,31 +86,31 @@ class Edge:
     # ------------------------------------------------------------------ the coordinator and the other agents
 
     async def transact(self, transaction: Transaction, timeout_s: float) -> Committed | Refused:  # noqa: ARG002
-        return cast("Committed | Refused", await self._host.wait("write", transaction))
+        return cast("Committed | Refused", await self._host.send_and_wait("write", transaction))
 
-    async def read(self, folder: str, timeout_s: float) -> Snapshot:  # noqa: ARG002
-        arrives = self.arriving
-        self.arriving = None
-        return cast("Snapshot", await self._host.wait("read", None)) if arrives is None else arrives()
+    async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:  # noqa: ARG002
+        next_read = self.next_read
+        self.next_read = None
+        return cast("Snapshot", await self._host.send_and_wait("read", None)) if next_read is None else next_read()
 
-    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:  # noqa: ARG002
-        return cast("PromiseReply", await self._host.wait("ask", (node, question)))
+    async def request_promise(self, node: str, request: PromiseRequest, timeout_s: float) -> PromiseReply:  # noqa: ARG002
+        return cast("PromiseReply", await self._host.send_and_wait("ask", (node, request)))
 
-    async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:  # noqa: ARG002
+    async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:  # noqa: ARG002
         return None, f"whether {node} accepts writes is a separate step"
 
     # ------------------------------------------------------------------ the disk
 
     @property
     def writer(self) -> Writer:
-        return Writer(f"{self._host.name}.0", self._host.name, f"{self._host.name}.0-{self._host.lives}")
+        return Writer(f"{self._host.name}.0", self._host.name, f"{self._host.name}.0-{self._host.agent_starts}")
 
     def load(self, group: str) -> GroupState:  # noqa: ARG002
-        return replace(self._host.disk, highest=max(self._host.disk.highest, self._host.height))
+        return replace(self._host.disk, highest=max(self._host.disk.highest, self._host.high_water))
 
     async def save(self, group: str, state: GroupState, durable: bool) -> bool:  # noqa: ARG002
         if not durable:
-            self._host.height = state.highest
+            self._host.high_water = state.highest
             return True
         state = replace(state, writer=self.writer)
         disk = self._host.disk
@@ -118,10 +118,10 @@ class Edge:
             self._host.disk = state
             return True
         done: asyncio.Future[object] = self._host.loop.create_future()
-        self._host.saving.append((state, done))
+        self._host.pending_saves.append((state, done))
         return bool(await done)
 
-    def passing(self, command: str, step: str) -> None:
+    def before_step(self, command: str, step: str) -> None:
         """Do nothing, because the explorer crashes agents between its own steps."""
 
 
@@ -144,9 +144,9 @@ class SteppedWatchdog:
     def __init__(self, host: SteppedHost) -> None:
         self._host = host
 
-    async def _ask(self, what: str, work: Callable[[], object]) -> object:
+    async def _request(self, label: str, work: Callable[[], object]) -> object:
         done: asyncio.Future[object] = self._host.loop.create_future()
-        self._host.asked.append((what, work, done))
+        self._host.watchdog_requests.append((label, work, done))
         return await done
 
     async def register(
@@ -156,46 +156,52 @@ class SteppedWatchdog:
         uid: int,
         fence_budget_s: float,
         addresses: tuple[str, ...] = (),
-        kind: Kind = Kind.POSTGRES,
-        first: Armed | None = None,
+        kind: TargetKind = TargetKind.POSTGRES,
+        initial: Armed | None = None,
     ) -> None:
         """Do nothing, because the service is already registered."""
 
     async def adopt(self, group: str) -> Armed | None:  # noqa: ARG002
-        guard = self._host.guard
-        if guard.latched or guard.deadline is None:
+        state = self._host.watchdog_state
+        if state.latched or state.deadline is None:
             return None
-        return Armed(guard.deadline.epoch, Instant(*guard.deadline.at), guard.deadline.nonce, guard.suspended)
+        return Armed(state.deadline.epoch, Instant(*state.deadline.at), state.deadline.nonce, state.suspended)
 
     async def hand_over(self, group: str, epoch: int, deadline: Instant, nonce: str, timeout_s: float) -> Armed:  # noqa: ARG002
-        new = Deadline(epoch, Moment(deadline.boot_ns, deadline.raw_ns), nonce)
+        new_deadline = Deadline(epoch, Moment(deadline.boot_ns, deadline.raw_ns), nonce)
 
         def work() -> object:
-            result = rules.hand_over(self._host.guard, new, self._host.moment(), proven_not_writable=self._proven)
-            return self._take(result, Armed(epoch, deadline, nonce))
+            result = rules.hand_over(
+                self._host.watchdog_state, new_deadline, self._host.moment(), proven_not_writable=self._is_proven_not_writable
+            )
+            return self._apply_result(result, Armed(epoch, deadline, nonce))
 
-        return cast("Armed", await self._ask(f"hand over {nonce}", work))
+        return cast("Armed", await self._request(f"hand over {nonce}", work))
 
     async def release(self, group: str) -> None:  # noqa: ARG002
-        self._raise(self._take(rules.disarm(self._host.guard, self._host.moment(), proven_not_writable=self._proven), None))
+        self._raise_if_error(
+            self._apply_result(
+                rules.disarm(self._host.watchdog_state, self._host.moment(), proven_not_writable=self._is_proven_not_writable), None
+            )
+        )
 
     async def suspend(self, group: str, epoch: int) -> None:  # noqa: ARG002
-        self._raise(self._take(rules.suspend(self._host.guard, epoch, self._host.moment()), None))
+        self._raise_if_error(self._apply_result(rules.suspend(self._host.watchdog_state, epoch, self._host.moment()), None))
 
     @staticmethod
-    def _raise(result: object) -> None:
+    def _raise_if_error(result: object) -> None:
         if isinstance(result, WatchdogError):
             raise result
 
     @property
-    def _proven(self) -> bool:
+    def _is_proven_not_writable(self) -> bool:
         return self._host.database.state is not ServiceState.PRIMARY
 
-    def _take(self, result: WatchdogState | Refusal, answer: object) -> object:
+    def _apply_result(self, result: WatchdogState | Refusal, reply: object) -> object:
         if isinstance(result, Refusal):
             return WatchdogError(result.value)
-        self._host.guard = result
-        return answer
+        self._host.watchdog_state = result
+        return reply
 
 
 class SteppedService:
@@ -203,7 +209,7 @@ class SteppedService:
 
     data_dir = Path("/data")
     owner_uid = 1000
-    guarded_as = Kind.POSTGRES
+    guarded_as = TargetKind.POSTGRES
 
     def __init__(self, host: SteppedHost) -> None:
         self._host = host
@@ -215,7 +221,7 @@ class SteppedService:
     async def close(self) -> None:
         """Do nothing, because there is no connection to close."""
 
-    def _set(self, state: ServiceState, upstream: str | None = None) -> None:
+    def _set_state(self, state: ServiceState, upstream: str | None = None) -> None:
         self._host.database = self._host.database._replace(state=state, upstream=upstream, promoting=None)
 
     def _position(self) -> Position:
@@ -227,7 +233,7 @@ class SteppedService:
             database.state,
             position=self._position(),
             history=database.history,
-            system_identifier=SYSTEM,
+            system_identifier=SYSTEM_IDENTIFIER,
             upstream=database.upstream,
             receiving=database.upstream is not None,
             sealed=True,
@@ -235,7 +241,7 @@ class SteppedService:
 
     async def start(self, guard: Guard) -> None:  # noqa: ARG002
         if self._host.database.state is ServiceState.DOWN:
-            self._set(ServiceState.STANDBY)
+            self._set_state(ServiceState.STANDBY)
 
     async def stop(self, guard: Guard) -> Position | None:  # noqa: ARG002
         self._host.do_kill()
@@ -245,14 +251,14 @@ class SteppedService:
         self._host.do_kill()
 
     async def stop_receiving(self, guard: Guard) -> Position:  # noqa: ARG002
-        self._set(self._host.database.state)
+        self._set_state(self._host.database.state)
         return self._position()
 
     async def follow(self, leader: str, guard: Guard) -> None:  # noqa: ARG002
-        self._set(ServiceState.STANDBY, leader)
+        self._set_state(ServiceState.STANDBY, leader)
 
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:  # noqa: ARG002
-        self._set(ServiceState.STANDBY, leader)
+        self._set_state(ServiceState.STANDBY, leader)
 
     async def seal(self, guard: Guard) -> None:
         """Do nothing, because the server is always sealed."""
@@ -263,12 +269,12 @@ class SteppedService:
     async def set_sync_names(self, names: tuple[str, ...], guard: Guard) -> None:
         """Do nothing, because replication is asynchronous here."""
 
-    async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
+    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:  # noqa: ARG002
         guard.permit()
         host = self._host
         if host.database.state is not ServiceState.STANDBY:
             raise ActionError("it is no standby")
-        timeline = max([host.database.timeline, *(p.timeline for p in known)]) + 1
+        timeline = max([host.database.timeline, *(promotion.timeline for promotion in promotions)]) + 1
         host.database = host.database._replace(promoting=timeline)
         host.promotion = host.loop.create_future()
         await host.promotion

@@ -12,14 +12,14 @@ from dataclasses import replace
 from typing import NamedTuple, cast
 
 from agent.coordination.coordinator import Committed, Refused
-from agent.decision.failsafe import Question
+from agent.decision.failsafe import PromiseRequest
 from agent.decision.lease import LeaseState
 from agent.decision.transaction import Entry, Operation, Transaction, Verb
-from agent.simulation.stepped.beginning import Configuration, begin
-from agent.simulation.stepped.host import Event, Facts, Setting
-from agent.simulation.stepped.states import Hosts, Stores
+from agent.simulation.stepped.beginning import Configuration, initial_state
+from agent.simulation.stepped.host import Event, HostFacts, HostSettings
+from agent.simulation.stepped.states import HostStateTable, StoreStateTable
 
-WAITS_TICKS = {"write": 2, "read": 2, "reply": 2, "look": 2, "await": 1}
+TIMEOUT_TICKS = {"write": 2, "read": 2, "reply": 2, "look": 2, "await": 1}
 """The number of ticks after which the sender of each kind of message times out."""
 
 
@@ -29,22 +29,22 @@ class Message(NamedTuple):
     kind: str
     host: int
     number: int
-    said: object
+    payload: object
     age: int = 0
     is_orphan: bool = False
     is_held: bool = False
 
 
-class Trouble(NamedTuple):
+class FaultState(NamedTuple):
     """The fault state: the remaining budget, the frozen agent and the host whose links are cut (-1 for none).
 
     With `is_store_only`, only that host's link to the coordinator is cut.
     """
 
-    left: int
-    frozen: int = -1
-    cut: int = -1
-    cut_apart: bool = False
+    remaining: int
+    frozen_host: int = -1
+    cut_host: int = -1
+    is_store_only: bool = False
 
 
 class State(NamedTuple):
@@ -54,7 +54,7 @@ class State(NamedTuple):
     hosts: tuple[int, ...]
     store: int
     messages: tuple[int, ...]
-    trouble: Trouble
+    fault_state: FaultState
 
 
 class Step(NamedTuple):
@@ -62,12 +62,12 @@ class Step(NamedTuple):
 
     label: str
     host: int
-    of: str
+    message_kind: str
     state: State
     is_urgent: bool = True
 
 
-class Broken(AssertionError):
+class InvariantViolation(AssertionError):
     """A step violated an invariant."""
 
     def __init__(self, invariant: str, sentence: str) -> None:
@@ -92,206 +92,242 @@ class SteppedGroup:
     def __init__(self, configuration: Configuration) -> None:
         self.configuration = configuration
         self.names = configuration.spec.voters
-        self.stores = Stores([])
-        beginning = begin(configuration)
-        first = self.stores.add(beginning.store)
+        self.stores = StoreStateTable([])
+        initial = initial_state(configuration)
+        first_store = self.stores.add(initial.store)
         self.hosts = [
-            Hosts(Setting(name, beginning.spec, configuration.tick_s, rate, self.stores.snapshots, name in configuration.may_see), kept)
-            for name, rate, kept in beginning.hosts
+            HostStateTable(
+                HostSettings(name, initial.spec, configuration.tick_s, rate, self.stores.snapshots, name in configuration.may_see_primary),
+                snapshot,
+            )
+            for name, rate, snapshot in initial.hosts
         ]
         self.messages: list[Message] = []
-        self._message_numbers: dict[Message, int] = {}
-        cut = -1 if configuration.cut_off is None else self.names.index(configuration.cut_off)
-        self.first = State(0, (0,) * len(self.names), first, (), Trouble(configuration.faults, cut=cut, cut_apart=cut >= 0))
+        self._message_ids: dict[Message, int] = {}
+        cut = -1 if configuration.cut_off_host is None else self.names.index(configuration.cut_off_host)
+        self.initial = State(
+            0, (0,) * len(self.names), first_store, (), FaultState(configuration.faults, cut_host=cut, is_store_only=cut >= 0)
+        )
 
-    def beginning(self) -> State:
+    def start_state(self) -> State:
         """Return the state from which all schedules are explored."""
-        state = self.first
+        state = self.initial
         while state.tick < self.configuration.from_tick:
             state = next(step.state for step in self.steps(state) if step.is_urgent)
         return state
 
     # ------------------------------------------------------------------ helpers
 
-    def facts(self, state: State, host: int) -> Facts:
-        return self.hosts[host].all[state.hosts[host]].facts
+    def facts(self, state: State, host: int) -> HostFacts:
+        return self.hosts[host].states[state.hosts[host]].facts
 
-    def _number(self, message: Message) -> int:
-        number = self._message_numbers.get(message)
+    def _message_id(self, message: Message) -> int:
+        number = self._message_ids.get(message)
         if number is None:
-            number = self._message_numbers[message] = len(self.messages)
+            number = self._message_ids[message] = len(self.messages)
             self.messages.append(message)
         return number
 
-    def _swap(self, state: State, old: int | None, *new: Message) -> State:
+    def _replace_message(self, state: State, old: int | None, *new: Message) -> State:
         """Return the state with the message `old` removed and the messages `new` added."""
         messages = list(state.messages)
         if old is not None:
             messages.remove(old)
-        return state._replace(messages=tuple(sorted([*messages, *map(self._number, new)])))
+        return state._replace(messages=tuple(sorted([*messages, *map(self._message_id, new)])))
 
-    def _hears(self, state: State, host: int) -> bool:
+    def _can_receive(self, state: State, host: int) -> bool:
         """Return whether the host's agent is running and can receive a message."""
-        return state.trouble.frozen != host and self.facts(state, host).is_up
+        return state.fault_state.frozen_host != host and self.facts(state, host).is_up
 
     def _reaches_store(self, state: State, host: int) -> bool:
-        return state.trouble.cut != host
+        return state.fault_state.cut_host != host
 
-    def _reach(self, state: State, one: int, other: int) -> bool:
-        trouble = state.trouble
-        return trouble.cut_apart or trouble.cut not in (one, other)
+    def _are_linked(self, state: State, host: int, other: int) -> bool:
+        fault_state = state.fault_state
+        return fault_state.is_store_only or fault_state.cut_host not in (host, other)
 
-    def _moved(self, state: State, host: int, event: Event) -> State:
+    def _step_host(self, state: State, host: int, event: Event) -> State:
         """Return the state after one step of a host, including the messages that it sent."""
-        number, sent = self.hosts[host].move(state.hosts[host], event)
+        number, sent = self.hosts[host].transition(state.hosts[host], event)
         state = state._replace(hosts=(*state.hosts[:host], number, *state.hosts[host + 1 :]))
         if not sent:
             return state
         new: list[Message] = []
-        for kind, asked, said in sent:
+        for kind, request_id, payload in sent:
             if kind == "ask":
-                target, question = cast("tuple[str, Question]", said)
-                new.append(Message("ask", host, asked, (self.names.index(target), question)))
-                new.append(Message("await", host, asked, None))
+                target, request = cast("tuple[str, PromiseRequest]", payload)
+                new.append(Message("ask", host, request_id, (self.names.index(target), request)))
+                new.append(Message("await", host, request_id, None))
             elif kind == "say":
-                asker, answer = cast("tuple[str, object]", said)
-                new.append(Message("said", self.names.index(asker), asked, (host, answer)))
+                requester, reply = cast("tuple[str, object]", payload)
+                new.append(Message("said", self.names.index(requester), request_id, (host, reply)))
             else:
-                new.append(Message(kind, host, asked, said))
-        return self._swap(state, None, *new)
+                new.append(Message(kind, host, request_id, payload))
+        return self._replace_message(state, None, *new)
 
     # ------------------------------------------------------------------ next steps
 
     def steps(self, state: State) -> Iterator[Step]:
         """Yield every possible next step. Raise `InvariantViolation` if one violates an invariant."""
-        waits = False
-        for step in self._work(state):
-            waits = waits or step.is_urgent
+        has_urgent_step = False
+        for step in self._regular_steps(state):
+            has_urgent_step = has_urgent_step or step.is_urgent
             yield step
-        if not waits and state.tick < self.configuration.ticks:
+        if not has_urgent_step and state.tick < self.configuration.ticks:
             yield self._tick(state)
-        yield from self._troubles(state)
+        yield from self._fault_steps(state)
 
-    def _work(self, state: State) -> Iterator[Step]:
+    def _regular_steps(self, state: State) -> Iterator[Step]:
         for host in range(len(self.names)):
-            yield from self._own_steps(state, host)
+            yield from self._local_steps(state, host)
         for number in dict.fromkeys(state.messages):
             message = self.messages[number]
             step = self._deliver(state, number, message)
             if step is not None:
                 yield step
-            if self._is_overdue(message) and self._hears(state, message.host):
-                yield self._give_up(state, number, message)
+            if self._is_overdue(message) and self._can_receive(state, message.host):
+                yield self._time_out(state, number, message)
 
-    def _own_steps(self, state: State, host: int) -> Iterator[Step]:
-        local = self.hosts[host].all[state.hosts[host]]
-        frozen = state.trouble.frozen == host
-        for label, event, is_urgent, needs_agent in local.own:
-            if not (frozen and needs_agent):
-                yield Step(label, host, "", self._moved(state, host, event), is_urgent)
-        if local.facts.is_promoting:
-            yield Step("its promotion ends", host, "", self._promoted(state, host))
-        if local.facts.is_up and not frozen:
-            yield from self._asking(state, host, local.facts)
+    def _local_steps(self, state: State, host: int) -> Iterator[Step]:
+        host_state = self.hosts[host].states[state.hosts[host]]
+        is_frozen = state.fault_state.frozen_host == host
+        for label, event, is_urgent, needs_agent in host_state.local_steps:
+            if not (is_frozen and needs_agent):
+                yield Step(label, host, "", self._step_host(state, host, event), is_urgent)
+        if host_state.facts.is_promoting:
+            yield Step("its promotion ends", host, "", self._finish_promotion(state, host))
+        if host_state.facts.is_up and not is_frozen:
+            yield from self._polling_steps(state, host, host_state.facts)
 
-    def _asking(self, state: State, host: int, facts: Facts) -> Iterator[Step]:
-        if facts.may_see:
-            yield Step("sees that the leader accepts writes", host, "", self._moved(state, host, ("see",)), is_urgent=False)
+    def _polling_steps(self, state: State, host: int, facts: HostFacts) -> Iterator[Step]:
+        if facts.may_see_primary:
+            yield Step("sees that the leader accepts writes", host, "", self._step_host(state, host, ("see",)), is_urgent=False)
         if not self._reaches_store(state, host):
             return
-        if facts.is_looking:
+        if facts.is_reading:
             return
         if facts.session not in self.stores.sessions[state.store]:
             yield Step("opens a session", host, "", self._new_session(state, host))
-        if (not facts.looked or facts.read_index != self.stores.snapshots[state.store].index) and not self._is_looking(state, host):
-            event = ("look", facts.floor, facts.read_index, state.store)
-            yield Step("reads the store", host, "", self._moved(state, host, event))
+        if (not facts.has_read or facts.read_index != self.stores.snapshots[state.store].index) and not self._has_delayed_read(state, host):
+            event = ("look", facts.min_index, facts.read_index, state.store)
+            yield Step("reads the store", host, "", self._step_host(state, host, event))
 
-    def _is_looking(self, state: State, host: int) -> bool:
+    def _has_delayed_read(self, state: State, host: int) -> bool:
         """Return whether the fault is delaying a read of this host."""
-        return any(self.messages[m].kind == "look" and self.messages[m].host == host for m in state.messages)
+        return any(self.messages[message_id].kind == "look" and self.messages[message_id].host == host for message_id in state.messages)
 
     def _new_session(self, state: State, host: int) -> State:
         store = self.stores.store(state.store)
         session = f"{self.names[host]}#{len(store.sessions)}.{store.index}"
         store.sessions.add(session)
-        return self._moved(state._replace(store=self.stores.add(store)), host, ("session", session))
+        return self._step_host(state._replace(store=self.stores.add(store)), host, ("session", session))
 
     def _is_overdue(self, message: Message) -> bool:
-        return not message.is_orphan and message.age >= WAITS_TICKS.get(message.kind, 1_000)
+        return not message.is_orphan and message.age >= TIMEOUT_TICKS.get(message.kind, 1_000)
 
-    def _give_up(self, state: State, number: int, message: Message) -> Step:
+    def _time_out(self, state: State, number: int, message: Message) -> Step:
         """Return the step in which the sender times out. A write may still be executed later."""
-        late = () if message.kind != "write" else (message._replace(is_orphan=True, age=0, is_held=False),)
-        after = self._swap(state, number, *late)
+        orphaned_write = () if message.kind != "write" else (message._replace(is_orphan=True, age=0, is_held=False),)
+        after = self._replace_message(state, number, *orphaned_write)
         label = "waits no longer"
-        if message.kind == "look" or message.number not in self.facts(state, message.host).waits:
+        if message.kind == "look" or message.number not in self.facts(state, message.host).awaited_ids:
             return Step(label, message.host, message.kind, after)
         kind = "ask" if message.kind == "await" else message.kind
-        return Step(label, message.host, message.kind, self._moved(after, message.host, ("lost", message.number, kind)))
+        return Step(label, message.host, message.kind, self._step_host(after, message.host, ("lost", message.number, kind)))
 
     def _deliver(self, state: State, number: int, message: Message) -> Step | None:
         """Return the step that advances a message, or None if it cannot advance now."""
         host = message.host
         kind = message.kind
         if kind == "ask":
-            return self._question(state, number, message)
+            return self._deliver_promise_request(state, number, message)
         if kind == "said":
-            return self._answer(state, number, message)
+            return self._deliver_promise_reply(state, number, message)
         if kind == "await" or not self._reaches_store(state, host):
             return None
-        in_hurry = not message.is_held
+        is_urgent = not message.is_held
         if kind in ("write", "read"):
-            return Step("reaches the store", host, kind, self._serve(state, number, message), in_hurry)
-        if not self._hears(state, host) and not self._starts_waiting(state, message):
+            return Step("reaches the store", host, kind, self._serve(state, number, message), is_urgent)
+        if not self._can_receive(state, host) and not self._is_awaited_at_startup(state, message):
             return None
-        event: Event = ("reply", message.number, message.said) if kind == "reply" else ("look", *cast("Event", message.said))
-        return Step("arrives", host, kind, self._moved(self._swap(state, number), host, event), in_hurry)
+        event: Event = ("reply", message.number, message.payload) if kind == "reply" else ("look", *cast("Event", message.payload))
+        return Step("arrives", host, kind, self._step_host(self._replace_message(state, number), host, event), is_urgent)
 
-    def _starts_waiting(self, state: State, message: Message) -> bool:
+    def _is_awaited_at_startup(self, state: State, message: Message) -> bool:
         """Return whether the message is a reply that a starting agent is waiting for, which it can receive before it is up."""
         facts = self.facts(state, message.host)
-        return state.trouble.frozen != message.host and facts.is_alive and message.number in facts.waits and message.kind == "reply"
+        return (
+            state.fault_state.frozen_host != message.host
+            and facts.is_alive
+            and message.number in facts.awaited_ids
+            and message.kind == "reply"
+        )
 
-    def _question(self, state: State, number: int, message: Message) -> Step | None:
-        target, question = cast("tuple[int, Question]", message.said)
-        if not self._hears(state, target) or not self._reach(state, message.host, target):
+    def _deliver_promise_request(self, state: State, number: int, message: Message) -> Step | None:
+        target, request = cast("tuple[int, PromiseRequest]", message.payload)
+        if not self._can_receive(state, target) or not self._are_linked(state, message.host, target):
             return None
-        event = ("question", self.names[message.host], message.number, question)
-        return Step("is asked for a promise", target, "ask", self._moved(self._swap(state, number), target, event), not message.is_held)
+        event = ("question", self.names[message.host], message.number, request)
+        return Step(
+            "is asked for a promise",
+            target,
+            "ask",
+            self._step_host(self._replace_message(state, number), target, event),
+            not message.is_held,
+        )
 
-    def _answer(self, state: State, number: int, message: Message) -> Step | None:
-        source, answer = cast("tuple[int, object]", message.said)
-        if not self._hears(state, message.host) or not self._reach(state, source, message.host):
+    def _deliver_promise_reply(self, state: State, number: int, message: Message) -> Step | None:
+        source, reply = cast("tuple[int, object]", message.payload)
+        if not self._can_receive(state, message.host) or not self._are_linked(state, source, message.host):
             return None
-        rest = self._swap(state, number)
+        remaining_state = self._replace_message(state, number)
         label = "hears what a voter says"
-        if message.number not in self.facts(state, message.host).waits:
-            return Step(label, message.host, "said", rest, not message.is_held)
-        waited = next(m for m in state.messages if self.messages[m][:3] == ("await", message.host, message.number))
-        event = ("reply", message.number, answer)
-        return Step(label, message.host, "said", self._moved(self._swap(rest, waited), message.host, event), not message.is_held)
+        if message.number not in self.facts(state, message.host).awaited_ids:
+            return Step(label, message.host, "said", remaining_state, not message.is_held)
+        awaiting = next(
+            message_id for message_id in state.messages if self.messages[message_id][:3] == ("await", message.host, message.number)
+        )
+        event = ("reply", message.number, reply)
+        return Step(
+            label,
+            message.host,
+            "said",
+            self._step_host(self._replace_message(remaining_state, awaiting), message.host, event),
+            not message.is_held,
+        )
 
     # ------------------------------------------------------------------ the store
 
     def _serve(self, state: State, number: int, message: Message) -> State:
         """Return the state after the coordinator has executed the request."""
         if message.kind == "read":
-            return self._swap(state, number, message._replace(kind="reply", said=state.store, is_held=False))
+            return self._replace_message(state, number, message._replace(kind="reply", payload=state.store, is_held=False))
         store = self.stores.store(state.store)
-        result: Committed | Refused = store.run(cast("Transaction", message.said))
-        rest = self._swap(state, number)
+        result: Committed | Refused = store.run(cast("Transaction", message.payload))
+        remaining_state = self._replace_message(state, number)
         if isinstance(result, Committed):
             after = self.stores.add(store)
-            self._committed(state, after)
-            orphans = [m for m in rest.messages if self.messages[m].kind == "write" and self.messages[m].is_orphan]
-            gone = {m for m in orphans if _is_doomed(cast("Transaction", self.messages[m].said), store.entries)}
-            rest = rest._replace(store=after, messages=tuple(m for m in rest.messages if m not in gone))
+            self._check_commit(state, after)
+            orphans = [
+                message_id
+                for message_id in remaining_state.messages
+                if self.messages[message_id].kind == "write" and self.messages[message_id].is_orphan
+            ]
+            doomed = {
+                message_id for message_id in orphans if _is_doomed(cast("Transaction", self.messages[message_id].payload), store.entries)
+            }
+            remaining_state = remaining_state._replace(
+                store=after, messages=tuple(message_id for message_id in remaining_state.messages if message_id not in doomed)
+            )
         else:
             result = replace(result, reason="refused")
-        return rest if message.is_orphan else self._swap(rest, None, message._replace(kind="reply", said=result, is_held=False))
+        return (
+            remaining_state
+            if message.is_orphan
+            else self._replace_message(remaining_state, None, message._replace(kind="reply", payload=result, is_held=False))
+        )
 
-    def _committed(self, before: State, after: int) -> None:
+    def _check_commit(self, before: State, after: int) -> None:
         """Check a commit.
 
         The lease must only advance, and change hands only with a quorum's votes. A node whose failsafe acknowledgement still binds it must
@@ -302,109 +338,113 @@ class SteppedGroup:
         if new == old:
             return
         if (new.epoch, new.sequence) <= (old.epoch, old.sequence) and new.epoch == old.epoch:
-            raise Broken("epoch-monotonic", f"{new.holder} wrote epoch {new.epoch}, sequence {new.sequence} after sequence {old.sequence}")
+            raise InvariantViolation(
+                "epoch-monotonic", f"{new.holder} wrote epoch {new.epoch}, sequence {new.sequence} after sequence {old.sequence}"
+            )
         if new.epoch < old.epoch:
-            raise Broken("epoch-monotonic", f"{new.holder} wrote epoch {new.epoch} after epoch {old.epoch}")
+            raise InvariantViolation("epoch-monotonic", f"{new.holder} wrote epoch {new.epoch} after epoch {old.epoch}")
         if new.holder == old.holder or old.state is not LeaseState.HELD:
             return
         votes = self.stores.votes_down(before.store, old.voters, old.epoch)
         if len(votes) < old.votes_needed:
-            raise Broken("quorate-action", f"{new.holder} took epoch {new.epoch} with {len(votes)} of {old.votes_needed} votes")
-        bound = self.facts(before, self.names.index(new.holder)).bound
-        if bound is not None and bound >= old.epoch:
-            raise Broken("vote-or-promise", f"{new.holder} took epoch {new.epoch} over, having promised {old.holder} not to")
+            raise InvariantViolation("quorate-action", f"{new.holder} took epoch {new.epoch} with {len(votes)} of {old.votes_needed} votes")
+        promised_epoch = self.facts(before, self.names.index(new.holder)).promised_epoch
+        if promised_epoch is not None and promised_epoch >= old.epoch:
+            raise InvariantViolation("vote-or-promise", f"{new.holder} took epoch {new.epoch} over, having promised {old.holder} not to")
 
     # ------------------------------------------------------------------ time
 
     def _tick(self, state: State) -> Step:
-        hosts = tuple(self.hosts[host].move(number, ("tick",))[0] for host, number in enumerate(state.hosts))
-        messages = tuple(sorted(self._number(_older(self.messages[m])) for m in state.messages))
+        hosts = tuple(self.hosts[host].transition(number, ("tick",))[0] for host, number in enumerate(state.hosts))
+        messages = tuple(sorted(self._message_id(_aged(self.messages[message_id])) for message_id in state.messages))
         return Step("time goes by", -1, "", state._replace(tick=state.tick + 1, hosts=hosts, messages=messages))
 
     # ------------------------------------------------------------------ the fault
 
-    def _troubles(self, state: State) -> Iterator[Step]:
-        trouble = state.trouble
-        if trouble.frozen >= 0:
-            yield self._trouble(state, "its agent is thawed", trouble.frozen, trouble._replace(frozen=-1))
-        if trouble.cut >= 0:
-            yield self._trouble(state, "its links are restored", trouble.cut, trouble._replace(cut=-1, cut_apart=False))
-        if not trouble.left or state.tick >= self.configuration.fault_ticks:
+    def _fault_steps(self, state: State) -> Iterator[Step]:
+        fault_state = state.fault_state
+        if fault_state.frozen_host >= 0:
+            yield self._fault_step(state, "its agent is thawed", fault_state.frozen_host, fault_state._replace(frozen_host=-1))
+        if fault_state.cut_host >= 0:
+            yield self._fault_step(
+                state, "its links are restored", fault_state.cut_host, fault_state._replace(cut_host=-1, is_store_only=False)
+            )
+        if not fault_state.remaining or state.tick >= self.configuration.fault_ticks:
             return
-        spent = trouble._replace(left=trouble.left - 1)
-        struck = self.configuration.struck
-        for host in (host for host, name in enumerate(self.names) if struck is None or name in struck):
-            yield from self._strikes(state._replace(trouble=spent), host)
+        after_fault = fault_state._replace(remaining=fault_state.remaining - 1)
+        targets = self.configuration.fault_targets
+        for host in (host for host, name in enumerate(self.names) if targets is None or name in targets):
+            yield from self._host_fault_steps(state._replace(fault_state=after_fault), host)
         for number in dict.fromkeys(state.messages):
             message = self.messages[number]
             if "hold" in self.configuration.kinds and message.kind != "await" and not message.is_held and not message.is_orphan:
-                held = self._swap(state._replace(trouble=spent), number, message._replace(is_held=True))
+                held = self._replace_message(state._replace(fault_state=after_fault), number, message._replace(is_held=True))
                 yield Step("FAULT is held", message.host, message.kind, held, is_urgent=False)
 
-    def _trouble(self, state: State, label: str, host: int, trouble: Trouble) -> Step:
-        return Step(label, host, "", state._replace(trouble=trouble), is_urgent=False)
+    def _fault_step(self, state: State, label: str, host: int, fault_state: FaultState) -> Step:
+        return Step(label, host, "", state._replace(fault_state=fault_state), is_urgent=False)
 
-    def _strikes(self, state: State, host: int) -> Iterator[Step]:
+    def _host_fault_steps(self, state: State, host: int) -> Iterator[Step]:
         facts = self.facts(state, host)
         kinds = self.configuration.kinds
-        trouble = state.trouble
+        fault_state = state.fault_state
         if "crash" in kinds and facts.is_alive:
-            yield Step("FAULT its agent dies", host, "", self._crashed(state, host), is_urgent=False)
+            yield Step("FAULT its agent dies", host, "", self._crash_agent(state, host), is_urgent=False)
         if "service" in kinds and facts.is_running:
-            yield Step("FAULT its service dies", host, "", self._moved(state, host, ("kill",)), is_urgent=False)
-        if "freeze" in kinds and facts.is_alive and trouble.frozen < 0:
-            yield self._trouble(state, "FAULT its agent freezes", host, trouble._replace(frozen=host))
-        if "cut" in kinds and trouble.cut < 0:
-            yield self._trouble(state, "FAULT all its links are cut", host, trouble._replace(cut=host))
-            yield self._trouble(state, "FAULT it is cut from the store", host, trouble._replace(cut=host, cut_apart=True))
+            yield Step("FAULT its service dies", host, "", self._step_host(state, host, ("kill",)), is_urgent=False)
+        if "freeze" in kinds and facts.is_alive and fault_state.frozen_host < 0:
+            yield self._fault_step(state, "FAULT its agent freezes", host, fault_state._replace(frozen_host=host))
+        if "cut" in kinds and fault_state.cut_host < 0:
+            yield self._fault_step(state, "FAULT all its links are cut", host, fault_state._replace(cut_host=host))
+            yield self._fault_step(state, "FAULT it is cut from the store", host, fault_state._replace(cut_host=host, is_store_only=True))
         if "session" in kinds and facts.session in self.stores.sessions[state.store]:
-            yield Step("FAULT its session ends", host, "", self._session_ends(state, facts.session or ""), is_urgent=False)
-        if "stale" in kinds and facts.is_up and trouble.frozen != host and not facts.looked and self._reaches_store(state, host):
-            look = Message("look", host, 0, (facts.floor, facts.read_index, state.store), is_held=True)
-            if not self._is_looking(state, host):
-                yield Step("FAULT a reading of it is held", host, "", self._swap(state, None, look), is_urgent=False)
+            yield Step("FAULT its session ends", host, "", self._end_session(state, facts.session or ""), is_urgent=False)
+        if "stale" in kinds and facts.is_up and fault_state.frozen_host != host and not facts.has_read and self._reaches_store(state, host):
+            delayed_read = Message("look", host, 0, (facts.min_index, facts.read_index, state.store), is_held=True)
+            if not self._has_delayed_read(state, host):
+                yield Step("FAULT a reading of it is held", host, "", self._replace_message(state, None, delayed_read), is_urgent=False)
 
-    def _crashed(self, state: State, host: int) -> State:
+    def _crash_agent(self, state: State, host: int) -> State:
         """Return the state after the host's agent dies. Its requests may still be executed, and the replies to it are dropped."""
-        kept: list[int] = []
+        surviving: list[int] = []
         for number in state.messages:
             message = self.messages[number]
             if message.host != host or message.kind == "ask":
-                kept.append(number)
+                surviving.append(number)
             elif message.kind == "write":
-                kept.append(self._number(message._replace(is_orphan=True, age=0, is_held=False)))
-        return self._moved(state._replace(messages=tuple(sorted(kept))), host, ("crash",))
+                surviving.append(self._message_id(message._replace(is_orphan=True, age=0, is_held=False)))
+        return self._step_host(state._replace(messages=tuple(sorted(surviving))), host, ("crash",))
 
-    def _session_ends(self, state: State, session: str) -> State:
+    def _end_session(self, state: State, session: str) -> State:
         store = self.stores.store(state.store)
         store.end_session(session)
         return state._replace(store=self.stores.add(store))
 
     # ------------------------------------------------------------------ invariants
 
-    def _promoted(self, state: State, host: int) -> State:
+    def _finish_promotion(self, state: State, host: int) -> State:
         for other, name in enumerate(self.names):
-            believes = self.facts(state, other).believes
-            if other != host and believes is not None:
-                raise Broken(
-                    "fence-before-promote", f"{self.names[host]} was promoted while {name} holds epoch {believes} by its own clocks"
+            held_epoch = self.facts(state, other).held_epoch
+            if other != host and held_epoch is not None:
+                raise InvariantViolation(
+                    "fence-before-promote", f"{self.names[host]} was promoted while {name} holds epoch {held_epoch} by its own clocks"
                 )
-        return self._moved(state, host, ("promoted",))
+        return self._step_host(state, host, ("promoted",))
 
     def check(self, state: State) -> None:
         """Raise `InvariantViolation` if the state violates an invariant."""
         all_facts = [self.facts(state, host) for host in range(len(self.names))]
         writers = [name for name, facts in zip(self.names, all_facts, strict=True) if facts.is_writable]
         if len(writers) > 1:
-            raise Broken("single-writer", f"{' and '.join(writers)} accept writes at the same time")
+            raise InvariantViolation("single-writer", f"{' and '.join(writers)} accept writes at the same time")
         record = self.stores.record(state.store)
         for name, facts in zip(self.names, all_facts, strict=True):
-            is_bound_to_leader = facts.bound == record.epoch and record.state is LeaseState.HELD
+            is_bound_to_leader = facts.promised_epoch == record.epoch and record.state is LeaseState.HELD
             if is_bound_to_leader and self.stores.votes_down(state.store, (name,), record.epoch):
-                raise Broken(
+                raise InvariantViolation(
                     "vote-or-promise", f"{name} has promised {record.holder} its epoch {record.epoch}, and its vote against it stands"
                 )
 
 
-def _older(message: Message) -> Message:
+def _aged(message: Message) -> Message:
     return message if message.is_orphan or message.age >= 2 else message._replace(age=message.age + 1)

@@ -20,7 +20,7 @@ from typing import NamedTuple, cast
 
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import MemberValue, encode
-from agent.decision.failsafe import Question
+from agent.decision.failsafe import PromiseRequest
 from agent.decision.group import GroupSpec
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import LeaseRecord, LeaseState, Position, decode_record, lease_key, member_key
@@ -30,15 +30,15 @@ from agent.decision.view import Branch, Observation, ServiceState
 from agent.engines.rules import decide
 from agent.group.disk.persistent_state import PersistentGroupState
 from agent.group.disk.state_folder import GroupState
-from agent.group.failsafe_voter import FailsafeVoter, recall
-from agent.group.loop import GroupLoop, Reports
+from agent.group.failsafe_voter import FailsafeVoter, restore_saved_state
+from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.group.runtime_state import GroupRuntimeState
 from agent.group.tools import ExecutorContext
-from agent.simulation.life import NoWatch
+from agent.simulation.life import NullProcessWatch
 from agent.simulation.loop import VirtualLoop
-from agent.simulation.postgres import SYSTEM
-from agent.simulation.stepped.edges import LSN, Database, Edge, SteppedService, SteppedWatchdog
-from agent.simulation.stepped.naming import LONG_AGO_NS, Namer
+from agent.simulation.postgres import SYSTEM_IDENTIFIER
+from agent.simulation.stepped.edges import LSN, Database, SteppedIO, SteppedService, SteppedWatchdog
+from agent.simulation.stepped.naming import LONG_AGO_NS, KeyBuilder
 from agent.toolkit.errors import CoordinationError, PeerError, QuorateError, WatchdogError
 from agent.toolkit.instant import NANOSECONDS, Instant, has_passed
 from agent.watchdog import deadline as rules
@@ -46,74 +46,74 @@ from agent.watchdog.deadline import GroupState as WatchdogState
 from agent.watchdog.deadline import Moment
 
 Event = tuple[object, ...]
-Thought = tuple[Memory, bool]
+DecisionState = tuple[Memory, bool]
 """The decision core's memory, and whether an iteration of the control loop would start a command."""
-Sent = tuple[str, int, object]
+SentMessage = tuple[str, int, object]
 """A message that a step sends: its kind, the number under which the sender awaits the reply, and its payload."""
-BEATS_FROM = 1_000_000
+HEARTBEAT_BASE_INDEX = 1_000_000
 """The base index of heartbeats. It is so high that no heartbeat is older than the newest read."""
 BASE_NS = 10_000 * NANOSECONDS
 
 
-class Given(NamedTuple):
+class SentPromise(NamedTuple):
     """A failsafe acknowledgement that was sent, whether or not its agent remembers it."""
 
     epoch: int
     at_ns: int
 
 
-class Facts(NamedTuple):
+class HostFacts(NamedTuple):
     """The properties of a state that are needed to choose the next step."""
 
     is_up: bool
     """Whether an agent is running and has finished its startup."""
     is_alive: bool
-    wants_turn: bool
+    has_pending_commands: bool
     """Whether an iteration of the control loop would start a command now."""
-    looked: bool
-    is_looking: bool
+    has_read: bool
+    is_reading: bool
     read_index: int
-    floor: int
-    saves: bool
-    asks_watchdog: bool
-    wants_refresh: bool
-    may_strike: bool
-    must_strike: bool
+    min_index: int
+    has_pending_save: bool
+    has_watchdog_request: bool
+    needs_refresh: bool
+    may_fence: bool
+    must_fence: bool
     """Whether the watchdog's time to fence ends before the next tick."""
     is_promoting: bool
     is_running: bool
     is_writable: bool
-    believes: int | None
+    held_epoch: int | None
     """The epoch in which the agent considers itself the leader, by its own clocks."""
-    bound: int | None
+    promised_epoch: int | None
     """The epoch for which a failsafe acknowledgement still binds this host, whether or not its agent remembers it."""
-    may_see: bool
+    may_see_primary: bool
     session: str | None
-    waits: frozenset[int]
+    awaited_ids: frozenset[int]
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class HostSnapshot:
     """An immutable snapshot of a host whose agent has no operation in progress."""
 
     tick: int
-    lives: int
+    agent_starts: int
     is_alive: bool
     disk: GroupState
-    height: HighWaterMark
-    guard: WatchdogState
+    high_water: HighWaterMark
+    watchdog_state: WatchdogState
     database: Database
-    nonces: int
-    sees: bool
-    looked: bool
-    wants_turn: bool
-    given: Given | None
+    nonce_count: int
+    sees_primary: bool
+    has_read: bool
+    has_pending_commands: bool
+    sent_promise: SentPromise | None
     memory: Memory
-    remembered: GroupState
-    knowledge: GroupRuntimeState | None
+    persistent_state: GroupState
+    runtime_state: GroupRuntimeState | None
 
 
-class Setting(NamedTuple):
+class HostSettings(NamedTuple):
     """The parameters that all states of a host share. `snapshots` holds every state of the store that was seen, by number."""
 
     name: str
@@ -121,7 +121,7 @@ class Setting(NamedTuple):
     tick_s: float
     rate: float
     snapshots: list[Snapshot]
-    may_see: bool
+    may_see_primary: bool
 
     @property
     def is_member(self) -> bool:
@@ -134,193 +134,198 @@ class Setting(NamedTuple):
 @lru_cache(256)
 def _heartbeat(voter: str, record: LeaseRecord, beat: int) -> bytes:
     state = ServiceState.PRIMARY if voter == record.holder and record.state is LeaseState.HELD else ServiceState.STANDBY
-    timeline = max([1, *(p.timeline for p in record.promotions if not p.is_reserved)])
-    shown = MemberValue(
-        *(beat, "", state, Position(timeline, LSN)), stopped_for_epoch=record.epoch, system_identifier=SYSTEM, shared=(record.shared,)
+    timeline = max([1, *(promotion.timeline for promotion in record.promotions if not promotion.is_reserved)])
+    heartbeat = MemberValue(
+        *(beat, "", state, Position(timeline, LSN)),
+        stopped_for_epoch=record.epoch,
+        system_identifier=SYSTEM_IDENTIFIER,
+        shared=(record.shared,),
     )
-    return encode(shown)
+    return encode(heartbeat)
 
 
-def copied(knowledge: GroupRuntimeState) -> GroupRuntimeState:
+def copy_runtime_state(runtime_state: GroupRuntimeState) -> GroupRuntimeState:
     """Return a copy, including the dictionaries that are modified in place."""
-    return replace(knowledge, in_flight=dict(knowledge.in_flight), outcomes=dict(knowledge.outcomes))
+    return replace(runtime_state, in_flight=dict(runtime_state.in_flight), outcomes=dict(runtime_state.outcomes))
 
 
 class SteppedHost:
     """A host that is restored from a `HostSnapshot` and advanced with `step`."""
 
-    def __init__(self, setting: Setting, kept: Kept) -> None:
-        self.setting = setting
-        self.name = setting.name
-        self.tick = kept.tick
-        self.lives = kept.lives
-        self.is_alive = kept.is_alive
-        self.disk = kept.disk
-        self.height = kept.height
-        self.guard = kept.guard
-        self.database = kept.database
-        self.nonces = kept.nonces
-        self.sees = kept.sees
-        self.looked = kept.looked
-        self.wants_turn = kept.wants_turn
-        self.given = kept.given
-        self.out: list[Sent] = []
-        self.waiting: dict[int, asyncio.Future[object]] = {}
-        self.saving: list[tuple[GroupState, asyncio.Future[object]]] = []
-        self.asked: list[tuple[str, Callable[[], object], asyncio.Future[object]]] = []
+    def __init__(self, settings: HostSettings, snapshot: HostSnapshot) -> None:
+        self.settings = settings
+        self.name = settings.name
+        self.tick = snapshot.tick
+        self.agent_starts = snapshot.agent_starts
+        self.is_alive = snapshot.is_alive
+        self.disk = snapshot.disk
+        self.high_water = snapshot.high_water
+        self.watchdog_state = snapshot.watchdog_state
+        self.database = snapshot.database
+        self.nonce_count = snapshot.nonce_count
+        self.sees_primary = snapshot.sees_primary
+        self.has_read = snapshot.has_read
+        self.has_pending_commands = snapshot.has_pending_commands
+        self.sent_promise = snapshot.sent_promise
+        self.outbox: list[SentMessage] = []
+        self.pending_replies: dict[int, asyncio.Future[object]] = {}
+        self.pending_saves: list[tuple[GroupState, asyncio.Future[object]]] = []
+        self.watchdog_requests: list[tuple[str, Callable[[], object], asyncio.Future[object]]] = []
         self.promotion: asyncio.Future[object] | None = None
         self.tasks: list[asyncio.Task[None]] = []
-        self.is_looking = self.starts = False
+        self.is_reading = self.is_starting = False
         self.loop = VirtualLoop(self._clock_s)  # type: ignore[abstract]  # it implements only what the agent uses
         if self.is_alive:
-            self._build(kept.knowledge, kept.memory, kept.remembered)
+            self._build(snapshot.runtime_state, snapshot.memory, snapshot.persistent_state)
 
     def _clock_s(self) -> float:
-        return self.setting.now_ns(self.tick) / NANOSECONDS
+        return self.settings.now_ns(self.tick) / NANOSECONDS
 
     def now(self) -> Instant:
-        now_ns = self.setting.now_ns(self.tick)
+        now_ns = self.settings.now_ns(self.tick)
         return Instant(now_ns, now_ns)
 
     def moment(self) -> Moment:
         now = self.now()
         return Moment(now.boot_ns, now.raw_ns)
 
-    def _build(self, knowledge: GroupRuntimeState | None, memory: Memory, state: GroupState | None) -> None:
-        spec = self.setting.spec
-        edge = Edge(self)
-        self.edge = edge
-        remembered = PersistentGroupState(edge, spec.name)
-        if knowledge is None:
-            highest = remembered.state.highest
-            self.knowledge = GroupRuntimeState(self.name, f"{self.name}.0-{self.lives}", spec, highest)
-            recall(self.knowledge, remembered.state, self.now())
+    def _build(self, runtime_state: GroupRuntimeState | None, memory: Memory, state: GroupState | None) -> None:
+        spec = self.settings.spec
+        io = SteppedIO(self)
+        self.io = io
+        persistent_state = PersistentGroupState(io, spec.name)
+        if runtime_state is None:
+            highest = persistent_state.state.highest
+            self.runtime_state = GroupRuntimeState(self.name, f"{self.name}.0-{self.agent_starts}", spec, highest)
+            restore_saved_state(self.runtime_state, persistent_state.state, self.now())
         else:
-            self.knowledge = copied(knowledge)
+            self.runtime_state = copy_runtime_state(runtime_state)
         if state is not None:
-            remembered.state = state
+            persistent_state.state = state
         self.tools = ExecutorContext(
-            clock=edge,
-            coordinator=edge.coordinator(),
-            knowledge=self.knowledge,
-            remembered=remembered,
-            journal=edge.journal(),
-            service=SteppedService(self) if self.setting.is_member else None,
-            watchdog=SteppedWatchdog(self) if self.setting.is_member else None,
-            crash_point=edge,
-            peers=edge,
+            clock=io,
+            coordinator=io.coordinator(),
+            runtime_state=self.runtime_state,
+            persistent_state=persistent_state,
+            journal=io.journal(),
+            service=SteppedService(self) if self.settings.is_member else None,
+            watchdog=SteppedWatchdog(self) if self.settings.is_member else None,
+            crash_point=io,
+            peers=io,
         )
-        self.desk = FailsafeVoter(self.knowledge, remembered, edge)
-        self.group = GroupLoop(self.tools, edge, Reports(decided=(), finished=()), NoWatch())
+        self.failsafe_voter = FailsafeVoter(self.runtime_state, persistent_state, io)
+        self.group = GroupLoop(self.tools, io, LoopCallbacks(on_decision=(), on_finished=()), NullProcessWatch())
         self.group._memory = memory
 
     # ------------------------------------------------------------------ steps
 
-    def step(self, event: Event, thought: Thought | None = None) -> tuple[Sent, ...]:
+    def step(self, event: Event, decision_state: DecisionState | None = None) -> tuple[SentMessage, ...]:
         """Handle the event and everything that follows immediately, and return the messages that were sent.
 
         When a step is replayed, `decision_state` is its known outcome, which saves running the decision core again.
         """
-        self.out = []
+        self.outbox = []
         handler = cast("Callable[..., None]", getattr(self, f"do_{event[0]}"))
         self.loop.call_soon(handler, *event[1:])
-        self.loop.turn()
-        if self.loop.troubles:
-            raise AssertionError(f"{self.name}: {self.loop.troubles[0]}")
+        self.loop.run_due()
+        if self.loop.errors:
+            raise AssertionError(f"{self.name}: {self.loop.errors[0]}")
         self.tasks = [task for task in self.tasks if not task.done()]
-        if self.is_alive and self.is_at_rest:
-            self.group._readings = self.group.executor._next = 0  # no running task refers to these counters, so they can be reset
+        if self.is_alive and self.is_idle:
+            self.group._reading_count = self.group.executor._last_number = (
+                0  # no running task refers to these counters, so they can be reset
+            )
             self.group.executor._running.clear()
-        self._think(thought)
-        return tuple(self.out)
+        self._decide(decision_state)
+        return tuple(self.outbox)
 
-    def _think(self, known: Thought | None) -> None:
+    def _decide(self, known_state: DecisionState | None) -> None:
         """Run the decision core. An iteration that starts no command takes effect at once; any other becomes a separate step."""
-        self.wants_turn = False
-        if not self.is_alive or self.starts:
+        self.has_pending_commands = False
+        if not self.is_alive or self.is_starting:
             return
-        knowledge = self.knowledge
+        runtime_state = self.runtime_state
         now = self.now()
-        record = None if knowledge.reading is None else knowledge.reading.lease.record
-        knowledge.observation = None
+        record = None if runtime_state.reading is None else runtime_state.reading.lease.record
+        runtime_state.observation = None
         if record is not None and record.holder != self.name and record.state is LeaseState.HELD:
-            knowledge.observation = Observation(record.holder, record.epoch, self.sees, now, now, "")
+            runtime_state.observation = Observation(record.holder, record.epoch, self.sees_primary, now, now, "")
         self.group._refresh_fences()
-        if known is not None:
-            self.group._memory, self.wants_turn = known
+        if known_state is not None:
+            self.group._memory, self.has_pending_commands = known_state
             return
-        decision = decide(self.group._memory, knowledge.view(now), now)
-        self.wants_turn = bool(decision.commands)
-        if not self.wants_turn:
+        decision = decide(self.group._memory, runtime_state.view(now), now)
+        self.has_pending_commands = bool(decision.commands)
+        if not self.has_pending_commands:
             self.group._memory = decision.memory
 
     @property
-    def thought(self) -> Thought:
+    def decision_state(self) -> DecisionState:
         """The decision core's current memory, and whether it would start a command."""
-        return (self.group._memory if self.is_alive else Memory()), self.wants_turn
+        return (self.group._memory if self.is_alive else Memory()), self.has_pending_commands
 
     def do_turn(self) -> None:
         """Run one iteration of the control loop."""
-        self.group._turn()
+        self.group._iterate()
         self.tasks += [task for task in self.group.executor.tasks if task not in self.tasks]
 
     def do_tick(self) -> None:
         self.tick += 1
-        self.looked = False
+        self.has_read = False
 
     def do_see(self) -> None:
         """From now on, observe that the leader's service accepts writes."""
-        self.sees = True
+        self.sees_primary = True
 
     def do_reply(self, number: int, result: object) -> None:
         """Deliver a reply. `result` is `Committed` or `Refused`, the number of a store snapshot, or a voter's reply."""
-        self.waiting.pop(number).set_result(self._seen(result) if isinstance(result, int) else result)
+        self.pending_replies.pop(number).set_result(self._snapshot_with_heartbeats(result) if isinstance(result, int) else result)
 
     def do_lost(self, number: int, kind: str) -> None:
         """Time out a request."""
         error = PeerError("it does not answer") if kind == "ask" else CoordinationError("no answer in time")
-        self.waiting.pop(number).set_exception(error)
+        self.pending_replies.pop(number).set_exception(error)
 
-    def do_look(self, floor: int, index: int, snapshot: int) -> None:
+    def do_look(self, min_index: int, index: int, snapshot: int) -> None:
         """Deliver a read that was sent when `min_index` was this node's newest write and `index` its newest read."""
-        self.looked = self.is_looking = True
-        self._begin(self._look(floor, index, self._seen(snapshot)))
+        self.has_read = self.is_reading = True
+        self._start_task(self._read_store(min_index, index, self._snapshot_with_heartbeats(snapshot)))
 
-    def _seen(self, number: int) -> Snapshot:
+    def _snapshot_with_heartbeats(self, number: int) -> Snapshot:
         """Return a snapshot of the store with a fresh heartbeat for every voter, so that all are alive and eligible."""
-        snapshot = self.setting.snapshots[number]
-        group = self.setting.spec.name
-        record = decode_record(snapshot.entries[lease_key(self.setting.spec.name)].value)
+        snapshot = self.settings.snapshots[number]
+        group = self.settings.spec.name
+        record = decode_record(snapshot.entries[lease_key(self.settings.spec.name)].value)
         tick = self.tick
-        voters = self.setting.spec.voters
-        beats = {member_key(group, voter): Entry(_heartbeat(voter, record, tick), BEATS_FROM + tick) for voter in voters}
-        return Snapshot(snapshot.index, {**snapshot.entries, **beats})
+        voters = self.settings.spec.voters
+        heartbeats = {member_key(group, voter): Entry(_heartbeat(voter, record, tick), HEARTBEAT_BASE_INDEX + tick) for voter in voters}
+        return Snapshot(snapshot.index, {**snapshot.entries, **heartbeats})
 
-    async def _look(self, floor: int, index: int, snapshot: Snapshot) -> None:
-        knowledge = self.knowledge
+    async def _read_store(self, min_index: int, index: int, snapshot: Snapshot) -> None:
+        runtime_state = self.runtime_state
         group = self.group
-        written = knowledge.committed_index
-        knowledge.committed_index = floor
+        committed_index = runtime_state.committed_index
+        runtime_state.committed_index = min_index
 
-        def arrives() -> Snapshot:
-            knowledge.committed_index = written
-            if knowledge.reading is not None and knowledge.reading.index != index:
-                group._readings += 1
+        def deliver_snapshot() -> Snapshot:
+            runtime_state.committed_index = committed_index
+            if runtime_state.reading is not None and runtime_state.reading.index != index:
+                group._reading_count += 1
             return snapshot
 
-        self.edge.arriving = arrives
+        self.io.next_read = deliver_snapshot
         with contextlib.suppress(QuorateError):
             await group._read(wait=False)
-        self.is_looking = False
+        self.is_reading = False
 
     def do_disk(self) -> None:
         """Complete the oldest pending save."""
-        self.disk, done = self.saving.pop(0)
+        self.disk, done = self.pending_saves.pop(0)
         done.set_result(True)
 
     def do_watchdog(self) -> None:
         """Deliver the oldest pending request to the watchdog, and its reply to the agent."""
-        _, work, done = self.asked.pop(0)
+        _, work, done = self.watchdog_requests.pop(0)
         result = work()
         if isinstance(result, WatchdogError):
             done.set_exception(result)
@@ -329,19 +334,19 @@ class SteppedHost:
 
     def do_refresh(self) -> None:
         """Let the agent notice that the state of its service has changed."""
-        self._begin(self.group.refresh_service())
+        self._start_task(self.group.refresh_service())
 
-    def do_question(self, asker: str, number: int, question: Question) -> None:
-        async def answer() -> None:
-            said = await self.desk.answer(question)
-            if said.promised:
-                self.given = Given(question.epoch, self.now().boot_ns)
-            self.out.append(("say", number, (asker, said)))
+    def do_question(self, requester: str, number: int, request: PromiseRequest) -> None:
+        async def respond() -> None:
+            reply = await self.failsafe_voter.handle_request(request)
+            if reply.promised:
+                self.sent_promise = SentPromise(request.epoch, self.now().boot_ns)
+            self.outbox.append(("say", number, (requester, reply)))
 
-        self._begin(answer())
+        self._start_task(respond())
 
     def do_session(self, session: str) -> None:
-        self.knowledge.session = session
+        self.runtime_state.session = session
 
     # ------------------------------------------------------------------ steps that need no agent
 
@@ -355,11 +360,11 @@ class SteppedHost:
 
     def do_strike(self) -> None:
         """Let the watchdog fence the service."""
-        self.guard = rules.expire(self.guard, self.moment())
-        if not self.guard.latched:
-            self.guard = rules.demand_fence(self.guard)
+        self.watchdog_state = rules.expire(self.watchdog_state, self.moment())
+        if not self.watchdog_state.latched:
+            self.watchdog_state = rules.begin_fence(self.watchdog_state)
         self.do_kill()
-        self.guard = rules.prove_fenced(self.guard)
+        self.watchdog_state = rules.mark_fenced(self.watchdog_state)
 
     def do_kill(self) -> None:
         self.database = self.database._replace(state=ServiceState.DOWN, upstream=None, promoting=None)
@@ -373,141 +378,173 @@ class SteppedHost:
 
     def do_crash(self) -> None:
         """Kill the agent process. None of its tasks runs again."""
-        self.is_alive = self.starts = self.is_looking = False
-        self.edge.end()
-        self.waiting = {}
-        self.saving = []
-        self.asked = []
+        self.is_alive = self.is_starting = self.is_reading = False
+        self.io.detach()
+        self.pending_replies = {}
+        self.pending_saves = []
+        self.watchdog_requests = []
         self.tasks = []
         self.promotion = None
         self.loop = VirtualLoop(self._clock_s)  # type: ignore[abstract]  # it implements only what the agent uses
 
     def do_restart(self) -> None:
-        self.is_alive = self.starts = True
-        self.lives += 1
+        self.is_alive = self.is_starting = True
+        self.agent_starts += 1
         self._build(None, Memory(), None)
-        self._begin(self._start())
+        self._start_task(self._start())
 
     async def _start(self) -> None:
         """Start like `GroupLoop.start`, but without its loops and its first read."""
         await self.group._adopt_fences()
         await self.group.refresh_service()
-        self.group._resume_tenure()
-        self.starts = False
+        self.group._resume_lease_from_disk()
+        self.is_starting = False
 
-    def _begin(self, work: object) -> None:
+    def _start_task(self, work: object) -> None:
         self.tasks.append(self.loop.create_task(work))
 
-    async def wait(self, kind: str, said: object) -> object:
+    async def send_and_wait(self, kind: str, payload: object) -> object:
         """Send a message, and wait for the reply.
 
         The numbers are chosen so that a reply to an earlier process, or to an earlier round of failsafe requests, matches no request.
         """
-        first = 100 * self.lives if kind != "ask" else 10_000 + 10 * self.nonces
-        number = next(each for each in range(first, first + len(self.waiting) + 1) if each not in self.waiting)
-        future = self.waiting[number] = self.loop.create_future()
-        self.out.append((kind, number, said))
+        first_id = 100 * self.agent_starts if kind != "ask" else 10_000 + 10 * self.nonce_count
+        number = next(
+            candidate_id
+            for candidate_id in range(first_id, first_id + len(self.pending_replies) + 1)
+            if candidate_id not in self.pending_replies
+        )
+        future = self.pending_replies[number] = self.loop.create_future()
+        self.outbox.append((kind, number, payload))
         return await future
 
     # ------------------------------------------------------------------ describing the state
 
     @property
-    def is_at_rest(self) -> bool:
-        return not self.tasks and not self.waiting
+    def is_idle(self) -> bool:
+        return not self.tasks and not self.pending_replies
 
-    def keep(self) -> Kept:
+    def take_snapshot(self) -> HostSnapshot:
         """Return a snapshot of the host, which must be idle."""
         alive = self.is_alive
-        return Kept(
-            *(self.tick, self.lives, alive, self.disk, self.height, self.guard, self.database, self.nonces, self.sees, self.looked),
-            wants_turn=self.wants_turn,
-            given=self.given,
+        return HostSnapshot(
+            *(
+                self.tick,
+                self.agent_starts,
+                alive,
+                self.disk,
+                self.high_water,
+                self.watchdog_state,
+                self.database,
+                self.nonce_count,
+                self.sees_primary,
+                self.has_read,
+            ),
+            has_pending_commands=self.has_pending_commands,
+            sent_promise=self.sent_promise,
             memory=self.group._memory if alive else Memory(),
-            remembered=self.tools.remembered.state if alive else self.disk,
-            knowledge=copied(self.knowledge) if alive else None,
+            persistent_state=self.tools.persistent_state.state if alive else self.disk,
+            runtime_state=copy_runtime_state(self.runtime_state) if alive else None,
         )
 
     def key(self) -> tuple[object, ...]:
         """Return the canonical key of this state."""
-        guard = self.guard
+        watchdog_state = self.watchdog_state
         now = self.now()
-        name = Namer(now)
-        deadline = None if guard.deadline is None else (guard.deadline.epoch, guard.deadline.at.boot_ns - now.boot_ns)
-        plain = (
-            *(self.is_alive, self.starts, self.lives, self.disk, self.height, guard.highest_epoch, deadline, guard.latched),
-            *(self.database, self.nonces, self.sees, self.looked),
+        key_builder = KeyBuilder(now)
+        deadline = (
+            None if watchdog_state.deadline is None else (watchdog_state.deadline.epoch, watchdog_state.deadline.at.boot_ns - now.boot_ns)
         )
-        given = None if self.given is None else (self.given.epoch, max(-LONG_AGO_NS, self.given.at_ns - now.boot_ns))
+        plain_values = (
+            *(
+                self.is_alive,
+                self.is_starting,
+                self.agent_starts,
+                self.disk,
+                self.high_water,
+                watchdog_state.highest_epoch,
+                deadline,
+                watchdog_state.latched,
+            ),
+            *(self.database, self.nonce_count, self.sees_primary, self.has_read),
+        )
+        sent_promise = (
+            None if self.sent_promise is None else (self.sent_promise.epoch, max(-LONG_AGO_NS, self.sent_promise.at_ns - now.boot_ns))
+        )
         if not self.is_alive:
-            return *plain, given
-        running = tuple([name.task(task) for task in self.tasks])
-        waits = (
-            tuple(sorted(self.waiting)),
-            tuple([state for state, _ in self.saving]),
-            tuple([what for what, _, _ in self.asked]),
-            self.wants_turn,
+            return *plain_values, sent_promise
+        task_keys = tuple([key_builder.key_of_task(task) for task in self.tasks])
+        pending = (
+            tuple(sorted(self.pending_replies)),
+            tuple([state for state, _ in self.pending_saves]),
+            tuple([label for label, _, _ in self.watchdog_requests]),
+            self.has_pending_commands,
         )
-        knows = name.knowledge(self.knowledge), name.memory(self.group._memory), self.tools.remembered.state
-        return *plain, given, *waits, running, *knows, self.group._readings if running else 0
+        agent_state = (
+            key_builder.key_of_runtime_state(self.runtime_state),
+            key_builder.key_of_memory(self.group._memory),
+            self.tools.persistent_state.state,
+        )
+        return *plain_values, sent_promise, *pending, task_keys, *agent_state, self.group._reading_count if task_keys else 0
 
-    def facts(self) -> Facts:
-        is_up = self.is_alive and not self.starts
-        knowledge = self.knowledge if self.is_alive else None
-        shown = self.database.state if knowledge is None else knowledge.service.state
-        strikes = self._may_strike()
-        return Facts(
+    def facts(self) -> HostFacts:
+        is_up = self.is_alive and not self.is_starting
+        runtime_state = self.runtime_state if self.is_alive else None
+        observed_state = self.database.state if runtime_state is None else runtime_state.service.state
+        may_fence = self._may_fence()
+        return HostFacts(
             is_up=is_up,
             is_alive=self.is_alive,
-            wants_turn=self.wants_turn,
-            looked=self.looked,
-            is_looking=self.is_looking,
-            read_index=-1 if knowledge is None or knowledge.reading is None else knowledge.reading.index,
-            floor=0 if knowledge is None else knowledge.committed_index,
-            saves=bool(self.saving),
-            asks_watchdog=bool(self.asked),
-            wants_refresh=is_up and self.setting.is_member and not self._refreshes() and shown is not self.database.state,
-            may_strike=strikes,
-            must_strike=strikes and self._must_strike(),
+            has_pending_commands=self.has_pending_commands,
+            has_read=self.has_read,
+            is_reading=self.is_reading,
+            read_index=-1 if runtime_state is None or runtime_state.reading is None else runtime_state.reading.index,
+            min_index=0 if runtime_state is None else runtime_state.committed_index,
+            has_pending_save=bool(self.pending_saves),
+            has_watchdog_request=bool(self.watchdog_requests),
+            needs_refresh=is_up and self.settings.is_member and not self._is_refreshing() and observed_state is not self.database.state,
+            may_fence=may_fence,
+            must_fence=may_fence and self._must_fence(),
             is_promoting=self.database.promoting is not None,
             is_running=self.database.state is not ServiceState.DOWN,
             is_writable=self.database.state is ServiceState.PRIMARY,
-            believes=self._believes() if is_up else None,
-            bound=self._bound(),
-            may_see=is_up and self.setting.may_see and not self.sees,
-            session=None if knowledge is None else knowledge.session,
-            waits=frozenset(self.waiting),
+            held_epoch=self._held_epoch() if is_up else None,
+            promised_epoch=self._promised_epoch(),
+            may_see_primary=is_up and self.settings.may_see_primary and not self.sees_primary,
+            session=None if runtime_state is None else runtime_state.session,
+            awaited_ids=frozenset(self.pending_replies),
         )
 
-    def _refreshes(self) -> bool:
+    def _is_refreshing(self) -> bool:
         return any(getattr(task.get_coro(), "__name__", "") == "refresh_service" for task in self.tasks)
 
-    def _may_strike(self) -> bool:
-        guard = self.guard
+    def _may_fence(self) -> bool:
+        watchdog_state = self.watchdog_state
         moment = self.moment()
-        running = self.database.state is not ServiceState.DOWN
-        due = rules.is_due(guard, moment) or guard.latched
-        return running and (due or (self.database.state is ServiceState.PRIMARY and rules.must_hold(guard, moment)))
+        is_running = self.database.state is not ServiceState.DOWN
+        is_due = rules.is_due(watchdog_state, moment) or watchdog_state.latched
+        return is_running and (is_due or (self.database.state is ServiceState.PRIMARY and rules.must_hold(watchdog_state, moment)))
 
-    def _must_strike(self) -> bool:
+    def _must_fence(self) -> bool:
         """Return whether the deadline plus fence_budget ends before the next tick.
 
         A writable service without a deadline is always fenced before the next tick, because the watchdog polls it more often.
         """
-        deadline = self.guard.deadline
+        deadline = self.watchdog_state.deadline
         if deadline is None:
             return True
-        end_ns = deadline.at.boot_ns + round(self.guard.target.fence_budget_s * NANOSECONDS)
-        return self.setting.now_ns(self.tick + 1) > end_ns
+        end_ns = deadline.at.boot_ns + round(self.watchdog_state.target.fence_budget_s * NANOSECONDS)
+        return self.settings.now_ns(self.tick + 1) > end_ns
 
-    def _believes(self) -> int | None:
-        tenure = self.knowledge.tenure
-        deadline = self.tools.owned_deadline
-        if tenure is None or deadline is None or tenure.vacating or tenure.record.state is not LeaseState.HELD:
+    def _held_epoch(self) -> int | None:
+        held_lease = self.runtime_state.held_lease
+        deadline = self.tools.effective_deadline
+        if held_lease is None or deadline is None or held_lease.is_releasing or held_lease.record.state is not LeaseState.HELD:
             return None
-        return None if has_passed(deadline, self.now()) else tenure.epoch
+        return None if has_passed(deadline, self.now()) else held_lease.epoch
 
-    def _bound(self) -> int | None:
-        given = self.given
-        if given is None or self.now().boot_ns - given.at_ns >= self.setting.spec.terms.takeover_wait_s * NANOSECONDS:
+    def _promised_epoch(self) -> int | None:
+        sent_promise = self.sent_promise
+        if sent_promise is None or self.now().boot_ns - sent_promise.at_ns >= self.settings.spec.terms.takeover_wait_s * NANOSECONDS:
             return None
-        return given.epoch
+        return sent_promise.epoch

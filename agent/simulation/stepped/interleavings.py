@@ -19,7 +19,7 @@ from itertools import pairwise
 
 from agent.simulation import run
 from agent.simulation.stepped.beginning import CONFIGURATIONS, Configuration
-from agent.simulation.stepped.group import Broken, State, Step, SteppedGroup
+from agent.simulation.stepped.group import InvariantViolation, State, Step, SteppedGroup
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +32,7 @@ class Violation:
 
 
 @dataclass(frozen=True, slots=True)
-class Explored:
+class ExplorationResult:
     """The coverage of a search. All schedules of `depth` steps were explored; `steps` counts each host's in the most even one."""
 
     configuration: str
@@ -53,10 +53,10 @@ class Search:
     def __init__(self, group: SteppedGroup, limit: int) -> None:
         self._group = group
         self._limit = limit
-        self._first = group.beginning()
-        self._numbers: dict[State, int] = {self._first: 0}
-        self._from = array("q", [-1])
-        self._whose = array("b", [-1])
+        self._start = group.start_state()
+        self._state_ids: dict[State, int] = {self._start: 0}
+        self._parents = array("q", [-1])
+        self._acting_hosts = array("b", [-1])
         """The host whose step led to each state, or -1 for none."""
         self._level: list[State] = []
         """All states at the current depth."""
@@ -64,108 +64,108 @@ class Search:
         self.depth = 0
         self.is_complete = False
         self.violation: Violation | None = None
-        self._is_new = False
+        self._is_checking_new_state = False
         """Whether the most recently added state is being checked."""
 
     def run(self) -> None:
-        level = [self._first]
+        level = [self._start]
         while level and self.violation is None:
             self._level = level
-            further: list[State] = []
+            next_level: list[State] = []
             for state in level:
-                if self._go_on(state, further) or len(self._numbers) > self._limit:
+                if self._expand(state, next_level) or len(self._state_ids) > self._limit:
                     return
-            level = further
-            self.depth = self.depth + bool(further)
+            level = next_level
+            self.depth = self.depth + bool(next_level)
         self.is_complete = self.violation is None
 
-    def _go_on(self, state: State, further: list[State]) -> bool:
+    def _expand(self, state: State, next_level: list[State]) -> bool:
         """Take every step from one state, and return whether an invariant was violated."""
-        here = self._numbers[state]
+        state_id = self._state_ids[state]
         try:
             for step in self._group.steps(state):
                 self.transitions += 1
-                self._is_new = False
-                if step.state not in self._numbers:
-                    self._numbers[step.state] = len(self._from)
-                    self._from.append(here)
-                    self._whose.append(step.host)
-                    self._is_new = True
+                self._is_checking_new_state = False
+                if step.state not in self._state_ids:
+                    self._state_ids[step.state] = len(self._parents)
+                    self._parents.append(state_id)
+                    self._acting_hosts.append(step.host)
+                    self._is_checking_new_state = True
                     self._group.check(step.state)
-                    self._is_new = False
-                    further.append(step.state)
-        except Broken as broken:
-            last = len(self._from) - 1 if self._is_new else here
-            self.violation = Violation(broken.invariant, broken.sentence, tuple(self.told(last)))
+                    self._is_checking_new_state = False
+                    next_level.append(step.state)
+        except InvariantViolation as violation:
+            last = len(self._parents) - 1 if self._is_checking_new_state else state_id
+            self.violation = Violation(violation.invariant, violation.sentence, tuple(self.describe_schedule(last)))
         return self.violation is not None
 
     @property
     def states(self) -> int:
-        return len(self._numbers)
+        return len(self._state_ids)
 
-    def most_even(self) -> Mapping[str, int]:
+    def most_even_step_counts(self) -> Mapping[str, int]:
         """Return each host's number of steps in the most even schedule of `depth` steps.
 
         That is the schedule in which the least active host takes the most steps.
         """
         names = self._group.names
-        shares = (self._shares(self._numbers[state]) for state in self._level)
-        return max(shares, key=lambda taken: min(taken[name] for name in names))
+        step_counts = (self._step_counts(self._state_ids[state]) for state in self._level)
+        return max(step_counts, key=lambda counts: min(counts[name] for name in names))
 
-    def _shares(self, number: int) -> Counter[str]:
-        taken: Counter[str] = Counter()
-        while self._from[number] >= 0:
-            if self._whose[number] >= 0:
-                taken[self._group.names[self._whose[number]]] += 1
-            number = self._from[number]
-        return taken
+    def _step_counts(self, number: int) -> Counter[str]:
+        counts: Counter[str] = Counter()
+        while self._parents[number] >= 0:
+            if self._acting_hosts[number] >= 0:
+                counts[self._group.names[self._acting_hosts[number]]] += 1
+            number = self._parents[number]
+        return counts
 
     def schedule(self, last: int) -> list[Step]:
         """Return the steps that lead to a state."""
         path = [last]
-        while self._from[path[-1]] >= 0:
-            path.append(self._from[path[-1]])
-        wanted = set(path)
-        states = {number: state for number, state in enumerate(self._numbers) if number in wanted}
-        return [self._between(states[one], states[other]) for other, one in reversed(list(pairwise(path)))]
+        while self._parents[path[-1]] >= 0:
+            path.append(self._parents[path[-1]])
+        on_path = set(path)
+        states = {number: state for number, state in enumerate(self._state_ids) if number in on_path}
+        return [self._step_between(states[source], states[target]) for target, source in reversed(list(pairwise(path)))]
 
-    def _between(self, one: State, other: State) -> Step:
-        with contextlib.suppress(Broken):
-            for step in self._group.steps(one):
-                if step.state == other:
+    def _step_between(self, source: State, target: State) -> Step:
+        with contextlib.suppress(InvariantViolation):
+            for step in self._group.steps(source):
+                if step.state == target:
                     return step
         raise AssertionError("a state was reached once and is not reached again")
 
-    def told(self, last: int) -> Iterator[str]:
+    def describe_schedule(self, last: int) -> Iterator[str]:
         """Yield the steps that lead to a state, as lines of text."""
         for step in self.schedule(last):
             name = "all" if step.host < 0 else self._group.names[step.host]
-            yield f"tick {step.state.tick}  {name:<3} {step.label}{f' ({step.of})' if step.of else ''}"
+            yield f"tick {step.state.tick}  {name:<3} {step.label}{f' ({step.message_kind})' if step.message_kind else ''}"
 
 
-def explore(configuration: Configuration, limit: int) -> Explored:
+def explore(configuration: Configuration, limit: int) -> ExplorationResult:
     """Explore every schedule of a configuration, up to `limit` states. An exception from the agent's code propagates."""
     with run.quiet():
         return _explore(configuration, limit)  # its coroutines are freed before `quiet` stops suppressing their warnings
 
 
-def _explore(configuration: Configuration, limit: int) -> Explored:
-    began_s = time.perf_counter()
+def _explore(configuration: Configuration, limit: int) -> ExplorationResult:
+    started_s = time.perf_counter()
     group = SteppedGroup(configuration)
     search = Search(group, limit)
     search.run()
-    return Explored(
+    return ExplorationResult(
         configuration=configuration.name,
         states=search.states,
         transitions=search.transitions,
-        local_states=sum(len(host.all) for host in group.hosts),
+        local_states=sum(len(host.states) for host in group.hosts),
         depth=search.depth,
-        steps=dict(sorted(search.most_even().items())),
+        steps=dict(sorted(search.most_even_step_counts().items())),
         ticks=configuration.ticks,
-        seconds=time.perf_counter() - began_s,
+        seconds=time.perf_counter() - started_s,
         is_complete=search.is_complete,
         violation=search.violation,
     )
 
 
-__all__ = ["CONFIGURATIONS", "Configuration", "Explored", "Violation", "explore"]
+__all__ = ["CONFIGURATIONS", "Configuration", "ExplorationResult", "Violation", "explore"]

@@ -24,92 +24,112 @@ from agent.toolkit.instant import Instant
 
 LONG_AGO_NS = 8_000_000_000
 """Longer than every timeout that a configuration of the explorer can reach."""
-PLAIN = (str, int, float, bytes, bool, type(None), Enum, LeaseRecord, Terms)
-TOOLS = (ExecutorContext, GroupRuntimeState)
+PLAIN_TYPES = (str, int, float, bytes, bool, type(None), Enum, LeaseRecord, Terms)
+OPAQUE_TYPES = (ExecutorContext, GroupRuntimeState)
 """Types whose state is included elsewhere in the key, or that have none."""
-SAME_IN_ALL = frozenset({"group", "node", "incarnation", "beat", "routes", "told", "is_news", "observation"})
+IGNORED_FIELDS = frozenset({"group", "node", "incarnation", "beat", "routes", "told", "is_news", "observation"})
 """The fields that are equal in all states, or are always set again before they are read."""
-NAMED_APART = frozenset({"in_flight", "sightings", "service"})
+SPECIAL_FIELDS = frozenset({"in_flight", "sightings", "service"})
 
 _FIELDS: dict[type, tuple[str, ...]] = {}
 
 
-def _fields(kind: type) -> tuple[str, ...]:
-    found = _FIELDS.get(kind)
-    if found is None:
-        found = _FIELDS[kind] = tuple(field.name for field in fields(kind))
-    return found
+def _fields(dataclass_type: type) -> tuple[str, ...]:
+    names = _FIELDS.get(dataclass_type)
+    if names is None:
+        names = _FIELDS[dataclass_type] = tuple(field.name for field in fields(dataclass_type))
+    return names
 
 
-class Namer:
+class KeyBuilder:
     """Computes the canonical keys of values at the time `now`."""
 
     def __init__(self, now: Instant) -> None:
         self._now_ns = now.boot_ns
 
-    def of(self, value: object) -> object:
+    def key_of(self, value: object) -> object:
         """Return the key of a value. A stateless object is represented by the name of its type."""
-        if isinstance(value, PLAIN):
+        if isinstance(value, PLAIN_TYPES):
             return value
         if isinstance(value, Instant):
             return max(-LONG_AGO_NS, value.boot_ns - self._now_ns)
         if isinstance(value, tuple | list):
-            return tuple([self.of(each) for each in value])
+            return tuple([self.key_of(item) for item in value])
         if isinstance(value, Outcome):
-            return value.ok, self.of(value.ended), value.failures
+            return value.ok, self.key_of(value.ended_at), value.failures
         if isinstance(value, GroupReading):
             members = tuple(sorted((name, member.state.value) for name, member in value.members.items()))
-            return value.index, self.of(value.lease), members, self.of(value.votes)
-        return self._of_other(value)
+            return value.index, self.key_of(value.lease), members, self.key_of(value.votes)
+        return self._key_of_other(value)
 
-    def _of_other(self, value: object) -> object:
+    def _key_of_other(self, value: object) -> object:
         if isinstance(value, Snapshot):
             return value.index, tuple([pair for pair in sorted(value.entries.items()) if "/members/" not in pair[0]])
         if isinstance(value, asyncio.Future):
-            return self._future(value)
+            return self._key_of_future(value)
         if isinstance(value, Mapping):
-            return tuple([(key, self.of(each)) for key, each in sorted(value.items())])
-        if is_dataclass(value) and not isinstance(value, TOOLS):
-            return (type(value).__name__, *[self.of(getattr(value, name)) for name in _fields(type(value))])
+            return tuple([(key, self.key_of(item)) for key, item in sorted(value.items())])
+        if is_dataclass(value) and not isinstance(value, OPAQUE_TYPES):
+            return (type(value).__name__, *[self.key_of(getattr(value, name)) for name in _fields(type(value))])
         return value if isinstance(value, frozenset) else type(value).__name__
 
-    def _future(self, future: asyncio.Future[object]) -> object:
+    def _key_of_future(self, future: asyncio.Future[object]) -> object:
         if not future.done() or future.cancelled():
             return future.done()
         error = future.exception()
-        return type(error).__name__ if error is not None else (True, self.of(future.result()))
+        return type(error).__name__ if error is not None else (True, self.key_of(future.result()))
 
-    def task(self, task: asyncio.Task[object]) -> tuple[object, ...]:
+    def key_of_task(self, task: asyncio.Task[object]) -> tuple[object, ...]:
         """Return the key of a task: the position and local variables of each suspended frame."""
-        found: list[object] = []
-        work: object = task.get_coro()
-        while isinstance(work, Coroutine):
-            frame: FrameType | None = getattr(work, "cr_frame", None)
+        frames: list[object] = []
+        coroutine: object = task.get_coro()
+        while isinstance(coroutine, Coroutine):
+            frame: FrameType | None = getattr(coroutine, "cr_frame", None)
             if frame is None:
                 break
-            held = tuple(
+            variables = tuple(
                 [
-                    (name, self.of(each))
-                    for name, each in sorted(frame.f_locals.items())
+                    (name, self.key_of(item))
+                    for name, item in sorted(frame.f_locals.items())
                     if (frame.f_code.co_name, name) != ("_run", "number")  # the executor's counter does not affect behaviour
                 ]
             )
-            found.append((frame.f_code.co_name, frame.f_lasti, held))
-            work = getattr(work, "cr_await", None)
-        return tuple(found)
+            frames.append((frame.f_code.co_name, frame.f_lasti, variables))
+            coroutine = getattr(coroutine, "cr_await", None)
+        return tuple(frames)
 
-    def knowledge(self, knowledge: GroupRuntimeState) -> tuple[object, ...]:
+    def key_of_runtime_state(self, runtime_state: GroupRuntimeState) -> tuple[object, ...]:
         """Return the key of an agent's runtime state.
 
         Of a heartbeat it includes only when it last advanced, because its index changes with every tick.
         """
-        sights = knowledge.sightings
-        service = knowledge.service
-        moved = tuple([(name, self.of(heard.at)) for name, heard in sorted(sights.moved.items())])
-        plain = tuple([self.of(getattr(knowledge, name)) for name in _fields(GroupRuntimeState) if name not in SAME_IN_ALL | NAMED_APART])
-        flying = tuple([self.of(flight) for flight in knowledge.in_flight.values()])
-        seen = service.state, service.upstream, service.position, service.history, service.stopped_for_epoch, self.of(service.since)
-        return *plain, flying, self.of(sights.sight), self.of(sights.answered), moved, seen
+        observed_times = runtime_state.observed_times
+        service = runtime_state.service
+        heartbeat_times = tuple([(name, self.key_of(heartbeat.seen_at)) for name, heartbeat in sorted(observed_times.heartbeats.items())])
+        field_keys = tuple(
+            [
+                self.key_of(getattr(runtime_state, name))
+                for name in _fields(GroupRuntimeState)
+                if name not in IGNORED_FIELDS | SPECIAL_FIELDS
+            ]
+        )
+        running_commands = tuple([self.key_of(command) for command in runtime_state.in_flight.values()])
+        service_key = (
+            service.state,
+            service.upstream,
+            service.position,
+            service.history,
+            service.stopped_for_epoch,
+            self.key_of(service.since),
+        )
+        return (
+            *field_keys,
+            running_commands,
+            self.key_of(observed_times.observed_lease),
+            self.key_of(observed_times.last_read_at),
+            heartbeat_times,
+            service_key,
+        )
 
-    def memory(self, memory: Memory) -> tuple[object, ...]:
-        return tuple([self.of(getattr(memory, name)) for name in _fields(Memory) if name != "situation_since"])
+    def key_of_memory(self, memory: Memory) -> tuple[object, ...]:
+        return tuple([self.key_of(getattr(memory, name)) for name in _fields(Memory) if name != "situation_since"])

@@ -15,113 +15,116 @@ from agent.coordination.values import VoteValue, decode
 from agent.decision.lease import LeaseRecord, decode_record, lease_key, vote_key
 from agent.decision.transaction import Entry
 from agent.simulation.stepped.beginning import GROUP
-from agent.simulation.stepped.host import Event, Facts, Kept, Sent, Setting, SteppedHost, Thought
+from agent.simulation.stepped.host import DecisionState, Event, HostFacts, HostSettings, HostSnapshot, SentMessage, SteppedHost
 from agent.simulation.store import Store
 
-MOST_PARKED = 3000
-COLLECT_EVERY = 3000
+MAX_CACHED_HOSTS = 3000
+COLLECT_EVERY_STATES = 3000
 """Garbage is collected after this many new host states, because suspended coroutines are never freed otherwise."""
 
 
 @dataclass(slots=True)
-class Local:
+class HostState:
     """One state of a host, with the path to it and its transitions."""
 
-    kept: Kept
-    since: tuple[tuple[Event, Thought], ...]
-    facts: Facts
-    own: tuple[tuple[str, Event, bool, bool], ...]
+    snapshot: HostSnapshot
+    steps_since_snapshot: tuple[tuple[Event, DecisionState], ...]
+    facts: HostFacts
+    local_steps: tuple[tuple[str, Event, bool, bool], ...]
     """The steps that the host can take by itself: the label, the event, whether it is urgent, and whether it needs a running agent."""
-    moves: dict[Event, tuple[int, tuple[Sent, ...]]] = field(default_factory=dict)
+    transitions: dict[Event, tuple[int, tuple[SentMessage, ...]]] = field(default_factory=dict)
 
 
-def _own(facts: Facts) -> Iterator[tuple[str, Event, bool, bool]]:
-    if facts.may_strike:
-        yield "its watchdog fences", ("strike",), facts.must_strike, False
+def _local_steps(facts: HostFacts) -> Iterator[tuple[str, Event, bool, bool]]:
+    if facts.may_fence:
+        yield "its watchdog fences", ("strike",), facts.must_fence, False
     if not facts.is_alive:
         yield "its agent starts", ("restart",), False, True
-    if facts.saves:
+    if facts.has_pending_save:
         yield "what it saves is on disk", ("disk",), True, True
-    if facts.asks_watchdog:
+    if facts.has_watchdog_request:
         yield "its watchdog answers", ("watchdog",), True, True
-    if facts.wants_refresh:
+    if facts.needs_refresh:
         yield "hears of its service", ("refresh",), True, True
-    if facts.wants_turn:
+    if facts.has_pending_commands:
         yield "a turn", ("turn",), True, True
 
 
-class Hosts:
+class HostStateTable:
     """The states found for one host."""
 
-    def __init__(self, setting: Setting, kept: Kept) -> None:
-        self._setting = setting
-        self._numbers: dict[object, int] = {}
-        self._parked: dict[int, SteppedHost] = {}
-        self.all: list[Local] = []
-        self._add(SteppedHost(setting, kept), kept, ())
+    def __init__(self, settings: HostSettings, snapshot: HostSnapshot) -> None:
+        self._settings = settings
+        self._state_ids: dict[object, int] = {}
+        self._cached_hosts: dict[int, SteppedHost] = {}
+        self.states: list[HostState] = []
+        self._add(SteppedHost(settings, snapshot), snapshot, ())
 
-    def move(self, number: int, event: Event) -> tuple[int, tuple[Sent, ...]]:
+    def transition(self, state_id: int, event: Event) -> tuple[int, tuple[SentMessage, ...]]:
         """Return the state after a step, and the messages that were sent."""
-        local = self.all[number]
-        found = local.moves.get(event)
-        if found is None:
-            host = self._parked.pop(number, None) or self._again(local)
+        state = self.states[state_id]
+        outcome = state.transitions.get(event)
+        if outcome is None:
+            host = self._cached_hosts.pop(state_id, None) or self._rebuild(state)
             sent = host.step(event)
-            found = local.moves[event] = self._add(host, local.kept, (*local.since, (event, host.thought))), sent
-        return found
+            outcome = state.transitions[event] = (
+                self._add(host, state.snapshot, (*state.steps_since_snapshot, (event, host.decision_state))),
+                sent,
+            )
+        return outcome
 
-    def _again(self, local: Local) -> SteppedHost:
-        host = SteppedHost(self._setting, local.kept)
-        for event, thought in local.since:
-            host.step(event, thought)
+    def _rebuild(self, state: HostState) -> SteppedHost:
+        host = SteppedHost(self._settings, state.snapshot)
+        for event, decision_state in state.steps_since_snapshot:
+            host.step(event, decision_state)
         return host
 
-    def _add(self, host: SteppedHost, kept: Kept, since: tuple[tuple[Event, Thought], ...]) -> int:
+    def _add(self, host: SteppedHost, snapshot: HostSnapshot, steps_since_snapshot: tuple[tuple[Event, DecisionState], ...]) -> int:
         key = host.key()
-        number = self._numbers.get(key)
-        if number is None:
-            number = self._numbers[key] = len(self.all)
-            if host.is_at_rest:
-                kept = host.keep()
-                since = ()
+        state_id = self._state_ids.get(key)
+        if state_id is None:
+            state_id = self._state_ids[key] = len(self.states)
+            if host.is_idle:
+                snapshot = host.take_snapshot()
+                steps_since_snapshot = ()
             facts = host.facts()
-            self.all.append(Local(kept, since, facts, tuple(_own(facts))))
-            if number % COLLECT_EVERY == COLLECT_EVERY - 1:
-                self._parked.clear()
+            self.states.append(HostState(snapshot, steps_since_snapshot, facts, tuple(_local_steps(facts))))
+            if state_id % COLLECT_EVERY_STATES == COLLECT_EVERY_STATES - 1:
+                self._cached_hosts.clear()
                 gc.collect()
-        if len(self._parked) < MOST_PARKED:
-            self._parked[number] = host
-        return number
+        if len(self._cached_hosts) < MAX_CACHED_HOSTS:
+            self._cached_hosts[state_id] = host
+        return state_id
 
 
-class Stores:
+class StoreStateTable:
     """The states found for the store."""
 
     def __init__(self, snapshots: list[Snapshot]) -> None:
         self.snapshots = snapshots
         self.sessions: list[frozenset[str]] = []
-        self._numbers: dict[object, int] = {}
+        self._state_ids: dict[object, int] = {}
         self._records: dict[bytes, LeaseRecord] = {}
 
     def add(self, store: Store) -> int:
         key = (store.index, frozenset(store.entries.items()), frozenset(store.sessions))
-        number = self._numbers.get(key)
-        if number is None:
-            number = self._numbers[key] = len(self.snapshots)
+        state_id = self._state_ids.get(key)
+        if state_id is None:
+            state_id = self._state_ids[key] = len(self.snapshots)
             self.snapshots.append(Snapshot(store.index, store.entries))
             self.sessions.append(frozenset(store.sessions))
-        return number
+        return state_id
 
-    def store(self, number: int) -> Store:
-        snapshot = self.snapshots[number]
-        return Store(snapshot.index, dict(snapshot.entries), set(self.sessions[number]))
+    def store(self, state_id: int) -> Store:
+        snapshot = self.snapshots[state_id]
+        return Store(snapshot.index, dict(snapshot.entries), set(self.sessions[state_id]))
 
-    def record(self, number: int) -> LeaseRecord:
-        value = self.snapshots[number].entries[lease_key(GROUP)].value
+    def record(self, state_id: int) -> LeaseRecord:
+        value = self.snapshots[state_id].entries[lease_key(GROUP)].value
         return self._records.setdefault(value, decode_record(value)) if value not in self._records else self._records[value]
 
-    def votes_down(self, number: int, voters: tuple[str, ...], epoch: int) -> tuple[str, ...]:
-        entries = self.snapshots[number].entries
+    def votes_down(self, state_id: int, voters: tuple[str, ...], epoch: int) -> tuple[str, ...]:
+        entries = self.snapshots[state_id].entries
         return tuple(voter for voter in voters if _is_down(entries.get(vote_key(GROUP, voter)), epoch))
 
 

@@ -17,5 +17,5 @@ if __name__ == "__main__":
     from agent.reporting.log_setup import LineWriter
 
     LineWriter.write = lambda _, line: sys.stderr.write(f"{line}\n")  # a queued line could appear after later imports
-    app.FIRST_RENEWAL_S = 60.0  # the order must not depend on this machine's speed
+    app.FIRST_RENEWAL_TIMEOUT_S = 60.0  # the order must not depend on this machine's speed
     sys.exit(__main__.main())

@@ -19,8 +19,8 @@ from actions.program import Tail, run_to_end
 from agent.cli.main import run
 from agent.configuration.section import Section
 from agent.jobs import execution, kinds, runner, scheduler
-from agent.jobs.contract import JobFailed, Kind, Plan
-from agent.jobs.record import Place, Step
+from agent.jobs.contract import JobFailed, JobKind, Plan
+from agent.jobs.record import Placement, Step
 from agent.toolkit.clock import SystemClock
 
 DIRECTORY = Path(os.environ["JOB_DIRECTORY"])
@@ -29,7 +29,7 @@ WAITS = 'sleep 600 & echo $$ $! > "$0/pids"; while [ ! -e "$0/go" ]; do sleep 0.
 
 class Parameters(Section):
     steps: tuple[str, ...] = ("repeatable",)
-    place: str = Place.ANY
+    place: str = Placement.ANY
     limit_s: float = 120
     turn: str = ""
 
@@ -45,7 +45,7 @@ def reach(point):
         os.kill(os.getpid(), signal.SIGKILL)
 
 
-class Trial(Kind):
+class Trial(JobKind):
     parameters_type = Parameters
     results_type = Results
     step_names = ("repeatable", "once", "undo", "program", "final", "question", "failure", "bug")
@@ -53,10 +53,10 @@ class Trial(Kind):
     async def plan(self, **_):
         given = self.parameters
         steps = (Step(name, name, given.place, given.limit_s, once=name == "once", no_return=name == "final") for name in given.steps)
-        return Plan(tuple(steps), Results(), undo=(Step("undo", "undo", Place.ANY, 60),), turn=given.turn)
+        return Plan(tuple(steps), Results(), undo=(Step("undo", "undo", Placement.ANY, 60),), turn=given.turn)
 
     async def effect(self, context):
-        name = context.job.current.name
+        name = context.job.current_step.name
         reach(f"before-{name}")
         await context.ensure_owner()
         with (DIRECTORY / "effects").open("a") as effects:
@@ -67,14 +67,14 @@ class Trial(Kind):
     repeatable = once = undo = effect
 
     async def program(self, context):
-        ((await context.scratch(DIRECTORY / self.host.node)) / "data").mkdir(parents=True, exist_ok=True)
+        ((await context.scratch_dir(DIRECTORY / self.host.node)) / "data").mkdir(parents=True, exist_ok=True)
         await run_to_end(("/bin/sh", "-c", WAITS, str(DIRECTORY)), os.environ, 600, Tail(100))
         await self.effect(context)
 
     final = program
 
     async def question(self, context):
-        await context.confirmation("Discard the data?")
+        await context.wait_for_confirmation("Discard the data?")
 
     async def failure(self, _context):
         raise JobFailed("it broke")
@@ -95,9 +95,9 @@ def write_or_die(write):
 if __name__ == "__main__":
     sys.modules["job_agent"] = sys.modules[__name__]
     kinds.KINDS.update({("trial", "postgres"): "job_agent:Trial", ("switchover-drill", "postgres"): "job_agent:Trial"})
-    execution.Execution._write_until_known = write_or_die(execution.Execution._write_until_known)
+    execution.Execution._write_with_retry = write_or_die(execution.Execution._write_with_retry)
     if "JOB_CLOCK" in os.environ:
         origin_s, rate, offset_s = map(float, os.environ["JOB_CLOCK"].split())
         SystemClock.wall_s = lambda _: origin_s + (time.time() - origin_s) * rate + offset_s
-        runner.REFRESH_S = scheduler.RETRY_S = 0.2
+        runner.REFRESH_INTERVAL_S = scheduler.RETRY_S = 0.2
     sys.exit(run(sys.argv[1:]))

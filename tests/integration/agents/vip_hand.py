@@ -41,15 +41,15 @@ async def obey(vip: Vip, order: str) -> str:
     verb, _, word = order.partition(" ")
     try:
         if verb == "probe":
-            return await NetlinkVip(vip).rival() or "nobody"
+            return await NetlinkVip(vip).probe_conflict() or "nobody"
         if verb == "renew":
             return "renewed" if await NetlinkVip(vip).renew(lifetime_of(word)) else "gone"
         if verb == "raise":
-            if mac := await NetlinkVip(vip).rival():
+            if mac := await NetlinkVip(vip).probe_conflict():
                 return f"{vip.text} answers elsewhere, from {mac}: it is not raised while that is so"
-            await NetlinkVip(vip).raise_here(GUARD, lifetime_of(word))
+            await NetlinkVip(vip).assign(GUARD, lifetime_of(word))
         elif verb == "drop":
-            await NetlinkVip(vip).drop()
+            await NetlinkVip(vip).remove()
         elif verb == "announce":
             await NetlinkVip(vip).announce()
     except ActionError as error:

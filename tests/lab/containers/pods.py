@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from actions.ownership import give_path
+from actions.ownership import set_path_owner
 from tests.servers.kubernetes import manifests
 
 Thing = dict[str, Any]
@@ -63,6 +63,6 @@ def _volume(pod: str, name: str, spec: Thing, folder: Path) -> Path:
     place = folder / ("secrets" if "secret" in volume else f"{pod}-{name}")
     place.mkdir(exist_ok=True)
     for file in place.iterdir():
-        give_path(file, 0, spec["securityContext"]["fsGroup"], volume["secret"]["defaultMode"])
-    give_path(place, 0, spec["securityContext"]["fsGroup"], 0o2775)
+        set_path_owner(file, 0, spec["securityContext"]["fsGroup"], volume["secret"]["defaultMode"])
+    set_path_owner(place, 0, spec["securityContext"]["fsGroup"], 0o2775)
     return place

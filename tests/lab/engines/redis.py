@@ -6,7 +6,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from agent.watchdog.process import members_of
+from agent.watchdog.process import service_pids
 from tests.install import needs
 from tests.lab.client import Plan
 from tests.lab.engines.base import Keys, LeaderIsNamedBy
@@ -53,7 +53,7 @@ class RedisLab:
         return Plan(str(folder), targets, {host.name: f"{host.address}:{PORT}" for host in members}, every_s)
 
     def processes(self, host: LabHost) -> Sequence[int]:
-        return members_of(str(data_dir(host)), 0)
+        return service_pids(str(data_dir(host)), 0)
 
     def logs(self, host: LabHost) -> Sequence[Path]:
         return (data_dir(host).with_name("data.quorate.log"),)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from agent.watchdog.process import members_of
+from agent.watchdog.process import service_pids
 from tests.install import needs
 from tests.lab.client import Plan
 from tests.lab.engines.base import Keys, LeaderIsNamedBy, Tree
@@ -92,7 +92,7 @@ class ServiceLab:
         return Plan(str(folder), [f"{address}:{PORT}" for address in ([vip] if vip else [host.address for host in members])], {}, every_s)
 
     def processes(self, host: LabHost) -> Sequence[int]:
-        return members_of(str(directory(host)), 0)
+        return service_pids(str(directory(host)), 0)
 
     def logs(self, host: LabHost) -> Sequence[Path]:
         return (host.folder / "edge.quorate.log",)

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTimeout
-from actions.command import LAST_WORDS, kept_environment, run_program, run_well
+from actions.command import MAX_LINE_LENGTH, inherited_environment, run_checked, run_program
 from tests.polling import eventually, eventually_async
 
 
 async def command(*words: str, timeout_s: float = 10.0) -> str:
-    return await run_well(f"command {words[0]}", words, kept_environment(), timeout_s)
+    return await run_checked(f"command {words[0]}", words, inherited_environment(), timeout_s)
 
 
 async def shell(script: str, timeout_s: float = 10.0) -> str:
@@ -27,7 +27,7 @@ async def test_its_words_are_not_expanded() -> None:
 async def test_the_end_of_what_it_prints_is_kept_bounded_and_printable() -> None:
     said = await shell("yes x | head -c 300000; echo; printf 'last\\033[31m'; printf '%0500d' 7 >&2")
     assert said.startswith("last?[31m000")
-    assert len(said) == LAST_WORDS
+    assert len(said) == MAX_LINE_LENGTH
 
 
 async def test_one_that_fails_says_how_and_its_last_words() -> None:

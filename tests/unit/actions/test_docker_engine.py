@@ -24,18 +24,18 @@ def http(status: int, body: object) -> bytes:
 
 async def test_what_it_says_of_a_container() -> None:
     async with answering(http(200, PAUSED)) as port:
-        seen = await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).look("job")
-    assert seen == Container(ContainerState.PAUSED, "3018", 3960, "always", is_removed_at_end=True, cgroup_parent="jobs.slice")
+        seen = await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).inspect("job")
+    assert seen == Container(ContainerState.PAUSED, "3018", 3960, "always", is_auto_removed=True, cgroup_parent="jobs.slice")
     assert seen.has_processes
     async with answering(http(404, {"message": "No such container: job"})) as port:
-        assert (await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).look("job")).state is ContainerState.MISSING
+        assert (await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).inspect("job")).state is ContainerState.MISSING
 
 
 @pytest.mark.parametrize("body", ["ill", [], {}, {"Id": "1", "State": {"Status": "dreaming"}}, {"Id": "1", "State": None}])
 async def test_nonsense_says_nothing_of_a_container(body: object) -> None:
     async with answering(http(200, body)) as port:
         with pytest.raises(ActionError, match=r"state of container job.*HTTP 200"):
-            await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).look("job")
+            await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).inspect("job")
         with pytest.raises(ActionError, match="cgroup driver"):
             await DockerEngine(f"tcp://127.0.0.1:{port}", 20.0).has_systemd_cgroups()
 
@@ -55,7 +55,7 @@ async def test_each_request_has_its_deadline() -> None:
     async with hung() as port:
         engine = DockerEngine(f"tcp://127.0.0.1:{port}", 0.1)
         for asked in (
-            engine.look("job"),
+            engine.inspect("job"),
             engine.has_systemd_cgroups(),
             engine.kill("job"),
             engine.start("job", 0.1),

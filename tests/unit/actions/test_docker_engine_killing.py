@@ -46,10 +46,10 @@ async def test_a_container_is_killed_and_twice_is_harmless(by_socket: bool) -> N
         socket = Path(folder) / "docker.sock"
         async with served(engine.answer, socket if by_socket else None) as port:
             docker = DockerEngine(f"unix://{socket}" if by_socket else f"tcp://127.0.0.1:{port}", 20.0)
-            assert (await docker.look("db-1")).state is ContainerState.RUNNING
+            assert (await docker.inspect("db-1")).state is ContainerState.RUNNING
             assert await docker.kill("db-1") == "Docker killed db-1"
             assert await docker.kill("db-1") == "db-1 was not running"
-            assert (await docker.look("db-1")).state is ContainerState.EXITED
+            assert (await docker.inspect("db-1")).state is ContainerState.EXITED
     assert "POST /v1.41/containers/db-1/kill" in engine.asked
 
 
@@ -57,7 +57,7 @@ async def test_a_container_that_is_not_there_does_not_run() -> None:
     async with served(Engine().answer) as port:
         docker = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
         assert await docker.kill("gone") == "container gone does not exist"
-        assert (await docker.look("gone")).state is ContainerState.MISSING
+        assert (await docker.inspect("gone")).state is ContainerState.MISSING
 
 
 async def test_a_name_is_one_part_of_the_path() -> None:
@@ -71,7 +71,7 @@ async def test_an_engine_of_another_version_is_asked_by_that() -> None:
     engine = Engine()
     async with served(engine.answer) as port:
         docker = DockerEngine(f"tcp://127.0.0.1:{port}", 20.0)
-        assert (await docker.look("db-1")).state is ContainerState.RUNNING
+        assert (await docker.inspect("db-1")).state is ContainerState.RUNNING
         engine.version = "1.40"
         assert await docker.kill("db-1") == "Docker killed db-1"
 
@@ -83,7 +83,7 @@ async def test_an_engine_that_did_not_kill_is_a_failure(status: int, text: str) 
         with pytest.raises(ActionError, match=f"failed to kill db-1 .HTTP {status}"):
             await docker.kill("db-1")
         with pytest.raises(ActionError, match="state of container db-1"):
-            await docker.look("db-1")
+            await docker.inspect("db-1")
 
 
 async def test_an_engine_that_is_away_or_hangs() -> None:

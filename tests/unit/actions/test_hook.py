@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.hook import Occasion, Role, run_hook
+from actions.hook import HookEvent, Role, run_hook
 from tests.guards import GUARD
 from tests.polling import eventually_async
 
-OCCASION = Occasion("pg-main", 7, Role.ELECTED, "pg1")
+OCCASION = HookEvent("pg-main", 7, Role.ELECTED, "pg1")
 
 
 async def hook(script: str, guard: Guard = GUARD) -> str:

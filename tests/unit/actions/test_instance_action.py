@@ -18,7 +18,7 @@ class Example(InstanceAction[int]):
         super().__init__(instance(query_timeout_s=0.1))
         self.raised = raised
 
-    def lateness(self) -> str:
+    def timeout_reason(self) -> str:
         return self.why
 
     def _processes(self) -> tuple[int, ...]:

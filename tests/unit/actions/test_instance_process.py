@@ -9,7 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from actions.instance_process import Process, last_lines, life_of, oldest_s, parent_of, signal_process, until, works_in
+from actions.instance_process import (
+    Process,
+    has_working_directory,
+    identify_process,
+    last_lines,
+    oldest_age_s,
+    parent_of,
+    poll_until,
+    signal_process,
+)
 from tests.polling import eventually
 
 
@@ -22,13 +31,13 @@ def child() -> Iterator[subprocess.Popen[bytes]]:
 
 
 def test_only_the_life_that_is_meant_gets_the_signal(child: subprocess.Popen[bytes]) -> None:
-    found = life_of(child.pid)
+    found = identify_process(child.pid)
     assert found is not None
     assert parent_of(child.pid) == os.getpid()
     assert not signal_process(Process(found.pid, found.start_ticks - 1), signal.SIGKILL)
     assert child.poll() is None
     assert signal_process(found, signal.SIGTERM)
-    eventually(lambda: life_of(child.pid) is None, what="a zombie is over")
+    eventually(lambda: identify_process(child.pid) is None, what="a zombie is over")
     assert not signal_process(found, signal.SIGTERM)
     assert child.wait(5) == -signal.SIGTERM
     assert not signal_process(found, signal.SIGTERM)
@@ -36,12 +45,12 @@ def test_only_the_life_that_is_meant_gets_the_signal(child: subprocess.Popen[byt
 
 
 def test_the_age_of_the_oldest_counts(child: subprocess.Popen[bytes]) -> None:
-    own = oldest_s((os.getpid(),))
-    young = oldest_s((child.pid, -1))
+    own = oldest_age_s((os.getpid(),))
+    young = oldest_age_s((child.pid, -1))
     assert own is not None
     assert young is not None
-    assert young <= own <= (oldest_s((child.pid, os.getpid())) or 0.0)
-    assert oldest_s((-1,)) is None
+    assert young <= own <= (oldest_age_s((child.pid, os.getpid())) or 0.0)
+    assert oldest_age_s((-1,)) is None
 
 
 FIRST_THREAD_ENDS = """
@@ -56,11 +65,11 @@ def test_a_process_is_there_until_its_last_thread_has_ended(tmp_path: Path) -> N
     child = subprocess.Popen([sys.executable, "-c", FIRST_THREAD_ENDS], cwd=tmp_path)
     try:
         eventually(lambda: Path(f"/proc/{child.pid}/stat").read_text().rpartition(") ")[2][0] == "Z")
-        assert works_in(child.pid, tmp_path)
+        assert has_working_directory(child.pid, tmp_path)
     finally:
         child.kill()
         child.wait()
-    assert not works_in(child.pid, tmp_path)
+    assert not has_working_directory(child.pid, tmp_path)
 
 
 async def test_until_asks_again() -> None:
@@ -69,7 +78,7 @@ async def test_until_asks_again() -> None:
     async def ask() -> bool:
         return next(answers)
 
-    await until(ask)
+    await poll_until(ask)
     assert next(answers, None) is None
 
 

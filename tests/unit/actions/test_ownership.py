@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from actions.ownership import give, give_path
+from actions.ownership import set_owner, set_path_owner
 from tests.plugins.left_out import left_out
 from tests.servers.giving import give_tree
 
@@ -21,8 +21,8 @@ def as_root() -> None:
 def test_a_file_and_a_folder_become_somebody_elses(tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.touch(mode=0o600)
-    give_path(file, OTHER, OTHER, 0o640)
-    give_path(tmp_path, OTHER)
+    set_path_owner(file, OTHER, OTHER, 0o640)
+    set_path_owner(tmp_path, OTHER)
     assert (file.stat().st_uid, file.stat().st_gid, stat.S_IMODE(file.stat().st_mode)) == (OTHER, OTHER, 0o640)
     assert (tmp_path.stat().st_uid, tmp_path.stat().st_gid) == (OTHER, 0)
 
@@ -40,12 +40,12 @@ def test_what_a_link_leads_to_stays_whose_it_is(tmp_path: Path) -> None:
     (inside / "to a pipe").symlink_to(pipe)
     for link in ("to a file", "to a pipe"):
         with pytest.raises((OSError, ActionError)):
-            give_path(inside / link, OTHER)
+            set_path_owner(inside / link, OTHER)
     with pytest.raises(ActionError, match="pipe: not a regular file or directory"):
-        give_path(pipe, OTHER)
+        set_path_owner(pipe, OTHER)
     handle = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
     with pytest.raises(ActionError, match="pipe: not a regular file or directory"):
-        give(handle, OTHER, OTHER)
+        set_owner(handle, OTHER, OTHER)
     os.close(handle)
     give_tree(inside, OTHER)
     assert {path.lstat().st_uid for path in (inside, *inside.rglob("*"))} == {OTHER}

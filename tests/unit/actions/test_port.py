@@ -12,7 +12,7 @@ import pytest
 
 from actions.base import ActionError, ActionTooLate
 from actions.netfilter import Netfilter, flush_chain
-from actions.port import SHORTEST_MS, Port, PortExpired, PortFilter, PortFilterState
+from actions.port import MIN_LEASE_MS, Port, PortExpired, PortFilter, PortFilterState
 from tests.polling import eventually
 from tests.servers.own_network import own_network, ruleset
 
@@ -26,11 +26,11 @@ def port() -> Iterator[Port]:
     with own_network():
         door = Port("main", "h1", 5432, PEERS, VIPS)
         yield door
-        door.hang_up()
+        door.disconnect()
 
 
 def is_leased(door: PortFilter, below_ms: int = LONG_MS) -> bool:
-    return door.state is PortFilterState.LEASED and door.left_ms is not None and 0 < door.left_ms <= below_ms
+    return door.state is PortFilterState.LEASED and door.remaining_ms is not None and 0 < door.remaining_ms <= below_ms
 
 
 def test_the_rules_in_their_order(port: Port) -> None:
@@ -57,8 +57,8 @@ def test_a_door_closed_open_leased_and_closed_again(port: Port) -> None:
     assert port.read() == PortFilter(PortFilterState.CLOSED)
     port.open_for(LONG_MS)
     assert is_leased(port.read())
-    port.open_standing()
-    assert port.read() == PortFilter(PortFilterState.STANDING)
+    port.open_permanently()
+    assert port.read() == PortFilter(PortFilterState.PERMANENT)
     port.renew(LONG_MS // 2)
     assert is_leased(port.read(), LONG_MS // 2)
     port.close()
@@ -76,7 +76,7 @@ def test_a_renewal_moves_the_end_in_both_directions(port: Port) -> None:
 
 
 def test_an_expired_lease_is_not_renewed(port: Port) -> None:
-    port.open_for(SHORTEST_MS)
+    port.open_for(MIN_LEASE_MS)
     eventually(lambda: port.read().state is PortFilterState.CLOSED, 5, "it expires by itself")
     with pytest.raises(PortExpired, match=r"port 5432: it has expired"):
         port.renew(LONG_MS)
@@ -89,7 +89,7 @@ def test_a_door_that_is_not_there_is_not_renewed(port: Port) -> None:
     assert port.read() == PortFilter(PortFilterState.MISSING)
 
 
-@pytest.mark.parametrize("left_ms", [SHORTEST_MS - 1, 0])
+@pytest.mark.parametrize("left_ms", [MIN_LEASE_MS - 1, 0])
 def test_too_little_is_not_armed(port: Port, left_ms: int) -> None:
     port.open_for(LONG_MS)
     for call in (port.open_for, port.renew):
@@ -103,14 +103,14 @@ def test_what_an_earlier_life_left_is_adopted(port: Port) -> None:
     again = Port("main", "h1", 5432, PEERS, VIPS)
     assert is_leased(again.read())
     again.renew(LONG_MS)
-    again.hang_up()
+    again.disconnect()
     assert is_leased(port.read())
 
 
 def test_what_somebody_flushed_is_noticed_and_comes_back(port: Port) -> None:
     port.open_for(LONG_MS)
     line = Netfilter()
-    line.change((flush_chain(port.table, "out_h1"),))
+    line.apply_batch((flush_chain(port.table, "out_h1"),))
     line.close()
     assert port.read() == PortFilter(PortFilterState.MISSING)
     port.open_for(LONG_MS)
@@ -122,19 +122,19 @@ def test_two_members_in_one_namespace_do_not_meet(port: Port) -> None:
     port.open_for(LONG_MS)
     other.close()
     assert is_leased(port.read())
-    other.undo()
+    other.uninstall()
     assert other.read() == PortFilter(PortFilterState.MISSING)
     assert is_leased(port.read())
-    other.hang_up()
+    other.disconnect()
 
 
 def test_undone_there_is_nothing_left(port: Port) -> None:
-    port.undo()
-    port.open_standing()
-    port.undo()
+    port.uninstall()
+    port.open_permanently()
+    port.uninstall()
     assert port.read() == PortFilter(PortFilterState.MISSING)
     assert ruleset() == ""
-    port.undo()
+    port.uninstall()
 
 
 def test_without_the_right_it_says_what_it_takes() -> None:
@@ -162,7 +162,7 @@ def test_other_refusals_have_their_sentence(port: Port, monkeypatch: pytest.Monk
         raise OSError(errors.pop(), "it did not")
 
     errors = [95, 12]
-    monkeypatch.setattr(Netfilter, "change", refuse)
+    monkeypatch.setattr(Netfilter, "apply_batch", refuse)
     for sentence in ("rejected the change: it did not", r"lacks the required packet filter features \(nf_tables: it did not\)"):
         with pytest.raises(ActionError, match=f"{sentence}$"):
             port.close()

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTimeout
-from actions.program_service import begin, rights_of, tell, until_open
+from actions.program_service import privileges_for, run_service_command, start_program, wait_for_port
 from agent.demo.throwaway_postgres import free_port
 
 
@@ -17,7 +17,7 @@ def test_what_is_begun_works_in_its_folder_in_a_session_of_its_own(tmp_path: Pat
     folder = tmp_path / "own"
     log = tmp_path / "log"
     folder.mkdir()
-    child = begin(("/bin/sh", "-c", "pwd; echo ${SECRET:-none}; echo $$; ps -o sid= -p $$ || cat /proc/$$/stat"), folder, log, {})
+    child = start_program(("/bin/sh", "-c", "pwd; echo ${SECRET:-none}; echo $$; ps -o sid= -p $$ || cat /proc/$$/stat"), folder, log, {})
     assert child.wait(10) == 0
     lines = log.read_text(encoding="utf-8").split()
     assert lines[:3] == [str(folder), "none", str(child.pid)]
@@ -26,31 +26,31 @@ def test_what_is_begun_works_in_its_folder_in_a_session_of_its_own(tmp_path: Pat
 
 def test_what_cannot_be_begun_is_one_line(tmp_path: Path) -> None:
     with pytest.raises(ActionError, match=r"^cannot run /no/such: No such file"):
-        begin(("/no/such",), tmp_path, tmp_path / "log", {})
+        start_program(("/no/such",), tmp_path, tmp_path / "log", {})
 
 
 async def test_a_command_is_told_and_its_last_words_are_kept() -> None:
-    await tell(("/bin/true",), 5, {})
+    await run_service_command(("/bin/true",), 5, {})
     with pytest.raises(ActionError, match=r"^/bin/sh exited with code 3: no room$"):
-        await tell(("/bin/sh", "-c", "echo no room; exit 3"), 5, {})
+        await run_service_command(("/bin/sh", "-c", "echo no room; exit 3"), 5, {})
     with pytest.raises(ActionError, match="cannot run"):
-        await tell(("/no/such",), 5, {})
+        await run_service_command(("/no/such",), 5, {})
     with pytest.raises(ActionTimeout, match=r"timeout of 0\.05 s"):
-        await tell(("/bin/sleep", "60"), 0.05, {})
+        await run_service_command(("/bin/sleep", "60"), 0.05, {})
 
 
 def test_whom_it_runs_as() -> None:
-    assert rights_of(None) == {}
-    assert rights_of(pwd.getpwuid(os.geteuid()).pw_name) == {}
+    assert privileges_for(None) == {}
+    assert privileges_for(pwd.getpwuid(os.geteuid()).pw_name) == {}
     with pytest.raises(ActionError, match="user nobody-here does not exist"):
-        rights_of("nobody-here")
+        privileges_for("nobody-here")
 
 
 async def test_a_port_is_waited_for() -> None:
     port = free_port()
-    waiting = asyncio.create_task(until_open("127.0.0.1", port, 10))
+    waiting = asyncio.create_task(wait_for_port("127.0.0.1", port, 10))
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", port)
     await waiting
     server.close()
     with pytest.raises(ActionTimeout, match="did not accept connections"):
-        await until_open("127.0.0.1", free_port(), 0.05)
+        await wait_for_port("127.0.0.1", free_port(), 0.05)

@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 
 from agent.coordination.coordinator import Committed
 from agent.coordination.values import MemberValue, decode
-from agent.decision.command import Finished
+from agent.decision.command import CommandResult
 from agent.decision.decide import Decision
 from agent.decision.group import GroupSpec
 from agent.decision.lease import LeaseRecord, encode_record, lease_key, member_key
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import View
-from agent.group.loop import GroupLoop, Reports
+from agent.group.loop import GroupLoop, LoopCallbacks
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async
 from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, ShiftedClock, Stage, staged
@@ -29,7 +29,7 @@ class StandInProbe:
     answer: tuple[bool | None, str] = (True, "it takes writes")
     asked: list[str] = field(default_factory=list)
 
-    async def ask(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
+    async def probe_writable(self, node: str, timeout_s: float) -> tuple[bool | None, str]:
         assert timeout_s > 0
         self.asked.append(node)
         return self.answer
@@ -43,7 +43,7 @@ class Looped:
     loop: GroupLoop
     probe: StandInProbe
     decided: list[tuple[View, Decision]] = field(default_factory=list)
-    finished: list[Finished] = field(default_factory=list)
+    finished: list[CommandResult] = field(default_factory=list)
 
     async def until(self, what: str, within_s: float = 5.0) -> None:
         """Wait until a command of this kind has ended well."""
@@ -64,17 +64,17 @@ class Looped:
 async def looped(spec: GroupSpec = SPEC, *, member: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[Looped]:
     """Built, not started; stopped afterwards in any case. It has no session yet."""
     async with staged(spec, clock=clock) as stage:
-        stage.knowledge.session = None
+        stage.runtime_state.session = None
         if not member:
             stage.tools.service = stage.tools.watchdog = None
         probe = StandInProbe()
         decided: list[tuple[View, Decision]] = []
-        finished: list[Finished] = []
+        finished: list[CommandResult] = []
 
         def note(view: View, decision: Decision, _: Instant) -> None:
             decided.append((view, decision))
 
-        one = Looped(stage, GroupLoop(stage.tools, probe, Reports((note,), (finished.append,))), probe, decided, finished)
+        one = Looped(stage, GroupLoop(stage.tools, probe, LoopCallbacks((note,), (finished.append,))), probe, decided, finished)
         try:
             yield one
         finally:

@@ -20,13 +20,13 @@ from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.command import RejoinMode
 from agent.decision.group import FenceLayer, GroupSpec
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion, Terms, group_folder
+from agent.decision.lease import LeaseRecord, LeaseState, Position, Promotion, Terms, group_prefix
 from agent.decision.transaction import Transaction
 from agent.decision.view import ServiceState, ServiceView
 from agent.group.crash_points import CrashPoint
 from agent.group.disk.journal import Journal
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateFolder, Writer
+from agent.group.disk.state_folder import StateDirectory, Writer
 from agent.group.fences.kernel_lease import KernelLease
 from agent.group.fences.watchdog_client import Armed, WatchdogClient
 from agent.group.runtime_state import GroupRuntimeState
@@ -34,7 +34,7 @@ from agent.group.tools import ExecutorContext
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import WatchdogError
 from agent.toolkit.instant import Instant
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 from tests.polling import POLL_S, eventually_async
 from tests.unit.agent.reporting.samples import group_spec
 
@@ -81,7 +81,7 @@ class StandInService:
 
     data_dir: Path
     owner_uid: int = 0
-    guarded_as: Kind = Kind.POSTGRES
+    guarded_as: TargetKind = TargetKind.POSTGRES
     seen: ServiceView = field(default_factory=lambda: ServiceView(ServiceState.STANDBY, position=Position(1, 100), sealed=True))
     calls: list[str] = field(default_factory=list)
     wait: dict[str, asyncio.Event] = field(default_factory=dict)
@@ -134,9 +134,9 @@ class StandInService:
     async def rejoin(self, leader: str, mode: RejoinMode, guard: Guard) -> None:
         await self._do(f"rejoin {leader} {mode.value}", guard)
 
-    async def promote(self, sync_names: tuple[str, ...] | None, known: tuple[Promotion, ...], guard: Guard) -> None:
+    async def promote(self, sync_names: tuple[str, ...] | None, promotions: tuple[Promotion, ...], guard: Guard) -> None:
         guard.permit()
-        await self._do(f"promote {sync_names} {len(known)}", guard)
+        await self._do(f"promote {sync_names} {len(promotions)}", guard)
         self.at_step()
         guard.permit()
         self.seen = replace(self.seen, state=ServiceState.PRIMARY, position=Position(2, 130))
@@ -178,12 +178,12 @@ class StandInWatchdog:
         uid: int,
         fence_budget_s: float,
         addresses: tuple[str, ...] = (),
-        kind: Kind = Kind.POSTGRES,  # noqa: ARG002
-        first: Armed | None = None,
+        kind: TargetKind = TargetKind.POSTGRES,  # noqa: ARG002
+        initial: Armed | None = None,
     ) -> None:
         place = f"{data_dir and data_dir.name} {uid} {fence_budget_s}" + "".join(f" {address}" for address in addresses)
-        self._note(f"register {group} {place}" + ("" if first is None else f" until the end of epoch {first.epoch}"))
-        self.armed = first or self.armed
+        self._note(f"register {group} {place}" + ("" if initial is None else f" until the end of epoch {initial.epoch}"))
+        self.armed = initial or self.armed
 
     async def adopt(self, group: str) -> Armed | None:
         self._note(f"adopt {group}")
@@ -210,7 +210,7 @@ class StandInKernel:
     """What a KernelLease is asked; the door obeys."""
 
     watchdog: StandInWatchdog
-    stands: bool = True
+    is_working: bool = True
     epoch: int | None = None
     problem: str = ""
     calls: list[str] = field(default_factory=list)
@@ -223,22 +223,22 @@ class StandInKernel:
         self.after.append(self.watchdog.calls[-1] if self.watchdog.calls else "")
         self.epoch = epoch
 
-    async def begin(self) -> None:
+    async def install(self) -> None:
         self._note("begin", None)
 
     async def arm(self, epoch: int, deadline: Instant) -> None:
         self._note("arm", epoch)
         self.armed.append((epoch, deadline))
 
-    async def stand(self, still: Callable[[], bool] = lambda: True) -> None:
-        if still():
+    async def open_permanently(self, is_still_wanted: Callable[[], bool] = lambda: True) -> None:
+        if is_still_wanted():
             self._note("stand", None)
 
     async def close(self, still: Callable[[], bool] = lambda: True) -> None:
         if still():
             self._note("close", None)
 
-    async def hang_up(self) -> None:
+    async def disconnect(self) -> None:
         self._note("hang_up", self.epoch)
 
 
@@ -304,14 +304,14 @@ class Wires:
             raise self.lose
         return outcome
 
-    async def read(self, folder: str, timeout_s: float) -> Snapshot:
-        snapshot = await self._present().read(folder, max(timeout_s, TIMEOUT_S))
+    async def read(self, key_prefix: str, timeout_s: float) -> Snapshot:
+        snapshot = await self._present().read(key_prefix, max(timeout_s, TIMEOUT_S))
         if self.after_read is not None:
             await self.after_read(snapshot)
         return snapshot
 
-    async def wait(self, folder: str, index: int, timeout_s: float) -> Snapshot:
-        return await self._present().wait(folder, index, timeout_s)
+    async def wait(self, key_prefix: str, index: int, timeout_s: float) -> Snapshot:
+        return await self._present().wait(key_prefix, index, timeout_s)
 
     async def close(self) -> None:
         await self.real.close()
@@ -326,22 +326,22 @@ class Stage:
     wires: Wires
     service: StandInService
     watchdog: StandInWatchdog
-    folder: StateFolder
+    folder: StateDirectory
     refreshed: list[str] = field(default_factory=list)
 
     @property
-    def knowledge(self) -> GroupRuntimeState:
-        return self.tools.knowledge
+    def runtime_state(self) -> GroupRuntimeState:
+        return self.tools.runtime_state
 
     async def read(self) -> None:
         """A reading of the group's folder, as the control loop takes it."""
-        floor = self.knowledge.committed_index
-        snapshot = await self.wires.read(group_folder(SPEC.name), TIMEOUT_S)
-        self.knowledge.take_snapshot(snapshot, floor, self.clock.now())
+        floor = self.runtime_state.committed_index
+        snapshot = await self.wires.read(group_prefix(SPEC.name), TIMEOUT_S)
+        self.runtime_state.apply_snapshot(snapshot, floor, self.clock.now())
 
     async def refresh(self) -> None:
         self.refreshed.append("service")
-        self.knowledge.take_service(await self.service.read(1.0), self.clock.now())
+        self.runtime_state.apply_service_poll(await self.service.read(1.0), self.clock.now())
 
     def with_kernel(self) -> StandInKernel:
         """From now on this node has a kernel layer."""
@@ -380,18 +380,18 @@ async def staged(spec: GroupSpec = SPEC, *, fenced: bool = True, clock: ShiftedC
 async def _staged(folder: Path, spec: GroupSpec, clock: ShiftedClock, *, fenced: bool) -> AsyncIterator[Stage]:
     spec = spec if fenced else replace(spec, required_fences=frozenset[FenceLayer]())
     wires = Wires(await LocalCoordinator.open(folder / "store.db", clock))
-    state = StateFolder.open(folder / NODE, WRITER)
+    state = StateDirectory.open(folder / NODE, WRITER)
     journal = Journal.open(state.path, WRITER.incarnation, clock)
     service = StandInService(folder / "data")
     watchdog = StandInWatchdog()
-    remembered = PersistentGroupState(state, spec.name)
-    knowledge = GroupRuntimeState(NODE, WRITER.incarnation, spec, HighWaterMark())
-    knowledge.session = await wires.open_session("test")
+    persistent_state = PersistentGroupState(state, spec.name)
+    runtime_state = GroupRuntimeState(NODE, WRITER.incarnation, spec, HighWaterMark())
+    runtime_state.session = await wires.open_session("test")
     tools = ExecutorContext(
         clock=clock,
         coordinator=wires,
-        knowledge=knowledge,
-        remembered=remembered,
+        runtime_state=runtime_state,
+        persistent_state=persistent_state,
         journal=journal,
         service=service,
         watchdog=cast("WatchdogClient", watchdog),

@@ -17,8 +17,8 @@ import pytest
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.configuration.restart_only import refuse_restart_only
-from agent.decision.lease import Tenure
-from agent.group.commands.lease import farewell
+from agent.decision.lease import HeldLease
+from agent.group.commands.lease import shutdown_warning
 from agent.toolkit.errors import ConfigurationError
 from tests.polling import eventually_async
 from tests.unit.agent.configuration.conftest import BASE
@@ -94,18 +94,18 @@ async def stage() -> AsyncIterator[Stage]:
 
 def lead(stage: Stage, *, paused: bool = False) -> None:
     now = stage.clock.now()
-    stage.knowledge.tenure = Tenure(first_record(paused=paused), 3, "s1", dated=now)
-    stage.knowledge.fences = replace(stage.knowledge.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=paused)
+    stage.runtime_state.held_lease = HeldLease(first_record(paused=paused), 3, "s1", confirmed_sent_at=now)
+    stage.runtime_state.fences = replace(stage.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=paused)
 
 
 def test_who_does_not_lead_leaves_without_a_word(stage: Stage) -> None:
-    assert farewell(stage.tools) is None
+    assert shutdown_warning(stage.tools) is None
 
 
 def test_a_leader_that_leaves_says_when_its_fences_fall(stage: Stage) -> None:
     lead(stage)
     stage.clock.shift_s += 0.5
-    said = farewell(stage.tools)
+    said = shutdown_warning(stage.tools)
     assert said is not None
     assert said.startswith("this node is the leader of pg-main")
     assert "will fail over" in said
@@ -115,13 +115,13 @@ def test_a_leader_that_leaves_says_when_its_fences_fall(stage: Stage) -> None:
 def test_in_a_pause_nothing_falls(stage: Stage) -> None:
     lead(stage, paused=True)
     stage.clock.shift_s += 600
-    assert "pg-main, which is paused" in (farewell(stage.tools) or "")
+    assert "pg-main, which is paused" in (shutdown_warning(stage.tools) or "")
 
 
 def test_a_lease_that_no_watchdog_acknowledged_is_over_at_once(stage: Stage) -> None:
     lead(stage)
-    stage.knowledge.fences = replace(stage.knowledge.fences, armed_epoch=None)
-    assert "fenced in 0.0 s" in (farewell(stage.tools) or "")
+    stage.runtime_state.fences = replace(stage.runtime_state.fences, armed_epoch=None)
+    assert "fenced in 0.0 s" in (shutdown_warning(stage.tools) or "")
 
 
 # ---------------------------------------------------------------------------------------------------- the real program

@@ -9,7 +9,7 @@ import pytest
 import structlog
 
 from agent.coordination import orders
-from agent.coordination.intents import StoredIntent, finishing
+from agent.coordination.intents import StoredIntent, finish_transaction
 from agent.coordination.job_marker import JobMarker, marker_key
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode, encode
@@ -36,11 +36,11 @@ class Followed:
     verdict = SimpleNamespace(leader="pg1")
 
     def __init__(self, *, is_restless: bool = False) -> None:
-        self.is_restless = is_restless
+        self.is_failing_over = is_restless
         self.outcome = IntentOutcome.DONE
         self.asked: list[tuple[object, ...]] = []
 
-    def has(self, node: str) -> bool:
+    def has_member(self, node: str) -> bool:
         return node == "pg1"
 
     async def submit(self, *wish: object) -> str:
@@ -60,19 +60,19 @@ def groups(store: object, situation: Situation = Situation.LEADING, job: JobMark
 
 
 def test_a_group_that_is_paused_or_changes_its_leader_is_left_alone() -> None:
-    assert groups(None).busy("pg1") == ""
-    assert groups(None, Situation.PROMOTING).busy("pg1").startswith("group pg-main: ")
-    assert groups(None, Situation.PAUSED).busy("edge1") == "", "it is no member"
+    assert groups(None).busy_reason("pg1") == ""
+    assert groups(None, Situation.PROMOTING).busy_reason("pg1").startswith("group pg-main: ")
+    assert groups(None, Situation.PAUSED).busy_reason("edge1") == "", "it is no member"
 
 
 def test_a_remediation_waits_for_a_drill_but_not_for_a_backup() -> None:
-    assert "3f9a71c0" in groups(None, job=JobMarker("3f9a71c0", "kill-drill", is_disruptive=True)).busy("pg1")
-    assert groups(None, job=JobMarker("3f9a71c0", "backup", is_disruptive=False)).busy("pg1") == ""
+    assert "3f9a71c0" in groups(None, job=JobMarker("3f9a71c0", "kill-drill", is_disruptive=True)).busy_reason("pg1")
+    assert groups(None, job=JobMarker("3f9a71c0", "backup", is_disruptive=False)).busy_reason("pg1") == ""
 
 
 async def test_a_group_of_sentinels_is_asked_in_the_same_way() -> None:
-    assert groups(None, cache=Followed(is_restless=True)).busy("pg1") == "Sentinel is failing over group cache"
-    assert groups(None, cache=Followed(is_restless=True)).busy("pg2") == ""
+    assert groups(None, cache=Followed(is_restless=True)).busy_reason("pg1") == "Sentinel is failing over group cache"
+    assert groups(None, cache=Followed(is_restless=True)).busy_reason("pg2") == ""
     cache = Followed()
     assert groups(None, cache=cache).led_by("pg1") == ("cache", "pg-main")
     assert await groups(None, cache=cache).switch_over("cache", "pg2") == "pg2 is not the leader of cache"
@@ -98,13 +98,13 @@ async def test_a_refused_switchover_fails_the_step_and_the_other_groups_still_mo
 async def test_a_remediation_waits_until_clients_reach_the_new_leader(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_routed: bool
 ) -> None:
-    monkeypatch.setattr("agent.groups.VERIFY_S", 0.4, raising=False)
+    monkeypatch.setattr("agent.groups.VERIFY_TIMEOUT_S", 0.4, raising=False)
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
     node = groups(store)
     node._clock = StillClock()
-    after = replace(leading_view(), node="edge1", tenure=None, lease=lease(replace(record(), holder="pg2", sync_set=())))
+    after = replace(leading_view(), node="edge1", held_lease=None, lease=lease(replace(record(), holder="pg2", sync_set=())))
     after = with_member(after, "pg1", state=ServiceState.STANDBY)
-    after = with_member(after, "pg2", state=ServiceState.PRIMARY, signposts=(EndpointView("dns db", 4, here=is_routed),))
+    after = with_member(after, "pg2", state=ServiceState.PRIMARY, endpoints=(EndpointView("dns db", 4, here=is_routed),))
     monkeypatch.setattr(node._loops["pg-main"], "fresh_view", lambda: after, raising=False)
 
     async def requests() -> list[tuple[str, Entry]]:
@@ -117,7 +117,7 @@ async def test_a_remediation_waits_until_clients_reach_the_new_leader(
         intent = decode(StoredIntent, entry.value)
         assert intent is not None
         assert (intent.kind.value, intent.why) == ("switchover", "an alert about pg1")
-        await store.transact(finishing("pg-main", key.rpartition("/")[2], entry.index, intent, IntentOutcome.DONE, ""), 5)
+        await store.transact(finish_transaction("pg-main", key.rpartition("/")[2], entry.index, intent, IntentOutcome.DONE, ""), 5)
         await asyncio.wait({step})
         assert type(step.exception()) is (type(None) if is_routed else CoordinationRefused)
     finally:

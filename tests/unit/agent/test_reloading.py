@@ -13,7 +13,7 @@ from agent import reloading
 from agent.configuration.loader import load
 from agent.configuration.restart_only import RestartNeeded
 from agent.group.loop import GroupLoop
-from agent.reloading import FileReader, begins_anew
+from agent.reloading import FileReader, should_restart
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.configuration.conftest import BASE
 
@@ -56,8 +56,8 @@ class Leads:
     @property
     def tools(self) -> Any:
         terms = SimpleNamespace(ttl_s=self.ttl_s)
-        tenure = None if self.ttl_s is None else SimpleNamespace(record=SimpleNamespace(terms=terms))
-        return SimpleNamespace(knowledge=SimpleNamespace(tenure=tenure))
+        held_lease = None if self.ttl_s is None else SimpleNamespace(record=SimpleNamespace(terms=terms))
+        return SimpleNamespace(knowledge=SimpleNamespace(held_lease=held_lease))
 
 
 @pytest.mark.parametrize(
@@ -79,13 +79,13 @@ async def test_an_agent_begins_anew_where_nobody_notices(file: Path, before: str
         await reader.read(running)
     reader.close()
     refused: list[str] = []
-    assert begins_anew(raised.value, {"pg-main": cast("GroupLoop", Leads(ttl_s))}, refused) is is_taken
+    assert should_restart(raised.value, {"pg-main": cast("GroupLoop", Leads(ttl_s))}, refused) is is_taken
     assert bool(refused) is not is_taken
     assert ttl_s != 2.0 or "`quorate switchover`, then reload again" in refused[0]
 
 
 async def test_a_disk_that_hangs_is_given_up(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reloading, "READ_S", 0.05)
+    monkeypatch.setattr(reloading, "READ_TIMEOUT_S", 0.05)
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
     ended = threading.Event()

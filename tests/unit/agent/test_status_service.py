@@ -19,14 +19,14 @@ from agent.decision.lease import intent_key, member_key
 from agent.decision.rules import TABLE
 from agent.decision.transaction import Operation, Verb
 from agent.decision.view import IntentKind, ServiceState
-from agent.group.disk.state_folder import StateFolder
+from agent.group.disk.state_folder import StateDirectory
 from agent.group.fences.watchdog_client import WatchdogClient
 from agent.groups import Groups
 from agent.monitoring.gates import GateKeeper
 from agent.monitoring.scheduler import ScheduledCheck, Scheduler
 from agent.reporting.events import EventLog
 from agent.reporting.status import WatchdogStatus
-from agent.status_service import HEARD_WITHIN_S, StatusService
+from agent.status_service import COORDINATOR_TIMEOUT_S, StatusService
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.watchdog.protocol import UseDevice
@@ -57,7 +57,7 @@ class Faced:
         await self.group.loop._ensure_session()
         await self.group.loop.refresh_reading()
         await self.group.loop.refresh_service()
-        self.group.loop._turn()
+        self.group.loop._iterate()
 
 
 @pytest.fixture
@@ -79,7 +79,7 @@ def test_it_is_what_the_edge_asks(faced: Faced) -> None:
 async def test_before_the_first_turn_a_group_is_not_shown(faced: Faced) -> None:
     document = faced.face.status()
     assert (document.node, document.groups, document.coordination.up) == (NODE, (), False)
-    assert (faced.face.serves(SPEC.name), faced.face.explain(SPEC.name)) == (None, None)
+    assert (faced.face.usable_roles(SPEC.name), faced.face.explain(SPEC.name)) == (None, None)
     assert faced.face.readiness() == (False, f"group {SPEC.name} has not been evaluated yet")
 
 
@@ -153,7 +153,7 @@ async def test_a_node_with_nothing_but_gates_says_that_it_hears_no_coordinator(f
     wires.away = CoordinationError("nobody is there")
     keeper = GateKeeper(NODE, faced.clock, wires, faced.scheduler, faced.audit)
     face = StatusService(NODE, faced.clock, wires, {}, faced.scheduler, faced.audit, gates=keeper)
-    await keeper.take(parse(GATED, "f", {}))
+    await keeper.reconfigure(parse(GATED, "f", {}))
     try:
         await eventually_async(lambda: not face.status().coordination.up)
         assert [gate.state for gate in face.status().gates] == ["unknown"]
@@ -166,10 +166,10 @@ async def test_a_node_with_nothing_but_gates_says_that_it_hears_no_coordinator(f
 
 
 async def test_what_is_wrong_with_the_state_folder_is_in_the_document(faced: Faced, tmp_path: Path) -> None:
-    folder = StateFolder.open(tmp_path / "state", WRITER)
+    folder = StateDirectory.open(tmp_path / "state", WRITER)
     (folder.path / "groups" / "cache.json").write_text("{")
     folder.load("cache")
-    face = StatusService(NODE, faced.clock, faced.group.stage.wires, {}, faced.scheduler, faced.audit, folder=folder)
+    face = StatusService(NODE, faced.clock, faced.group.stage.wires, {}, faced.scheduler, faced.audit, state_dir=folder)
     folder.close()
     assert ["cache" in problem for problem in face.status().state_problems] == [True]
 
@@ -177,7 +177,7 @@ async def test_what_is_wrong_with_the_state_folder_is_in_the_document(faced: Fac
 async def test_ready_is_who_runs_and_hears_the_coordinator(faced: Faced) -> None:
     await faced.led_by_pg2()
     assert faced.face.readiness() == (True, "running")
-    faced.clock.shift_s += HEARD_WITHIN_S + 1
+    faced.clock.shift_s += COORDINATOR_TIMEOUT_S + 1
     assert faced.face.readiness() == (False, "the coordinator is unreachable")
     assert not faced.face.status().coordination.up
 
@@ -186,8 +186,8 @@ async def test_a_slow_lease_is_heard_less_often(faced: Faced) -> None:
     """With `renew: 20s` ten seconds of silence are nothing."""
     await faced.led_by_pg2()
     faced.group.loop.reconfigure(replace(SPEC, renew_s=20.0))
-    faced.group.loop._turn()
-    faced.clock.shift_s += HEARD_WITHIN_S + 1
+    faced.group.loop._iterate()
+    faced.clock.shift_s += COORDINATOR_TIMEOUT_S + 1
     assert faced.face.readiness() == (True, "running")
     assert faced.face.status().coordination.up
 
@@ -199,17 +199,17 @@ async def test_a_loop_that_has_ended_is_not_ready(faced: Faced) -> None:
         raise KeyError("a bug")
 
     faced.group.stage.service.read = broken  # type: ignore[method-assign,assignment]
-    await eventually_async(lambda: faced.group.loop.failed, 5)
+    await eventually_async(lambda: faced.group.loop.task_error, 5)
     assert faced.face.readiness() == (False, f"the control loop of group {SPEC.name} has stopped")
 
 
 async def test_what_the_service_may_be_used_as(faced: Faced) -> None:
     await faced.led_by_pg2()
-    serves = faced.face.serves(SPEC.name)
+    serves = faced.face.usable_roles(SPEC.name)
     assert serves is not None
     assert not serves.leader
     faced.clock.shift_s += 60
-    late = faced.face.serves(SPEC.name)
+    late = faced.face.usable_roles(SPEC.name)
     assert late is not None
     assert (late.replica, late.sentence) == (False, "the service has not been checked recently")
     explanation = faced.face.explain(SPEC.name)
@@ -217,7 +217,7 @@ async def test_what_the_service_may_be_used_as(faced: Faced) -> None:
     assert (explanation.group, explanation.node) == (SPEC.name, NODE)
 
 
-@pytest.mark.parametrize("ask", [lambda f: f.serves("other"), lambda f: f.explain("other")])
+@pytest.mark.parametrize("ask", [lambda f: f.usable_roles("other"), lambda f: f.explain("other")])
 async def test_of_an_unknown_group_nothing_is_said(faced: Faced, ask: Callable[[StatusService], object]) -> None:
     await faced.led_by_pg2()
     assert ask(faced.face) is None
@@ -298,20 +298,20 @@ async def test_what_the_watchdog_said_of_itself_is_in_the_document(faced: Faced,
 
 
 async def test_such_a_group_has_the_same_face(tmp_path: Path) -> None:
-    states = StateFolder.open(tmp_path, WRITER)
+    states = StateDirectory.open(tmp_path, WRITER)
     played = Played(states)
     played.say(R1, R1, R1)
     scheduler = Scheduler(played.clock)
     coordinator = await LocalCoordinator.open(tmp_path / "coordination.sqlite", played.clock)
     face = StatusService("r1", played.clock, coordinator, {}, scheduler, played.audit, sentinel_groups={"cache": played.loop})
     groups = Groups(played.clock, coordinator, played.audit, {}, {"cache": played.loop})
-    served = face.serves("cache")
+    served = face.usable_roles("cache")
     explained = face.explain("cache")
     assert served is not None
     assert explained is not None
     assert (served.leader, explained.situation) == (True, "agreed")
-    assert groups.sentinel_event("other", "x") == ()
-    assert (groups.sentinel_event("mymaster", "x"), groups.sentinel_event("", "tilt")) == (("cache",), ("cache",))
+    assert groups.forward_sentinel_event("other", "x") == ()
+    assert (groups.forward_sentinel_event("mymaster", "x"), groups.forward_sentinel_event("", "tilt")) == (("cache",), ("cache",))
     assert await groups.intent("cache", "none") is None
     with pytest.raises(CoordinationRefused, match="Sentinel manages"):
         await groups.submit(IntentKind.PAUSE, "cache", None, "ann", "x")

@@ -75,7 +75,7 @@ def _runs(pid: str) -> bool:
 async def test_one_that_no_signal_ends_is_not_waited_for(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """As a program does that touches a dead share."""
     monkeypatch.setattr(command_module.os, "killpg", lambda *_: None)
-    monkeypatch.setattr(command_module, "ENDS_S", 0.1)
+    monkeypatch.setattr(command_module, "KILL_WAIT_S", 0.1)
     words = ("sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 600")
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(2):

@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Status
-from checks.consul import Autopilot, ConsulCheck, ConsulFacts, ConsulOptions, ServerHealth, _judge_code
+from checks.consul import Autopilot, ConsulCheck, ConsulFacts, ConsulOptions, ServerHealth, _require_status
 from checks.http_client import HttpResponse
 from checks.network import ProbeFailed, Reason
 
@@ -22,7 +22,7 @@ def server(name: str, *, is_healthy: bool = True) -> ServerHealth:
 
 def judged(facts: ConsulFacts, **options: object) -> tuple[Status, str]:
     check = ConsulCheck(Level.DEEP, ConsulOptions.model_validate({"url": "http://x", **options}))
-    result = check._judge(facts)
+    result = check._evaluate(facts)
     return result.status, result.sentence.removeprefix("Consul at http://x reports leader 192.0.2.1:8300 and ")
 
 
@@ -58,11 +58,11 @@ def test_slow_reads_and_slow_elections() -> None:
 
 
 def test_codes() -> None:
-    _judge_code(HttpResponse(200, b"", {}, 0.0), "x")
-    _judge_code(HttpResponse(404, b"", {}, 0.0), "x", also=404)
+    _require_status(HttpResponse(200, b"", {}, 0.0), "x")
+    _require_status(HttpResponse(404, b"", {}, 0.0), "x", also_accepted=404)
     for code, reason in ((403, Reason.LOGIN), (401, Reason.LOGIN), (500, Reason.FAILED), (404, Reason.FAILED)):
         with pytest.raises(ProbeFailed, match=r"no\W+way") as caught:
-            _judge_code(HttpResponse(code, b"no\nway", {}, 0.0), "x")
+            _require_status(HttpResponse(code, b"no\nway", {}, 0.0), "x")
         assert caught.value.failure.reason is reason
 
 

@@ -18,7 +18,7 @@ import pytest
 from pydantic import ValidationError
 
 from checks.base import Level, Result, RunLog, Status
-from checks.dns import DnsCheck, DnsFacts, DnsOptions, judge
+from checks.dns import DnsCheck, DnsFacts, DnsOptions, evaluate
 from tests.plugins.left_out import require_part
 from tests.servers.name_servers import ZONE, BindServer
 
@@ -155,7 +155,7 @@ async def test_a_damaged_response_is_never_an_internal_error() -> None:
 
 def test_more_than_expected_and_late_is_degraded() -> None:
     options = DnsOptions.model_validate({"name": NAME, "expect": ["192.0.2.1"]})
-    result = judge(options, DnsFacts("", ("192.0.2.1", "192.0.2.2"), 0.7), ())
+    result = evaluate(options, DnsFacts("", ("192.0.2.1", "192.0.2.2"), 0.7), ())
     assert result.causes == ("unexpected_address", "slow_response")
     assert (result.status, result.sentence) == (
         Status.DEGRADED,

@@ -5,7 +5,7 @@ from pydantic import ValidationError
 
 from actions.docker_engine import Container, ContainerState
 from checks.base import Level
-from checks.docker import DockerOptions, judge
+from checks.docker import DockerOptions, evaluate
 
 RUNS = Container(ContainerState.RUNNING, image="shop:1")
 
@@ -29,7 +29,7 @@ RUNS = Container(ContainerState.RUNNING, image="shop:1")
     ],
 )
 def test_what_its_state_means(found: Container, level: str, said: str) -> None:
-    status, sentence, *_ = judge(DockerOptions(container="job"), Level(level), found, 2 if level == "deep" else 0)
+    status, sentence, *_ = evaluate(DockerOptions(container="job"), Level(level), found, 2 if level == "deep" else 0)
     assert f"{status}: {sentence}".startswith(said.replace("twice", "2 times"))
 
 

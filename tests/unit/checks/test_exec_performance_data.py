@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from checks.exec import MOST, Measure, measures_in
+from checks.exec import MAX_MEASURES, Measure, parse_performance_data
 
 
 @pytest.mark.parametrize(
@@ -20,11 +20,11 @@ from checks.exec import MOST, Measure, measures_in
     ],
 )
 def test_what_plugins_print(text: str, measures: tuple[Measure, ...]) -> None:
-    assert measures_in(text) == measures
+    assert parse_performance_data(text) == measures
 
 
 def test_a_plugin_that_prints_without_end_is_cut_short() -> None:
-    assert len(measures_in("a=1 " * 10000)) == MOST
+    assert len(parse_performance_data("a=1 " * 10000)) == MAX_MEASURES
 
 
 BOUNDS = st.sampled_from(["", "10", "10:", "~:1.5", "@5:8"])
@@ -45,17 +45,17 @@ def test_measures_are_read_as_they_were_written(measures: list[Measure], separat
         label = "'{}'".format(each.label.replace("'", "''")) if set(each.label) & set(" ='") else each.label
         return f"{label}={each.value!r}{each.unit};{each.warn};{each.crit}{limits}"
 
-    assert list(measures_in(separator.join(map(written, measures)))) == measures
+    assert list(parse_performance_data(separator.join(map(written, measures)))) == measures
 
 
 @settings(derandomize=True, database=None)
 @given(st.text(alphabet="a='; 0123456789.,eE+-%|\n", max_size=200))
 def test_garbage_is_no_error(text: str) -> None:
-    assert all(math.isfinite(measure.value) for measure in measures_in(text))
+    assert all(math.isfinite(measure.value) for measure in parse_performance_data(text))
 
 
 @pytest.mark.parametrize("unit", ["a", "'", "a''", "a'''", "' ", "=", "1", "a=", '{"id":1},'])
 def test_a_mebibyte_without_measures_is_parsed_in_linear_time(unit: str) -> None:
     """A quadratic search needs hours for these, so the test runner's timeout ends it."""
-    found = measures_in(unit * ((1 << 20) // len(unit)) + " last=1")
+    found = parse_performance_data(unit * ((1 << 20) // len(unit)) + " last=1")
     assert [(measure.label, measure.value) for measure in found] == [("last", 1.0)]

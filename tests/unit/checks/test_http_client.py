@@ -8,7 +8,7 @@ from pydantic import TypeAdapter, ValidationError
 from agent.toolkit.tls import Tls
 from checks import http_client
 from checks.base import RunLog
-from checks.http_client import BODY_LIMIT_BYTES, BaseUrl, HttpClient, HttpResponse, parse_json, time_of
+from checks.http_client import BODY_LIMIT_BYTES, BaseUrl, HttpClient, HttpResponse, parse_json, server_time_of
 from checks.network import ProbeFailed, Progress, Reason
 from tests.servers.misbehaving import answering, refused
 
@@ -98,7 +98,7 @@ def test_json_becomes_a_typed_value_or_garbage() -> None:
 
 
 def test_the_time_is_the_servers_own() -> None:
-    assert time_of(HttpResponse(200, b"", {"Date": "Thu, 01 Jan 1970 00:01:00 GMT"}, 0.0), "it") == 60
+    assert server_time_of(HttpResponse(200, b"", {"Date": "Thu, 01 Jan 1970 00:01:00 GMT"}, 0.0), "it") == 60
     for headers in ({}, {"Date": "noon"}):
         with pytest.raises(ProbeFailed, match="Date header"):
-            time_of(HttpResponse(200, b"", headers, 0.0), "it")
+            server_time_of(HttpResponse(200, b"", headers, 0.0), "it")

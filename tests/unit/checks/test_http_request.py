@@ -63,7 +63,7 @@ async def both(url: str, method: str = "GET", headers: Mapping[str, str] | None 
 
     async def in_session(progress: Progress) -> HttpResponse:
         async with client.open(progress, headers) as session:
-            return await session.ask(method, url, limit_bytes=limit_bytes)
+            return await session.request(method, url, limit_bytes=limit_bytes)
 
     for send in (in_session, lambda progress: HttpRequest(client, method, url, headers or {}).send(progress, limit_bytes)):
         progress = Progress(RunLog())

@@ -19,9 +19,9 @@ from checks.network import (
     Resolver,
     abort,
     explain_os_error,
-    host_alone,
+    parse_host,
+    run_probe,
     split_address,
-    within,
 )
 from tests.servers.lost_names import NameService
 from tests.servers.misbehaving import answering, hung
@@ -74,20 +74,20 @@ async def test_the_steps_of_a_run_end_in_its_log() -> None:
         return Result(Status.HEALTHY, "well")
 
     progress = Progress(RunLog())
-    result = await within("x", 1.0, progress, answer())
+    result = await run_probe("x", 1.0, progress, answer())
     assert [line.split(": ", 1)[1] for line in result.log] == ["asking", "healthy: well"]
     assert result.latency_s > 0
 
 
 async def test_a_deadline_in_a_lookup_only_alerts() -> None:
     async def hang(ours: Reason | None) -> Result:
-        progress.enter("waiting", ours=ours)
+        progress.enter("waiting", local_reason=ours)
         await asyncio.Event().wait()
         raise AssertionError
 
     progress = Progress(RunLog())
-    assert (await within("x", 0.01, progress, hang(None))).status is Status.UNHEALTHY
-    assert (await within("x", 0.01, progress, hang(Reason.UNRESOLVED))).is_alert_only
+    assert (await run_probe("x", 0.01, progress, hang(None))).status is Status.UNHEALTHY
+    assert (await run_probe("x", 0.01, progress, hang(Reason.UNRESOLVED))).is_alert_only
 
 
 class Gone(asyncio.WriteTransport):
@@ -112,7 +112,7 @@ async def test_a_bug_in_a_check_is_a_result_too() -> None:
     async def stumble() -> Result:
         raise KeyError("secret")
 
-    result = await within("x", 1.0, Progress(RunLog()), stumble())
+    result = await run_probe("x", 1.0, Progress(RunLog()), stumble())
     assert result.status is Status.UNKNOWN
     assert "KeyError" in result.sentence
     assert "secret" not in result.sentence
@@ -163,13 +163,13 @@ async def test_who_takes_the_connection_and_says_nothing_is_told_from_who_is_not
     [("192.0.2.1", "192.0.2.1"), ("[2001:db8::1]", "2001:db8::1"), ("2001:db8::1", "2001:db8::1"), ("db1.test", "db1.test")],
 )
 def test_a_host_alone(written: str, host: str) -> None:
-    assert host_alone(written) == host
+    assert parse_host(written) == host
 
 
 @pytest.mark.parametrize("written", ["", "192.0.2.1:80", "[2001:db8::1]:80", "192.0.2.256", "192.0.2.0/24", "http://h", "a b", "u@h"])
 def test_what_is_no_host_alone_is_refused(written: str) -> None:
     with pytest.raises(ValueError, match=r"^expected "):
-        host_alone(written)
+        parse_host(written)
 
 
 HOSTS = st.ip_addresses().map(str) | st.from_regex(r"[a-z][a-z0-9-]{0,5}(\.[a-z0-9]{1,5}){0,2}", fullmatch=True)
@@ -180,9 +180,9 @@ HOSTS = st.ip_addresses().map(str) | st.from_regex(r"[a-z][a-z0-9-]{0,5}(\.[a-z0
 def test_an_address_is_read_as_it_was_written(host: str, port: int) -> None:
     written = f"[{host}]" if ":" in host else host
     assert split_address(f"{written}:{port}") == (host, port)
-    assert host_alone(written) == host
+    assert parse_host(written) == host
     with pytest.raises(ValueError, match="expected a host without a port"):
-        host_alone(f"{written}:{port}")
+        parse_host(f"{written}:{port}")
 
 
 @settings(derandomize=True, database=None)

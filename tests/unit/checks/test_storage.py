@@ -132,7 +132,7 @@ def test_one_that_is_full_and_one_that_hangs(tmp_path: Path) -> None:
 )
 def test_inodes_are_mentioned_only_when_they_run_low(free_inodes: int, expected: tuple[str, str | None]) -> None:
     facts = StorageFacts(1 << 20, 100.0, free_inodes, 1 << 20, free_inodes, 100)
-    finding = StorageCheck(Level.DEEP, StorageOptions(path=Path("/srv")))._judge({"mounted": True}, facts)
+    finding = StorageCheck(Level.DEEP, StorageOptions(path=Path("/srv")))._evaluate({"mounted": True}, facts)
     assert (expected[0] in finding.sentence, finding.cause) == (True, expected[1])
 
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from checks.base import Level
-from checks.systemd import judge
+from checks.systemd import evaluate
 
 
 @pytest.mark.parametrize(
@@ -20,4 +20,4 @@ from checks.systemd import judge
 )
 def test_what_its_state_means(load: str, active: str, sub: str, result: str, said: str) -> None:
     found = {"LoadState": load, "ActiveState": active, "SubState": sub, "Result": result}
-    assert ": ".join(judge("job.service", Level.LIVENESS, found, 0)[:2]) == said
+    assert ": ".join(evaluate("job.service", Level.LIVENESS, found, 0)[:2]) == said

@@ -15,8 +15,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
 from checks.base import Level, Result, RunLog, Status
-from checks.tls import DAY_S, TlsCheck, TlsFacts, TlsOptions, judge
-from tests.servers.postgres import PostgresServer, own
+from checks.tls import DAY_S, TlsCheck, TlsFacts, TlsOptions, evaluate
+from tests.servers.postgres import PostgresServer, chown_to_os_user
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
@@ -104,7 +104,7 @@ async def test_a_real_postgres_is_asked_in_its_own_way(
     issued.private_key_pem.write_to_path(server.data_dir / "server.key")
     for file in ("server.crt", "server.key"):
         (server.data_dir / file).chmod(0o600)
-        own(server.data_dir / file)
+        chown_to_os_user(server.data_dir / file)
     await asyncio.to_thread(server.psql, "ALTER SYSTEM SET ssl = on")
     await asyncio.to_thread(server.psql, "SELECT pg_reload_conf()")
     on = await asked(server.port, tmp_path, protocol="postgres")
@@ -113,4 +113,4 @@ async def test_a_real_postgres_is_asked_in_its_own_way(
 
 def test_what_is_left_of_it() -> None:
     options = TlsOptions(address="db:5432", degraded_before_expiry=10 * DAY_S, unhealthy_before_expiry=DAY_S)
-    assert [judge(options, "db", days * DAY_S)[0] for days in (11, 9, 0.5)] == [Status.HEALTHY, Status.DEGRADED, Status.UNHEALTHY]
+    assert [evaluate(options, "db", days * DAY_S)[0] for days in (11, 9, 0.5)] == [Status.HEALTHY, Status.DEGRADED, Status.UNHEALTHY]

@@ -13,7 +13,7 @@ import pytest
 from actions.base import ActionError
 from actions.dns import cloudflare as dns_cloudflare
 from actions.dns.cloudflare import CloudflareOptions
-from actions.endpoint import AskedToWait, Leader, LeaderEndpoint
+from actions.endpoint import Leader, LeaderEndpoint, RateLimited
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers
 from tests.guards import GUARD
 from tests.servers.cloudflare import ZONE_ID, Cloudflare, cloudflare
@@ -37,24 +37,24 @@ async def test_a_name_behind_cloudflare_has_its_automatic_ttl(server: Cloudflare
     server.put("A", f"db.{ZONE}", "192.0.2.11")
     server.put("MX", f"db.{ZONE}", "left.alone.test")
     behind = dns_cloudflare.Cloudflare(options(server, proxied=True))
-    assert not (await behind.read_state(LEADER)).here, "it is not behind Cloudflare yet"
+    assert not (await behind.read_state(LEADER)).is_current, "it is not behind Cloudflare yet"
     await behind.update(LEADER, GUARD)
-    assert (await behind.read_state(LEADER)).here
+    assert (await behind.read_state(LEADER)).is_current
     kept = {(record["type"], record["content"], record["ttl"], record["proxied"]) for record in server.records.values()}
     assert kept == {("A", "192.0.2.11", 1, True), ("TXT", '"7 pg1"', 60, False), ("MX", "left.alone.test", 60, False)}
     await behind.close()
     plain = dns_cloudflare.Cloudflare(options(server))
-    assert not (await plain.read_state(LEADER)).here
+    assert not (await plain.read_state(LEADER)).is_current
     await plain.close()
 
 
 async def test_a_rate_limit_is_passed_on(server: Cloudflare) -> None:
     one = dns_cloudflare.Cloudflare(options(server))
     server.busy = 1
-    with pytest.raises(AskedToWait) as asked:
+    with pytest.raises(RateLimited) as asked:
         await one.read_state(LEADER)
     assert asked.value.wait_s == 7
-    assert not (await one.read_state(LEADER)).here
+    assert not (await one.read_state(LEADER)).is_current
     await one.close()
 
 
@@ -79,7 +79,7 @@ class CloudflareKeeper(Keeper):
         self._folder = folder
         self._stopped = False
 
-    def signpost(self, *, secret: str | None = None, **more: Any) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None, **more: Any) -> LeaderEndpoint:
         file = self._folder / f"token-{secret is None}"
         file.write_text(secret or self.server.token, encoding="ascii")
         url = "http://127.0.0.1:1" if self._stopped else self.server.url

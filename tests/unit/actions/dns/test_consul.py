@@ -55,7 +55,7 @@ async def test_clients_are_told_by_dns(consul: ConsulServer) -> None:
         return answers(consul.plan.address, consul.plan.dns_port, name, kind)
 
     await one.update(FIRST, GUARD)
-    assert (await one.read_state(FIRST)).here
+    assert (await one.read_state(FIRST)).is_current
     for name in ("db.query.consul", "rw.query.consul"):
         assert await asyncio.to_thread(told, name, "A") == {"192.0.2.11": 3, "192.0.2.111": 3}
     assert await asyncio.to_thread(told, "db.service.consul", "AAAA") == {"2001:db8::11": 0}
@@ -71,9 +71,9 @@ async def test_a_query_of_another_hand_is_mended(consul: ConsulServer) -> None:
     (query,) = [each for each in json.loads(consul.ask("/v1/query")) if each["Name"] == "mended"]
     consul.ask(f"/v1/query/{query['ID']}", "PUT", json.dumps({"Name": "mended", "Service": {"Service": "db"}}))
     direction = await one.read_state(FIRST)
-    assert (direction.here, direction.sentence) == (False, "the prepared query mended has a different definition")
+    assert (direction.is_current, direction.sentence) == (False, "the prepared query mended has a different definition")
     await one.update(FIRST, GUARD)
-    assert (await one.read_state(FIRST)).here
+    assert (await one.read_state(FIRST)).is_current
     await one.close()
 
 
@@ -83,7 +83,7 @@ async def test_instances_of_others_are_left_alone(consul: ConsulServer) -> None:
     eventually(lambda: json.loads(consul.ask("/v1/catalog/service/shared")))
     one = dns_consul.ConsulName(options(consul, "shared"))
     await one.update(SECOND, GUARD)
-    assert (await one.read_state(SECOND)).here
+    assert (await one.read_state(SECOND)).is_current
     there = {each["ServiceAddress"] for each in json.loads(consul.ask("/v1/catalog/service/shared"))}
     assert there == {"203.0.113.9", "192.0.2.12"}
     told = await asyncio.to_thread(answers, consul.plan.address, consul.plan.dns_port, "shared.query.consul", "A")
@@ -115,7 +115,7 @@ class ConsulKeeper(Keeper):
         self._folder = folder
         self.token = cluster.token_for('node "quorate" {policy="write"} service "db" {policy="write"} query "db" {policy="write"}')
 
-    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
         file = self._folder / f"token-{secret is None}"
         file.write_text(secret or self.token, encoding="ascii")
         return dns_consul.ConsulName(ConsulOptions(provider="consul", url=self.server.plan.url, token_file=file, **COMMON))

@@ -8,8 +8,8 @@ import pytest
 from aiohttp import web
 
 from actions.base import ActionError
-from actions.dns.http_api import WAIT_S, HttpApi, first_words
-from actions.endpoint import AskedToWait
+from actions.dns.http_api import DEFAULT_RETRY_AFTER_S, HttpApi, error_detail
+from actions.endpoint import RateLimited
 from agent.toolkit.tls import Tls
 
 SECRET = "hunter2"
@@ -48,13 +48,13 @@ async def api() -> AsyncIterator[HttpApi]:
 
 
 async def test_a_question_and_its_answer(api: HttpApi) -> None:
-    assert await api.want("PATCH", "/x", {"a": 1}, {"b": "2"}) == {"asked": '{"a": 1}', "query": "b=2"}
+    assert await api.request_json("PATCH", "/x", {"a": 1}, {"b": "2"}) == {"asked": '{"a": 1}', "query": "b=2"}
 
 
-@pytest.mark.parametrize(("path", "wait_s"), [("/busy", 12.0), ("/busy-somehow", WAIT_S)])
+@pytest.mark.parametrize(("path", "wait_s"), [("/busy", 12.0), ("/busy-somehow", DEFAULT_RETRY_AFTER_S)])
 async def test_a_rate_limit_says_how_long(api: HttpApi, path: str, wait_s: float) -> None:
-    with pytest.raises(AskedToWait) as asked:
-        await api.want("GET", path)
+    with pytest.raises(RateLimited) as asked:
+        await api.request_json("GET", path)
     assert asked.value.wait_s == wait_s
 
 
@@ -69,17 +69,17 @@ async def test_a_rate_limit_says_how_long(api: HttpApi, path: str, wait_s: float
 )
 async def test_each_failure_is_one_sentence_without_the_secret(api: HttpApi, path: str, said: str) -> None:
     with pytest.raises(ActionError) as failed:
-        await api.want("GET", path)
+        await api.request_json("GET", path)
     assert str(failed.value) == said
 
 
 async def test_nobody_there() -> None:
     api = HttpApi("the keeper", "http://127.0.0.1:1", dict, Tls())
     with pytest.raises(ActionError, match="the keeper is unreachable"):
-        await api.want("GET", "/")
+        await api.request_json("GET", "/")
     await api.close()
 
 
 def test_what_an_api_says_is_wrong() -> None:
-    assert first_words({"errors": [{"message": "one"}, {"message": "two"}]}) == ": one; two"
-    assert [first_words(body) for body in (None, [], {}, {"errors": []})] == [""] * 4
+    assert error_detail({"errors": [{"message": "one"}, {"message": "two"}]}) == ": one; two"
+    assert [error_detail(body) for body in (None, [], {}, {"errors": []})] == [""] * 4

@@ -4,7 +4,7 @@ import pytest
 from pydantic import ValidationError
 
 from actions.dns.consul import ConsulOptions
-from actions.dns.options import endpoint
+from actions.dns.options import parse_server
 from actions.dns.powerdns import PowerDnsOptions
 from actions.dns.rfc2136_options import Rfc2136Options
 from actions.dns.route53_options import Route53Options
@@ -21,13 +21,13 @@ from actions.dns.route53_options import Route53Options
     ],
 )
 def test_a_server_with_and_without_its_port(text: str, found: tuple[str, int]) -> None:
-    assert endpoint(text) == found
+    assert parse_server(text) == found
 
 
 @pytest.mark.parametrize("text", ["", "192.0.2.53:", "192.0.2.53:0", "192.0.2.53:70000", "a b", "1:2:3:4", "user@host", "[::1"])
 def test_what_is_no_server(text: str) -> None:
     with pytest.raises(ValueError, match="expected"):
-        endpoint(text)
+        parse_server(text)
 
 
 def test_names_are_whole_and_compared_as_dns_compares_them() -> None:

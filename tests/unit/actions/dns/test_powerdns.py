@@ -13,7 +13,7 @@ from actions.dns import powerdns as dns_powerdns
 from actions.dns import rfc2136 as dns_rfc2136
 from actions.dns.powerdns import PowerDnsOptions
 from actions.dns.rfc2136_options import Rfc2136Options
-from actions.dns.zone import Place, RecordType
+from actions.dns.zone import RecordKey, RecordType
 from actions.endpoint import Leader, LeaderEndpoint
 from tests.contract.name_keepers import COMMON, MARK, NAME, Keeper, Keepers, blocking, send, told_by
 from tests.guards import GUARD
@@ -66,16 +66,16 @@ async def test_a_secondary_hears_of_a_turn(counts: str) -> None:
 async def test_a_zone_that_it_does_not_keep(server: PowerDnsServer) -> None:
     keeper = dns_powerdns.PowerDns(options(server, "elsewhere.test"))
     with pytest.raises(ActionError, match=r"PowerDNS has no zone elsewhere\.test"):
-        await keeper.read((Place("elsewhere.test", RecordType.A),))
+        await keeper.read((RecordKey("elsewhere.test", RecordType.A),))
     await keeper.close()
 
 
 async def test_the_key_may_come_from_the_environment(server: PowerDnsServer, monkeypatch: pytest.MonkeyPatch) -> None:
     keeper = dns_powerdns.PowerDns(options(server).model_copy(update={"api_key_file": None}))
     with pytest.raises(ActionError, match="denied access"):
-        await keeper.read((Place(ZONE, RecordType.A),))
+        await keeper.read((RecordKey(ZONE, RecordType.A),))
     monkeypatch.setenv("PDNS_API_KEY", server.api_key)
-    assert await keeper.read((Place(f"ns1.{ZONE}", RecordType.A),))
+    assert await keeper.read((RecordKey(f"ns1.{ZONE}", RecordType.A),))
     await keeper.close()
 
 
@@ -90,7 +90,7 @@ class PowerDnsKeeper(Keeper):
     def __init__(self, server: PowerDnsServer) -> None:
         self.server = server
 
-    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
         key = self.server.key_file
         if secret is not None:
             key = self.server.directory / "wrong.key"
@@ -118,7 +118,7 @@ class UpdatedPowerDnsKeeper(PowerDnsKeeper):
 
     compares = True
 
-    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
         key = self.server.tsig_file if secret is None else write_key(self.server.directory, "quorate", secret)
         server = f"127.0.0.1:{self.server.port}"
         options = Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, secondaries=(), tsig_file=key, **COMMON)

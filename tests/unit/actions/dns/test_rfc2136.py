@@ -33,18 +33,18 @@ def servers() -> Iterator[tuple[BindServer, BindServer]]:
         yield primary, secondary
 
 
-def signpost(primary: BindServer, **options: Any) -> LeaderEndpoint:
+def endpoint(primary: BindServer, **options: Any) -> LeaderEndpoint:
     given = {"provider": "rfc2136", "name": "db", "zone": ZONE, "server": f"127.0.0.1:{primary.port}", "tsig_file": primary.key_file}
     return dns_rfc2136.Rfc2136(Rfc2136Options.model_validate({**given, **options}))
 
 
 async def test_several_names_turn_as_one_and_the_secondary_has_heard(servers: tuple[BindServer, BindServer]) -> None:
     primary, secondary = servers
-    one = signpost(primary, name=["db", "rw"], ttl=3)
+    one = endpoint(primary, name=["db", "rw"], ttl=3)
     await one.update(LEADER, GUARD)
 
     async def here() -> bool:
-        return (await one.read_state(LEADER)).here
+        return (await one.read_state(LEADER)).is_current
 
     await eventually_async(here)
     for name in ("db", "rw"):
@@ -53,10 +53,10 @@ async def test_several_names_turn_as_one_and_the_secondary_has_heard(servers: tu
 
 async def test_a_secondary_that_is_away_keeps_it_from_counting_as_done(servers: tuple[BindServer, BindServer]) -> None:
     primary = servers[0]
-    lonely = signpost(primary, name="rw", secondaries=[f"127.0.0.1:{primary.port}", "127.0.0.1:1"])
+    lonely = endpoint(primary, name="rw", secondaries=[f"127.0.0.1:{primary.port}", "127.0.0.1:1"])
     await lonely.update(LEADER, GUARD)
     direction = await lonely.read_state(LEADER)
-    assert (direction.here, direction.epoch) == (False, 7)
+    assert (direction.is_current, direction.epoch) == (False, 7)
     assert direction.sentence == "cannot query 127.0.0.1: Connection refused"
 
 
@@ -70,7 +70,7 @@ class Rfc2136Keeper(Keeper):
         self.primary = primary
         self.secondary = secondary
 
-    def signpost(self, *, secret: str | None = None) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
         key = self.primary.key_file if secret is None else write_key(self.primary.directory, "quorate", secret)
         server = f"127.0.0.1:{self.primary.port}"
         return dns_rfc2136.Rfc2136(Rfc2136Options(provider="rfc2136", zone=ZONE, server=server, tsig_file=key, **COMMON))

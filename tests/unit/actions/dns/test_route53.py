@@ -45,10 +45,10 @@ async def test_of_failover_records_only_the_primary_one_turns(keeper: Route53Kee
     failover = {**other, "SetIdentifier": "far", "Failover": "SECONDARY"}
     changes = {"Changes": [{"Action": "CREATE", "ResourceRecordSet": failover}]}
     keeper.client.change_resource_record_sets(HostedZoneId=keeper.zone_id, ChangeBatch=changes)
-    one = keeper.signpost(set_identifier="quorate", health_check="check-1")
+    one = keeper.endpoint(set_identifier="quorate", health_check="check-1")
     for leader in (LEADER, Leader("pg-main", 8, "pg2", "192.0.2.12")):
         await one.update(leader, GUARD)
-        assert (await one.read_state(leader)).here
+        assert (await one.read_state(leader)).is_current
     kept = {each.get("SetIdentifier"): each for each in keeper.record_sets() if each["Type"] == "A"}
     assert set(kept) == {"far", "quorate"}
     assert kept["far"]["ResourceRecords"] == [{"Value": "203.0.113.9"}]
@@ -59,7 +59,7 @@ async def test_of_failover_records_only_the_primary_one_turns(keeper: Route53Kee
 
 @pytest.mark.slow
 async def test_a_name_that_is_of_another_kind_is_said(keeper: Route53Keeper) -> None:
-    seeing = keeper.signpost()
+    seeing = keeper.endpoint()
     blind = _blind(keeper)
     await seeing.update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"changed after it was read: .*already exists"):
@@ -72,8 +72,8 @@ def _blind(keeper: Route53Keeper) -> dns_route53.Route53:
     """A signpost that does not see the addresses which stand there."""
 
     class Blind(dns_route53.Route53):
-        async def _read_one(self, place: dns_route53.Place) -> dns_route53.Records | None:
-            return None if place.type is not dns_route53.RecordType.TXT else await super()._read_one(place)
+        async def _read_record_set(self, key: dns_route53.RecordKey) -> dns_route53.Records | None:
+            return None if key.type is not dns_route53.RecordType.TXT else await super()._read_record_set(key)
 
     options = Route53Options(provider="route53", name="db", zone=ZONE, zone_id=keeper.zone_id, endpoint_url=keeper.url)
     return Blind(options)
@@ -92,7 +92,7 @@ class Route53Keeper(Keeper):
         made = self.client.create_hosted_zone(Name=ZONE, CallerReference=secrets.token_hex(4))
         self.zone_id = made["HostedZone"]["Id"].rpartition("/")[2]
 
-    def signpost(self, *, secret: str | None = None, **more: Any) -> LeaderEndpoint:
+    def endpoint(self, *, secret: str | None = None, **more: Any) -> LeaderEndpoint:
         wrong = {"profile": f"nobody-{secret}"} if secret is not None else {}
         options = Route53Options(provider="route53", zone=ZONE, zone_id=self.zone_id, endpoint_url=self.url, **COMMON, **wrong, **more)
         return dns_route53.Route53(options)

@@ -9,7 +9,7 @@ from aiohttp import web
 from actions.base import ActionError
 from actions.dns.route53 import Route53
 from actions.dns.route53_options import Route53Options
-from actions.endpoint import AskedToWait, Leader
+from actions.endpoint import Leader, RateLimited
 from tests.servers.name_servers import ZONE
 
 LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11")
@@ -40,7 +40,7 @@ async def throttling() -> AsyncIterator[str]:
 
 async def test_a_rate_limit_is_passed_on(throttling: str) -> None:
     one = Route53(Route53Options(provider="route53", name="db", zone=ZONE, zone_id="Z1", endpoint_url=throttling))
-    with pytest.raises(AskedToWait, match="rate limiting"):
+    with pytest.raises(RateLimited, match="rate limiting"):
         await one.read_state(LEADER)
     await one.close()
 

@@ -4,13 +4,13 @@ import pytest
 
 from actions.base import ActionTimeout
 from actions.postgres import archive as postgres_archive
-from actions.postgres.archive import latest_timeline, restoring_s
+from actions.postgres.archive import latest_timeline, restore_command_age_s
 from tests.polling import PATIENCE_S
 from tests.unit.actions.examples import instance
 
 
 def test_a_folder_in_which_nothing_works_waits_for_nothing(tmp_path: Path) -> None:
-    assert restoring_s(tmp_path) == 0
+    assert restore_command_age_s(tmp_path) == 0
 
 
 @pytest.mark.parametrize(
@@ -20,12 +20,12 @@ def test_a_folder_in_which_nothing_works_waits_for_nothing(tmp_path: Path) -> No
 async def test_the_latest_timeline_is_the_last_before_a_gap(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, latest: int
 ) -> None:
-    monkeypatch.setattr(postgres_archive, "HANGS_S", PATIENCE_S)
+    monkeypatch.setattr(postgres_archive, "START_RESTORE_TIMEOUT_S", PATIENCE_S)
     assert await latest_timeline(instance(data_dir=tmp_path), command, 10) == latest
     assert not list(tmp_path.iterdir()), "what was fetched is discarded"
 
 
 async def test_an_archive_that_hangs_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(postgres_archive, "HANGS_S", 0.3)
+    monkeypatch.setattr(postgres_archive, "START_RESTORE_TIMEOUT_S", 0.3)
     with pytest.raises(ActionTimeout):
         await latest_timeline(instance(data_dir=tmp_path), "sleep 500", 10)

@@ -5,7 +5,7 @@ import pytest
 
 from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
-from actions.postgres.commands import KEPT_BYTES, Finished, find_program, run
+from actions.postgres.commands import OUTPUT_LIMIT_BYTES, ProgramResult, find_program, run
 from actions.postgres.instance import PostgresInstance
 from actions.program import Tail
 from tests.unit.actions.examples import instance
@@ -22,14 +22,14 @@ def with_program(folder: Path, script: str) -> PostgresInstance:
 async def test_code_and_words_of_both_streams(tmp_path: Path) -> None:
     done = await run(with_program(tmp_path, "echo out; echo 'tool: error: no' >&2; echo later; exit 3"), "tool", timeout_s=5)
     assert done.code == 3
-    assert done.said.splitlines() == ["out", "tool: error: no", "later"]
-    assert done.last_words == "tool: error: no"
+    assert done.output.splitlines() == ["out", "tool: error: no", "later"]
+    assert done.error_line == "tool: error: no"
 
 
 def test_the_most_telling_line() -> None:
-    assert Finished(1, "a\nFATAL:  b\nc\n").last_words == "FATAL:  b"
-    assert Finished(1, "a\nb\n\n").last_words == "b"
-    assert Finished(7, "").last_words == "exit code 7"
+    assert ProgramResult(1, "a\nFATAL:  b\nc\n").error_line == "FATAL:  b"
+    assert ProgramResult(1, "a\nb\n\n").error_line == "b"
+    assert ProgramResult(7, "").error_line == "exit code 7"
 
 
 async def test_a_late_one_is_named_with_its_last_words(tmp_path: Path) -> None:
@@ -42,7 +42,7 @@ async def test_the_password_goes_through_the_environment_and_ours_does_not(tmp_p
     monkeypatch.setenv("PGSERVICE", "other")
     tool = with_program(tmp_path, 'echo "$PGPASSWORD|$PGHOST|$PGSERVICE|$LC_ALL|$*"')
     done = await run(tool, "tool", "a b", "$HOME", timeout_s=5, login=Login("u", "hunter2"))
-    assert done.said == "hunter2|||C|a b $HOME\n"
+    assert done.output == "hunter2|||C|a b $HOME\n"
 
 
 async def test_what_cannot_be_run_is_one_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -56,7 +56,7 @@ async def test_what_cannot_be_run_is_one_sentence(tmp_path: Path, monkeypatch: p
 
 
 async def test_the_buffer_lent_is_filled_even_when_it_is_late(tmp_path: Path) -> None:
-    said = Tail(KEPT_BYTES)
+    said = Tail(OUTPUT_LIMIT_BYTES)
     with pytest.raises(ActionTimeout):
-        await run(with_program(tmp_path, "echo need to copy; sleep 60"), "tool", timeout_s=2, said=said)
+        await run(with_program(tmp_path, "echo need to copy; sleep 60"), "tool", timeout_s=2, output=said)
     assert "need to copy" in said.text

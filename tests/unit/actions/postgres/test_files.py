@@ -97,7 +97,7 @@ def test_seal(data_dir: Path) -> None:
 
 def test_the_seal_is_put_back_when_it_is_taken_away(data_dir: Path) -> None:
     files.seal(data_dir)
-    watching = threading.Thread(target=files.seal_again, args=(data_dir, threading.Event()))
+    watching = threading.Thread(target=files.reseal_when_removed, args=(data_dir, threading.Event()))
     watching.start()
     (data_dir / "standby.signal").unlink()
     eventually(lambda: files.is_sealed(data_dir), within_s=2)
@@ -109,7 +109,7 @@ def test_whoever_looks_after_the_seal_ends_when_told_to(data_dir: Path) -> None:
     files.seal(data_dir)
     told = threading.Event()
     told.set()
-    files.seal_again(data_dir, told)
+    files.reseal_when_removed(data_dir, told)
     assert files.is_sealed(data_dir)
 
 
@@ -138,18 +138,18 @@ def test_a_history_is_read_oldest_first(data_dir: Path) -> None:
 def test_placeholders_fill_every_gap_and_nothing_that_is_there(data_dir: Path) -> None:
     (data_dir / "pg_wal" / "000000010000000000000002").touch()
     history(data_dir, 3, "1\t0/1\tx\n")
-    assert files.place_placeholders(data_dir, 4) == (2, 4)
+    assert files.create_placeholders(data_dir, 4) == (2, 4)
     assert files.known_histories(data_dir) == (2, 3, 4)
     assert files.read_history(data_dir, 2) == ()
     assert files.read_history(data_dir, 3) == ((1, 1),)
-    assert files.place_placeholders(data_dir, 4) == ()
+    assert files.create_placeholders(data_dir, 4) == ()
     assert files.remove_placeholders(data_dir) == (2, 4)
     assert files.known_histories(data_dir) == (3,)
 
 
 def test_placeholders_below_the_own_timeline_stay_for_those_who_come_later(data_dir: Path) -> None:
     (data_dir / "pg_wal" / "000000010000000000000002").touch()
-    files.place_placeholders(data_dir, 2)
+    files.create_placeholders(data_dir, 2)
     (data_dir / "pg_wal" / "000000030000000000000002").touch()
     assert files.remove_placeholders(data_dir) == ()
     assert files.known_histories(data_dir) == (2,)
@@ -157,17 +157,17 @@ def test_placeholders_below_the_own_timeline_stay_for_those_who_come_later(data_
 
 def test_an_absurd_number_is_refused(data_dir: Path) -> None:
     with pytest.raises(ActionError, match="too far ahead"):
-        files.place_placeholders(data_dir, 1 << 30)
+        files.create_placeholders(data_dir, 1 << 30)
 
 
 def test_futures_that_were_not_reached(data_dir: Path) -> None:
     history(data_dir, 2, "1\t0/500\tx\n")
     history(data_dir, 3, "1\t0/500\tx\n2\t0/600\tx\n")
     history(data_dir, 4, "# quorate\n")
-    assert files.unreached_futures(data_dir, 1, 0x400) == (2, 3)
-    assert files.unreached_futures(data_dir, 1, 0x500) == ()
-    assert files.unreached_futures(data_dir, 2, 0x550) == (3,)
-    files.forget_futures(data_dir, (2, 3))
+    assert files.unreached_timelines(data_dir, 1, 0x400) == (2, 3)
+    assert files.unreached_timelines(data_dir, 1, 0x500) == ()
+    assert files.unreached_timelines(data_dir, 2, 0x550) == (3,)
+    files.remove_history_files(data_dir, (2, 3))
     assert files.known_histories(data_dir) == (4,)
 
 
@@ -193,9 +193,9 @@ def test_where_the_wal_that_a_start_needs_has_its_first_gap(data_dir: Path, here
         (data_dir / "pg_wal" / name).touch()
         os.truncate(data_dir / "pg_wal" / name, 1 << 24)
     with pytest.raises(ActionError, match="backup_label"):
-        files.missing_from(data_dir)
+        files.first_missing_lsn(data_dir)
     (data_dir / "backup_label").write_text("START WAL LOCATION: 0/2000028 (file 000000010000000000000002)\nBACKUP METHOD: pg_rewind\n")
-    assert files.missing_from(data_dir) == missing
+    assert files.first_missing_lsn(data_dir) == missing
 
 
 # ------------------------------------------------------------------ the first segment of a timeline

@@ -28,7 +28,7 @@ def test_primary_conninfo_names_the_passfile_and_no_password() -> None:
 def test_the_name_that_commits_wait_for_stands_in_no_file() -> None:
     """A copy of a standby's data would stream under it, and its acknowledgement count: that lost a third of the writes in `sync`."""
     own = instance()
-    old = replace(UPSTREAM, knows_streams=False)
+    old = replace(UPSTREAM, supports_stream_names=False)
     assert "application_name" not in conninfo_to_dict(own.primary_conninfo(UPSTREAM))
     assert conninfo_to_dict(own.primary_conninfo(old))["application_name"] == "n1", "an agent of an older version knows it by that alone"
 

@@ -15,18 +15,18 @@ def data_dir(tmp_path: Path) -> Path:
 
 
 def test_what_is_kept_comes_back_and_what_was_not_there_goes(data_dir: Path) -> None:
-    keep.begin_keeping(data_dir)
-    assert keep.rewind_is_unfinished(data_dir)
+    keep.save_own_files(data_dir)
+    assert keep.is_rewind_unfinished(data_dir)
     (data_dir / "postgresql.conf").write_text("the source's")
     (data_dir / "pg_hba.conf").unlink()
     (data_dir / "pg_hba.conf").write_text("the source's")
     (data_dir / "pg_ident.conf").write_text("the source's")
-    keep.restore_kept(data_dir)
+    keep.restore_own_files(data_dir)
     assert (data_dir / "postgresql.conf").read_text() == "mine"
     assert str((data_dir / "pg_hba.conf").readlink()) == "/etc/elsewhere"
     assert not (data_dir / "pg_ident.conf").exists()
-    keep.end_keeping(data_dir)
-    assert not keep.rewind_is_unfinished(data_dir)
+    keep.discard_saved_files(data_dir)
+    assert not keep.is_rewind_unfinished(data_dir)
     assert [entry.name for entry in data_dir.parent.iterdir()] == ["data"]
 
 
@@ -35,10 +35,10 @@ def test_a_members_certificate_is_its_own(data_dir: Path) -> None:
     files = [data_dir / name for name in ("server.crt", "server.key", "root.crt", "root.crl")]
     for file in files:
         file.write_text("mine")
-    keep.begin_keeping(data_dir)
+    keep.save_own_files(data_dir)
     for file in files:
         file.write_text("the source's")
-    keep.restore_kept(data_dir)
+    keep.restore_own_files(data_dir)
     assert [(file.read_text(), file.stat().st_mode & 0o777) for file in files] == [("mine", 0o600)] * 4
 
 
@@ -51,32 +51,32 @@ def test_what_the_configuration_names_is_its_own_wherever_it_stands(data_dir: Pa
     (data_dir / "conf.d" / "tls" / "our.key").write_text("mine")
     own = keep.own_files(data_dir)
     assert set(own) >= {"conf.d/a.conf", "conf.d/more", "conf.d/tls/our.key", "absent.conf", "postgresql.conf"}
-    keep.begin_keeping(data_dir)
+    keep.save_own_files(data_dir)
     (data_dir / "postgresql.conf").write_text("include_dir 'conf.d'")
     (data_dir / "conf.d" / "a.conf").write_text("the source's")
     (data_dir / "conf.d" / "z.conf").write_text("the source's")
     (data_dir / "conf.d" / "tls" / "our.key").unlink()
-    keep.restore_kept(data_dir)
+    keep.restore_own_files(data_dir)
     assert not (data_dir / "conf.d" / "z.conf").exists()
     assert (data_dir / "conf.d" / "tls" / "our.key").read_text() == "mine"
     assert keep.own_files(data_dir) == own
 
 
 def test_ending_what_never_began_is_no_error(data_dir: Path) -> None:
-    keep.end_keeping(data_dir)
+    keep.discard_saved_files(data_dir)
 
 
 def test_what_a_crash_left_of_the_draft_is_not_taken_for_the_kept(data_dir: Path) -> None:
-    draft = keep.keep_folder(data_dir).with_name("data.quorate-rewind-draft")
+    draft = keep.saved_files_dir(data_dir).with_name("data.quorate-rewind-draft")
     draft.mkdir()
     (draft / "postgresql.conf").write_text("half")
-    assert not keep.rewind_is_unfinished(data_dir)
-    keep.begin_keeping(data_dir)
-    assert (keep.keep_folder(data_dir) / "postgresql.conf").read_text() == "mine"
+    assert not keep.is_rewind_unfinished(data_dir)
+    keep.save_own_files(data_dir)
+    assert (keep.saved_files_dir(data_dir) / "postgresql.conf").read_text() == "mine"
 
 
 def test_a_private_folder_has_the_owner_and_at_most_the_groups_reading(data_dir: Path) -> None:
     data_dir.chmod(0o755)
-    keep.make_private_folder(data_dir / "x", data_dir.stat())
+    keep.make_private_directory(data_dir / "x", data_dir.stat())
     assert (data_dir / "x").stat().st_mode & 0o777 == 0o750
     assert (data_dir / "x").stat().st_uid == data_dir.stat().st_uid

@@ -5,7 +5,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres.instance import Upstream
-from actions.postgres.keep import begin_keeping
+from actions.postgres.keep import save_own_files
 from actions.postgres.lifecycle import Fence, Start, _shell_safe, standby_settings
 from actions.postgres.session import PostgresSession
 from tests.guards import GUARD
@@ -34,7 +34,7 @@ async def test_what_is_no_whole_cluster_is_not_started(tmp_path: Path) -> None:
     start = Start(made, PostgresSession(made))
     with pytest.raises(ActionError, match="not contain a complete database cluster"):
         await start.apply(GUARD)
-    begin_keeping(made.data_dir)
+    save_own_files(made.data_dir)
     with pytest.raises(ActionError, match="needs a new base backup"):
         await start.apply(GUARD)
     assert list(made.data_dir.iterdir()) == [], "nothing was written"

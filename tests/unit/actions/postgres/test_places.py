@@ -24,23 +24,23 @@ def names(folder: Path) -> list[str]:
 
 
 def test_a_copys_files_never_go_where_the_old_ones_are() -> None:
-    first = places.fresh_place(Path("/fast"), "n1")
-    second = places.fresh_place(first, "n1")
+    first = places.alternate_directory(Path("/fast"), "n1")
+    second = places.alternate_directory(first, "n1")
     assert (first, second) == (Path("/fast/quorate-n1-1"), Path("/fast/quorate-n1-2"))
-    assert places.fresh_place(second, "n1") == first
-    assert places.fresh_place(first, "n2") not in (first, second)
+    assert places.alternate_directory(second, "n1") == first
+    assert places.alternate_directory(first, "n2") not in (first, second)
 
 
 def test_a_tablespace_stays_on_this_members_own_disk(data_dir: Path) -> None:
-    found = places.places_of_copy(data_dir, "n1", {16400: "/there/fast", 16500: "/there/new"})
+    found = places.tablespace_mapping(data_dir, "n1", {16400: "/there/fast", 16500: "/there/new"})
     assert places.has_tablespace_in(data_dir, str(data_dir.parent / "fast"))
     assert not places.has_tablespace_in(data_dir, "/there/fast")
     assert found == {"/there/fast": data_dir.parent / "fast/quorate-n1-1", "/there/new": Path("/there/new/quorate-n1-1")}
 
 
 def test_only_the_own_old_files_are_removed(data_dir: Path) -> None:
-    places.remove_linked(data_dir)
-    places.remove_linked(data_dir)
+    places.remove_linked_files(data_dir)
+    places.remove_linked_files(data_dir)
     assert names(data_dir.parent / "fast") == ["PG_15_202209061", "mine", "quorate-n1-1"]
     assert names(data_dir.parent / "wal") == ["lost+found", "quorate-n1-1"]
 
@@ -49,7 +49,7 @@ def test_a_folder_that_an_earlier_copy_made_goes_whole(data_dir: Path) -> None:
     link = data_dir / "pg_tblspc/16400"
     link.unlink()
     link.symlink_to(data_dir.parent / "fast/quorate-n1-1")
-    places.remove_linked(data_dir)
+    places.remove_linked_files(data_dir)
     assert names(data_dir.parent / "fast") == ["PG_15_202209061", "PG_16_202307071", "mine"]
 
 
@@ -57,7 +57,7 @@ def test_what_is_no_link_is_left_to_the_swap(data_dir: Path) -> None:
     (data_dir / "pg_wal").unlink()
     (data_dir / "pg_wal").mkdir()
     (data_dir / "pg_wal/0001").touch()
-    places.remove_linked(data_dir)
-    assert places.place_of(data_dir, "pg_wal") is None
+    places.remove_linked_files(data_dir)
+    assert places.link_target(data_dir, "pg_wal") is None
     assert names(data_dir / "pg_wal") == ["0001"]
     assert places.has_tablespaces(data_dir)

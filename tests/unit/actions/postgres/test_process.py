@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from actions.ownership import give_path
+from actions.ownership import set_path_owner
 from actions.postgres import process
 from tests.polling import eventually
 
@@ -40,14 +40,14 @@ def test_a_server_is_known_by_pid_and_start(data_dir: Path, worker: subprocess.P
 def test_a_stranger_with_the_noted_number_is_no_server(data_dir: Path) -> None:
     (data_dir / "postmaster.pid").write_text(f"{os.getpid()}\n")
     assert process.current_postmaster(data_dir) is None
-    assert not process.signal_member(os.getpid(), data_dir, signal.SIGKILL)
+    assert not process.signal_server_process(os.getpid(), data_dir, signal.SIGKILL)
 
 
 def test_somebody_elses_shell_is_none_of_the_servers_processes(data_dir: Path) -> None:
     """Each fence failed, for it is not killed."""
     folder = data_dir if os.geteuid() == 0 else Path("/usr")
     if folder == data_dir:
-        give_path(data_dir, 65534)
+        set_path_owner(data_dir, 65534)
     shell = subprocess.Popen(["/bin/sleep", "60"], cwd=folder)
     try:
         assert shell.pid not in process.processes_of(folder)
@@ -62,7 +62,7 @@ async def test_a_shell_of_the_servers_own_user_is_not_waited_for(data_dir: Path,
     assert server is not None
     shell = subprocess.Popen(["/bin/sleep", "60"], cwd=data_dir)  # noqa: ASYNC220
     try:
-        strangers = process.strangers_to(server, data_dir)
+        strangers = process.unrelated_processes(server, data_dir)
         assert strangers == {shell.pid}
         worker.kill()
         async with asyncio.timeout(60):
@@ -78,7 +78,7 @@ def test_the_dead_count_for_nothing(data_dir: Path, worker: subprocess.Popen[byt
     worker.kill()  # and not reaped: a zombie
     eventually(lambda: process.current_postmaster(data_dir) is None)
     assert process.processes_of(data_dir) == ()
-    assert process.nap(worker.pid) is None
+    assert process.sleep_count(worker.pid) is None
 
 
 @pytest.mark.parametrize("text", ["", "x\n", "\n", "-5\n"])
@@ -110,12 +110,12 @@ def test_an_empty_lock_of_one_killed_in_its_first_instant_goes(data_dir: Path, t
 
 
 def test_a_nap_is_counted_once(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
-    first = eventually(lambda: process.nap(worker.pid))
-    assert process.nap(worker.pid) == first
-    assert process.nap(-1) is None
+    first = eventually(lambda: process.sleep_count(worker.pid))
+    assert process.sleep_count(worker.pid) == first
+    assert process.sleep_count(-1) is None
     busy = subprocess.Popen([sys.executable, "-c", "while True: pass"], cwd=data_dir)
     try:
-        eventually(lambda: process.nap(busy.pid) is None)
+        eventually(lambda: process.sleep_count(busy.pid) is None)
     finally:
         busy.kill()
         busy.wait()
@@ -127,10 +127,10 @@ async def test_leftovers_are_known_by_name_and_argument(data_dir: Path, tmp_path
     argument = Path(f"60.{os.getpid()}")
     child = subprocess.Popen([tool, "60", argument])  # noqa: ASYNC220
     try:
-        eventually(lambda: process.leftovers("pg_tool", argument) == (child.pid,))
-        assert process.leftovers("pg_tool", data_dir) == ()
-        assert process.leftovers("sleep", argument) == ()
-        await process.end_leftovers("pg_tool", argument)
+        eventually(lambda: process.find_leftovers("pg_tool", argument) == (child.pid,))
+        assert process.find_leftovers("pg_tool", data_dir) == ()
+        assert process.find_leftovers("sleep", argument) == ()
+        await process.kill_leftovers("pg_tool", argument)
         assert child.wait(5) == -signal.SIGKILL
     finally:
         child.kill()

@@ -4,7 +4,7 @@ import pytest
 
 from actions.base import ActionError, Guard
 from actions.postgres.instance import sync_setting
-from actions.postgres.promotion import NOBODY, Promote, SetSyncNames
+from actions.postgres.promotion import UNUSED_NAME, Promote, SetSyncNames
 from actions.postgres.session import PostgresSession
 from tests.unit.actions.examples import instance
 
@@ -14,8 +14,8 @@ async def no_step(_: str) -> None:
 
 
 def test_nobody_can_be_called_nobody() -> None:
-    assert " " in NOBODY
-    assert NOBODY in sync_setting((NOBODY, "b"))
+    assert " " in UNUSED_NAME
+    assert UNUSED_NAME in sync_setting((UNUSED_NAME, "b"))
 
 
 async def test_what_is_down_is_not_promoted(tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres import keep, rejoin
-from actions.postgres.commands import KEPT_BYTES
+from actions.postgres.commands import OUTPUT_LIMIT_BYTES
 from actions.postgres.files import is_initialised
 from actions.postgres.instance import Upstream
 from actions.postgres.session import PostgresSession
@@ -26,17 +26,17 @@ def data_dir(tmp_path: Path) -> Path:
     (folder / "lost+found").mkdir()
     staging = rejoin.make_staging(folder, folder.stat().st_uid)
     cluster(staging, "new")
-    (staging / rejoin.COMPLETE).touch()
+    (staging / rejoin.COMPLETE_MARKER).touch()
     return folder
 
 
 def test_a_copy_is_made_beside_the_data_directory(data_dir: Path) -> None:
-    assert rejoin.staging_folder(data_dir) == data_dir.with_name("data.quorate-copy")
-    assert rejoin.staging_folder(data_dir).stat().st_mode & 0o027 == 0
+    assert rejoin.staging_directory(data_dir) == data_dir.with_name("data.quorate-copy")
+    assert rejoin.staging_directory(data_dir).stat().st_mode & 0o027 == 0
 
 
 def test_a_mount_point_gets_its_copy_inside() -> None:
-    assert rejoin.staging_folder(Path("/proc")) == Path("/proc/quorate-copy")
+    assert rejoin.staging_directory(Path("/proc")) == Path("/proc/quorate-copy")
 
 
 def test_a_swap_leaves_only_the_new(data_dir: Path) -> None:
@@ -45,15 +45,15 @@ def test_a_swap_leaves_only_the_new(data_dir: Path) -> None:
     assert sorted(path.name for path in data_dir.iterdir()) == ["PG_VERSION", "base", "global", "lost+found"]
     assert (data_dir / "global" / "pg_control").read_text() == "new"
     assert data_dir.stat().st_ino == inode
-    assert not rejoin.staging_folder(data_dir).exists()
+    assert not rejoin.staging_directory(data_dir).exists()
 
 
 def test_without_a_complete_copy_nothing_is_touched(data_dir: Path) -> None:
-    (rejoin.staging_folder(data_dir) / rejoin.COMPLETE).unlink()
+    (rejoin.staging_directory(data_dir) / rejoin.COMPLETE_MARKER).unlink()
     with pytest.raises(ActionError, match="was not removed"):
         rejoin.swap(data_dir)
     assert (data_dir / "base" / "1" / "1").read_text() == "old"
-    assert not rejoin.swap_is_unfinished(data_dir)
+    assert not rejoin.is_swap_unfinished(data_dir)
 
 
 @pytest.mark.parametrize("method", ["unlink", "rename", "iterdir"])
@@ -77,7 +77,7 @@ def test_a_swap_that_breaks_off_is_gone_on_with(data_dir: Path, monkeypatch: pyt
         except KeyboardInterrupt:
             broke = True
     if broke and not is_initialised(data_dir):
-        assert rejoin.swap_is_unfinished(data_dir)
+        assert rejoin.is_swap_unfinished(data_dir)
         rejoin.swap(data_dir)
     elif broke:
         assert (data_dir / "global" / "pg_control").read_text() == ("old" if (data_dir / "gone").exists() else "new")
@@ -90,13 +90,15 @@ def test_a_swap_that_breaks_off_is_gone_on_with(data_dir: Path, monkeypatch: pyt
 async def test_a_rewind_that_broke_off_after_a_long_time_is_known_to_have_written(tmp_path: Path, wrote: bool) -> None:
     made = instance(data_dir=tmp_path / "data", bin_dir=tmp_path)
     made.data_dir.mkdir()
-    keep.begin_keeping(made.data_dir)
-    lines = f"echo need to copy 9 MB; yes '   1/9216 kB (0%) copied' | head -c {2 * KEPT_BYTES}" if wrote else "echo servers diverged"
+    keep.save_own_files(made.data_dir)
+    lines = (
+        f"echo need to copy 9 MB; yes '   1/9216 kB (0%) copied' | head -c {2 * OUTPUT_LIMIT_BYTES}" if wrote else "echo servers diverged"
+    )
     (tmp_path / "pg_rewind").write_text(f"#!/bin/sh\n{lines}\nexit 1\n")
     (tmp_path / "pg_rewind").chmod(0o755)
     with pytest.raises(ActionError, match="pg_rewind failed"):
         await rejoin.Rewind(made, PostgresSession(made), Upstream("n2", "192.0.2.12", 5432))._rewind()
-    assert keep.rewind_is_unfinished(made.data_dir) is wrote
+    assert keep.is_rewind_unfinished(made.data_dir) is wrote
 
 
 @pytest.mark.parametrize("mode", [rejoin.Rewind, rejoin.Copy])

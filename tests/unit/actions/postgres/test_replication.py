@@ -2,7 +2,7 @@ import pytest
 
 from actions.postgres import replication as postgres_replication
 from actions.postgres.instance import Upstream
-from actions.postgres.replication import FinalPosition, Follow, UpstreamFacts, why_not_a_descendant
+from actions.postgres.replication import FinalPosition, Follow, UpstreamFacts, divergence_reason
 from actions.postgres.session import PostgresSession
 from actions.postgres.settings import RecoveryStatus
 from agent.toolkit.words import format_lsn
@@ -37,7 +37,7 @@ def facts(timeline: int, *history: tuple[int, int]) -> UpstreamFacts:
     ],
 )
 def test_why_one_cannot_stream_from_the_other(own: FinalPosition, upstream: UpstreamFacts, sentence: str) -> None:
-    assert why_not_a_descendant(own, N2, upstream) == sentence
+    assert divergence_reason(own, N2, upstream) == sentence
 
 
 async def test_half_a_record_of_before_does_not_count_once_a_receiver_has_begun(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from actions.postgres.server_log import cause_in, exit_cause, start_error
+from actions.postgres.server_log import exit_cause, find_cause, start_error
 from tests.unit.actions.examples import instance
 
 READY = "LOG:  database system is ready to accept connections"
@@ -28,7 +28,7 @@ FAILED = "LOG:  startup process (PID 7) exited with exit code 1"
     ],
 )
 def test_only_what_ended_the_last_run_is_its_cause(messages: list[str], cause: str) -> None:
-    assert cause_in([f"2026-01-01 00:00:00 UTC [7] {message}" for message in messages]) == cause
+    assert find_cause([f"2026-01-01 00:00:00 UTC [7] {message}" for message in messages]) == cause
 
 
 def test_a_failed_start_is_explained_by_its_own_lines(tmp_path: Path) -> None:

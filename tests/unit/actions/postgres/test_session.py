@@ -8,7 +8,7 @@ import pytest
 from actions.base import ActionError, ActionTimeout
 from actions.instance import Login
 from actions.postgres.instance import Upstream
-from actions.postgres.session import PostgresSession, upstream_connection, words_of
+from actions.postgres.session import PostgresSession, error_summary, upstream_connection
 from tests.polling import PATIENCE_S
 from tests.servers.misbehaving import hung, refused
 from tests.unit.actions.examples import instance
@@ -24,7 +24,7 @@ from tests.unit.actions.examples import instance
     ],
 )
 def test_an_errors_first_words(said: str, words: str) -> None:
-    assert words_of(psycopg.OperationalError(said)) == words
+    assert error_summary(psycopg.OperationalError(said)) == words
 
 
 async def test_nobody_at_the_socket_is_one_sentence(tmp_path: Path) -> None:
@@ -39,7 +39,7 @@ async def test_a_listener_that_never_answers_is_not_waited_for(tmp_path: Path) -
         session = PostgresSession(instance(socket_dir=tmp_path))
         with pytest.raises(ActionTimeout, match=r"did not respond within 0.2 s"):
             await asyncio.wait_for(session.rows("SELECT 1", timeout_s=0.2), PATIENCE_S)
-        await session.drop()
+        await session.disconnect()
 
 
 async def test_an_upstream_that_hangs_or_refuses_is_named_without_the_password() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.postgres.session import PostgresSession
-from actions.postgres.settings import CHECKPOINTER_IDLE, RecoveryStatus, change_settings, checkpointer_has_taken, read_recovery_status
+from actions.postgres.settings import CHECKPOINTER_IDLE, RecoveryStatus, change_settings, read_recovery_status, wait_for_checkpointer_reload
 from tests.polling import eventually
 from tests.unit.actions.examples import instance
 
@@ -70,7 +70,7 @@ async def test_the_checkpointer_is_asked_itself_and_waited_for_until_it_idles(tm
 
     try:
         eventually((tmp_path / "ready").exists)
-        await checkpointer_has_taken(instance(data_dir=tmp_path), Answers(pg_stat_activity=where).as_session())
+        await wait_for_checkpointer_reload(instance(data_dir=tmp_path), Answers(pg_stat_activity=where).as_session())
         assert asked >= 8
         eventually((tmp_path / "hups").exists)
     finally:

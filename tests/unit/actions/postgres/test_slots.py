@@ -3,7 +3,7 @@ import pytest
 from actions.base import ActionError
 from actions.postgres.instance import Upstream
 from actions.postgres.session import PostgresSession
-from actions.postgres.slots import keep_slots
+from actions.postgres.slots import maintain_kept_slots
 from tests.unit.actions.examples import instance
 
 
@@ -11,4 +11,4 @@ async def test_a_leader_that_is_away_leaves_the_slots_as_they_are() -> None:
     """What is kept on real servers: tests/integration/test_postgres_as_found.py."""
     own = instance(kept_slots=("dr_site",))
     with pytest.raises(ActionError, match="cannot connect to n2 at"):
-        await keep_slots(own, PostgresSession(own), Upstream("n2", "127.0.0.1", 1))
+        await maintain_kept_slots(own, PostgresSession(own), Upstream("n2", "127.0.0.1", 1))

@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from actions.base import ActionError, ActionTimeout
-from actions.proxies.consul_client import ConsulClient, ConsulRefused, Entry, key
+from actions.proxies.consul_client import CasConflict, ConsulClient, Entry, kv_operation
 from actions.proxies.options import ConsulConfig
 from tests.servers.misbehaving import answering, hung, refused
 
@@ -61,14 +61,14 @@ async def test_it_reads_consistently_and_shows_its_token(tmp_path: Path) -> None
 async def test_what_consul_refuses_is_one_sentence(status: int, text: str, words: str) -> None:
     async with consul(status, text) as url:
         with pytest.raises(ActionError, match=words) as caught:
-            await client(url).write((key("set", "a", "b"),))
+            await client(url).write((kv_operation("set", "a", "b"),))
     assert "\n" not in str(caught.value)
 
 
 async def test_a_stale_index_is_told_from_errors() -> None:
     async with consul(409, json.dumps({"Errors": [{"OpIndex": 0, "What": 'failed to set key "a", index is stale'}]})) as url:
-        with pytest.raises(ConsulRefused):
-            await client(url).write((key("cas", "a", "b", 3),))
+        with pytest.raises(CasConflict):
+            await client(url).write((kv_operation("cas", "a", "b", 3),))
 
 
 async def test_no_consul_there_is_one_sentence(tmp_path: Path) -> None:
@@ -85,7 +85,7 @@ async def test_no_consul_there_is_one_sentence(tmp_path: Path) -> None:
 
 
 def test_operations_are_as_consul_reads_them() -> None:
-    assert key("cas", "a", "b", 0) == {"KV": {"Verb": "cas", "Key": "a", "Value": "Yg==", "Index": 0}}
-    assert key("delete", "a") == {"KV": {"Verb": "delete", "Key": "a"}}
-    assert Entry.of({"Key": "a", "ModifyIndex": 3, "Value": "Yg=="}) == Entry("a", 3, "b")
-    assert Entry.of({"Key": "a", "ModifyIndex": 0, "Value": None}) == Entry("a", 0, "")
+    assert kv_operation("cas", "a", "b", 0) == {"KV": {"Verb": "cas", "Key": "a", "Value": "Yg==", "Index": 0}}
+    assert kv_operation("delete", "a") == {"KV": {"Verb": "delete", "Key": "a"}}
+    assert Entry.from_json({"Key": "a", "ModifyIndex": 3, "Value": "Yg=="}) == Entry("a", 3, "b")
+    assert Entry.from_json({"Key": "a", "ModifyIndex": 0, "Value": None}) == Entry("a", 0, "")

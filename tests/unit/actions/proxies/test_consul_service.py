@@ -6,8 +6,8 @@ from collections.abc import Mapping
 import pytest
 
 from actions.endpoint import Leader
-from actions.proxies.consul_service import ConsulServiceEndpoint, ConsulServiceOptions, Instance, _instance
-from actions.proxies.parts import Mark
+from actions.proxies.consul_service import ConsulServiceEndpoint, ConsulServiceOptions, ServiceInstance, _parse_instance
+from actions.proxies.parts import UpdateMark
 from tests.contract.proxy_scenes import DNS_PORT, ConsulScene
 from tests.servers.consul_dns import instances
 from tests.servers.named_backend import name_behind
@@ -23,26 +23,26 @@ RAW = {
 }
 
 
-def signpost(**more: object) -> ConsulServiceEndpoint:
+def endpoint(**more: object) -> ConsulServiceEndpoint:
     return ConsulServiceEndpoint(ConsulServiceOptions.model_validate({"name": "db", **more}))
 
 
 def test_what_stands_in_the_catalogue_is_read() -> None:
-    assert _instance(RAW) == Instance(12, "192.0.2.11:5432", ("primary",), Mark("pg-main", 7, "pg1"))
-    assert _instance({**RAW, "ServiceMeta": None, "ServiceTags": None}) == Instance(12, "192.0.2.11:5432")
-    assert _instance({**RAW, "ServiceMeta": {"epoch": "many"}}).mark is None
+    assert _parse_instance(RAW) == ServiceInstance(12, "192.0.2.11:5432", ("primary",), UpdateMark("pg-main", 7, "pg1"))
+    assert _parse_instance({**RAW, "ServiceMeta": None, "ServiceTags": None}) == ServiceInstance(12, "192.0.2.11:5432")
+    assert _parse_instance({**RAW, "ServiceMeta": {"epoch": "many"}}).mark is None
 
 
 @pytest.mark.parametrize(
     "other", [{"ServicePort": 1}, {"ServiceTags": []}, {"ServiceMeta": {"group": "pg-main", "epoch": "6", "node": "pg1"}}]
 )
 def test_it_is_right_only_when_all_of_it_is(other: dict[str, object]) -> None:
-    assert signpost()._is_right(_instance(RAW), LEADER)
-    assert not signpost()._is_right(_instance({**RAW, **other}), LEADER)
+    assert endpoint()._is_current(_parse_instance(RAW), LEADER)
+    assert not endpoint()._is_current(_parse_instance({**RAW, **other}), LEADER)
 
 
 def test_it_is_written_over_the_reading_it_rests_on() -> None:
-    node, service = signpost(port=6432)._registration(LEADER, 12)
+    node, service = endpoint(port=6432)._registration(LEADER, 12)
     assert node["Node"]["Node"]["Node"] == service["Service"]["Node"] == "quorate-db"
     written = service["Service"]["Service"]
     assert (service["Service"]["Verb"], written["ModifyIndex"], written["Port"], written["Tags"]) == ("cas", 12, 6432, ["primary"])

@@ -20,14 +20,14 @@ LEADER = Leader("pg-main", 7, "pg1", "192.0.2.11", 5432)
 COLUMNS = "# be_name srv_name srv_op_state srv_admin_state srv_uweight srv_iweight"
 
 
-def signpost(socket: str, **more: object) -> HAProxyEndpoint:
+def endpoint(socket: str, **more: object) -> HAProxyEndpoint:
     return HAProxyEndpoint(HAProxyOptions.model_validate({"sockets": [socket], "backend": "app", "timeout": "1s", **more}))
 
 
 def commands(servers: Mapping[str, tuple[int, int]], **more: object) -> list[str]:
     """What is missing where these servers have this admin state and weight; configured is a weight of 10."""
-    known = [Server(name, running=True, admin_state=state, weight=weight, own_weight=10) for name, (state, weight) in servers.items()]
-    return list(signpost("/s", **more)._commands(known, "pg1"))
+    known = [Server(name, is_up=True, admin_state=state, weight=weight, configured_weight=10) for name, (state, weight) in servers.items()]
+    return list(endpoint("/s", **more)._commands(known, "pg1"))
 
 
 def test_columns_are_found_by_their_names() -> None:
@@ -72,11 +72,11 @@ def test_a_leader_without_a_server_is_an_error() -> None:
 async def test_something_else_at_the_socket_is_one_sentence() -> None:
     async with answering(b"\xff\x00 who is there?\r\n") as port:
         with pytest.raises(ActionError, match=f"^HAProxy at 127.0.0.1:{port} did not return the state of backend app: . who is there"):
-            await signpost(f"127.0.0.1:{port}").read_state(LEADER)
+            await endpoint(f"127.0.0.1:{port}").read_state(LEADER)
     with refused() as port, pytest.raises(ActionError, match="is unreachable: Connection refused"):
-        await signpost(f"127.0.0.1:{port}").update(LEADER, GUARD)
+        await endpoint(f"127.0.0.1:{port}").update(LEADER, GUARD)
     with pytest.raises(ActionError, match=r"HAProxy at /nowhere\.sock is unreachable: No such file or directory"):
-        await asyncio.wait_for(signpost("/nowhere.sock").read_state(LEADER), 5)
+        await asyncio.wait_for(endpoint("/nowhere.sock").read_state(LEADER), 5)
 
 
 # ------------------------------------------------------------------ its part of tests/contract

@@ -10,8 +10,8 @@ import yaml
 from pydantic import ValidationError
 
 from actions.base import ActionError
-from actions.endpoint import Leader, Overtaken
-from actions.proxies.nginx import NginxEndpoint, NginxOptions, _reached
+from actions.endpoint import Leader, Superseded
+from actions.proxies.nginx import NginxEndpoint, NginxOptions, _connect_address
 from agent.demo.throwaway_postgres import free_port
 from tests.contract.proxy_scenes import NODES, Scene
 from tests.guards import GUARD
@@ -25,14 +25,14 @@ LEADER = Leader("pg-main", 7, "pg1", "2001:db8::11", 5432)
 RAW = {"upstream": "pg-main", "path": "/etc/nginx/quorate/pg-main.conf", "listen": ("127.0.0.1:8098", "127.0.0.1:8099")}
 
 
-def signpost(**more: object) -> NginxEndpoint:
+def endpoint(**more: object) -> NginxEndpoint:
     return NginxEndpoint(NginxOptions.model_validate({**RAW, **more}))
 
 
 def of(nginx: NginxServer, **more: object) -> NginxEndpoint:
     """The signpost that turns this one."""
     own = {"path": str(nginx.file), "listen": nginx.told_at, "reload": (*nginx.command, "-s", "reload")}
-    return signpost(**{"upstream": UPSTREAM, "timeout": "20s", **own, **more})
+    return endpoint(**{"upstream": UPSTREAM, "timeout": "20s", **own, **more})
 
 
 @pytest.mark.parametrize(
@@ -55,11 +55,11 @@ def of(nginx: NginxServer, **more: object) -> NginxEndpoint:
 )
 def test_a_wrong_option_says_what_was_expected(wrong: dict[str, object], words: str) -> None:
     with pytest.raises(ValidationError, match=words):
-        signpost(**wrong)
+        endpoint(**wrong)
 
 
 def test_the_leader_is_the_only_server() -> None:
-    assert signpost(port=6432, block="http", settings={"keepalive": "16"})._upstream(LEADER).splitlines() == [
+    assert endpoint(port=6432, block="http", settings={"keepalive": "16"})._upstream(LEADER).splitlines() == [
         "upstream pg-main {",
         "    server [2001:db8::11]:6432;",
         "    keepalive 16;",
@@ -68,15 +68,15 @@ def test_the_leader_is_the_only_server() -> None:
 
 
 def test_who_listens_everywhere_is_asked_over_loopback() -> None:
-    assert _reached("0.0.0.0:8099") == ("127.0.0.1", 8099)
-    assert _reached("[::]:8099") == ("::1", 8099)
-    assert _reached("192.0.2.11:8099") == ("192.0.2.11", 8099)
+    assert _connect_address("0.0.0.0:8099") == ("127.0.0.1", 8099)
+    assert _connect_address("[::]:8099") == ("::1", 8099)
+    assert _connect_address("192.0.2.11:8099") == ("192.0.2.11", 8099)
 
 
 async def test_a_port_that_somebody_else_has_is_told_before_anything_is_written(tmp_path: Path) -> None:
     file = tmp_path / "leader.conf"
     async with answering(b"HTTP/1.0 404 Not Found\r\n\r\nwho asks?") as port:
-        one = signpost(path=str(file), block="http", listen=(f"127.0.0.1:{free_port()}", f"127.0.0.1:{port}"))
+        one = endpoint(path=str(file), block="http", listen=(f"127.0.0.1:{free_port()}", f"127.0.0.1:{port}"))
         with pytest.raises(ActionError, match=f"another server responds on 127.0.0.1:{port}: who asks"):
             await one.update(LEADER, GUARD)
     assert not file.exists()
@@ -84,7 +84,7 @@ async def test_a_port_that_somebody_else_has_is_told_before_anything_is_written(
 
 async def test_one_that_does_not_run_begins_with_the_new_leader(tmp_path: Path) -> None:
     file = tmp_path / "leader.conf"
-    one = signpost(
+    one = endpoint(
         path=str(file),
         listen=[f"127.0.0.1:{free_port()}" for _ in range(2)],
         reload=("/bin/sh", "-c", "echo nginx.pid is not there; exit 1"),
@@ -111,7 +111,7 @@ async def test_nginx_loads_the_settings_of_the_example(nginx: NginxServer) -> No
     endpoint = of(nginx, block=example["block"], settings=example["settings"])
     leader = Leader("pg-main", 1, "pg1", "127.0.0.1", 5432)
     await endpoint.update(leader, GUARD)
-    assert (await endpoint.read_state(leader)).here
+    assert (await endpoint.read_state(leader)).is_current
 
 
 @pytest.mark.slow
@@ -126,8 +126,8 @@ async def test_what_nginx_refuses_is_told_and_does_not_stay(nginx: NginxServer) 
     with pytest.raises(ActionError, match="unknown directive"):
         await of(nginx, **broken).update(second, GUARD)
     assert nginx.file.read_text(encoding="utf-8") == kept
-    assert (await of(nginx).read_state(first)).here
-    assert not (await of(nginx).read_state(second)).here
+    assert (await of(nginx).read_state(first)).is_current
+    assert not (await of(nginx).read_state(second)).is_current
 
 
 @pytest.mark.slow
@@ -152,9 +152,9 @@ async def test_a_reload_that_did_not_happen_is_not_believed(nginx: NginxServer) 
     with pytest.raises(ActionError, match=r"did not load .* within 0.2 s .*; nginx app routes clients to pg1"):
         await idle.update(second, GUARD)
     direction = await idle.read_state(second)
-    assert (direction.here, direction.epoch, direction.sentence) == (False, 2, "nginx app routes clients to pg1")
+    assert (direction.is_current, direction.epoch, direction.sentence) == (False, 2, "nginx app routes clients to pg1")
     await of(nginx).update(second, GUARD)
-    assert (await idle.read_state(second)).here
+    assert (await idle.read_state(second)).is_current
 
 
 @pytest.mark.slow
@@ -169,7 +169,7 @@ async def test_an_older_leader_gives_way_to_what_runs_even_without_the_file(ngin
     older, newer = (Leader("pg-main", epoch, f"pg{epoch}", "127.0.0.1", 5432) for epoch in (1, 2))
     await of(nginx).update(newer, GUARD)
     nginx.file.write_text(NOBODY, encoding="utf-8")
-    with pytest.raises(Overtaken, match="pg2 in epoch 2, which is newer than epoch 1"):
+    with pytest.raises(Superseded, match="pg2 in epoch 2, which is newer than epoch 1"):
         await of(nginx).update(older, GUARD)
     assert nginx.file.read_text(encoding="utf-8") == NOBODY
 

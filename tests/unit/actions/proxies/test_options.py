@@ -13,7 +13,7 @@ from actions.proxies.haproxy import HAProxyOptions
 from actions.proxies.options import EndpointOptions
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from actions.proxies.traefik import TraefikConsulOptions, TraefikFileOptions
-from agent.configuration.schema import sentences
+from agent.configuration.schema import field_docstrings
 
 ROOT = Path(__file__).parents[4]
 GOOD: dict[type[EndpointOptions], dict[str, object]] = {
@@ -35,7 +35,7 @@ def test_what_is_shown_can_be_read_again(kind: type[BaseModel]) -> None:
 
 @KINDS
 def test_each_key_has_its_sentence(kind: type[BaseModel]) -> None:
-    assert kind.model_fields.keys() <= sentences(kind).keys()
+    assert kind.model_fields.keys() <= field_docstrings(kind).keys()
     assert kind.model_json_schema()["properties"]["timeout"]["type"] == "string"
 
 

@@ -8,18 +8,18 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError, ActionTimeout, ActionTooLate
-from actions.endpoint import EndpointState, Leader, Overtaken
+from actions.endpoint import EndpointState, Leader, Superseded
 from actions.proxies.parts import (
-    Mark,
     MarkedFile,
-    addresses_of,
-    asking,
+    UpdateMark,
+    check_epoch,
     join_address,
-    look_at_all,
-    may_turn,
     port_of,
+    read_all,
+    request_deadline,
+    resolve_host,
     split_socket,
-    turn_all,
+    update_all,
 )
 from tests.guards import GUARD
 
@@ -33,10 +33,10 @@ def test_addresses_of_both_families() -> None:
 
 
 async def test_a_name_stands_for_its_addresses() -> None:
-    assert await addresses_of("2001:DB8::1", 1.0) == {"2001:db8::1"}
-    assert "127.0.0.1" in await addresses_of("localhost", 5.0)
+    assert await resolve_host("2001:DB8::1", 1.0) == {"2001:db8::1"}
+    assert "127.0.0.1" in await resolve_host("localhost", 5.0)
     with pytest.raises(ActionError, match=r"a\.\.b is not a valid host name"):
-        await addresses_of("a..b", 1.0)
+        await resolve_host("a..b", 1.0)
 
 
 def test_a_service_without_a_port_needs_one_of_the_signposts() -> None:
@@ -50,18 +50,18 @@ def test_a_service_without_a_port_needs_one_of_the_signposts() -> None:
 
 
 def test_a_mark_is_read_as_it_was_written() -> None:
-    mark = Mark.of(LEADER)
-    assert Mark.read(mark.text) == mark
-    assert [Mark.read(text) for text in ("", "7", "[]", '{"epoch": "x"}', '{"group": "a", "epoch": 1}')] == [None] * 5
+    mark = UpdateMark.of(LEADER)
+    assert UpdateMark.parse(mark.text) == mark
+    assert [UpdateMark.parse(text) for text in ("", "7", "[]", '{"epoch": "x"}', '{"group": "a", "epoch": 1}')] == [None] * 5
 
 
 def test_only_a_newer_epoch_of_the_same_group_wins() -> None:
-    for mark in (None, Mark("pg-main", 6, "pg2"), Mark("pg-main", 7, "pg1")):
-        may_turn(LEADER, mark, "it")
-    with pytest.raises(Overtaken, match="pg2 in epoch 8, which is newer than epoch 7"):
-        may_turn(LEADER, Mark("pg-main", 8, "pg2"), "it")
+    for mark in (None, UpdateMark("pg-main", 6, "pg2"), UpdateMark("pg-main", 7, "pg1")):
+        check_epoch(LEADER, mark, "it")
+    with pytest.raises(Superseded, match="pg2 in epoch 8, which is newer than epoch 7"):
+        check_epoch(LEADER, UpdateMark("pg-main", 8, "pg2"), "it")
     with pytest.raises(ActionError, match=r"belongs to group other.*delete it"):
-        may_turn(LEADER, Mark("other", 1, "pg2"), "it")
+        check_epoch(LEADER, UpdateMark("other", 1, "pg2"), "it")
 
 
 # ------------------------------------------------------------------ files
@@ -75,7 +75,7 @@ async def test_a_file_is_replaced_whole_and_keeps_its_mode(tmp_path: Path) -> No
     file = MarkedFile(link, "#", 1.0)
     await file.update(LEADER, "a: 1\n", GUARD)
     text, mark = await file.read()
-    assert (text.splitlines()[1:], mark) == (["a: 1"], Mark.of(LEADER))
+    assert (text.splitlines()[1:], mark) == (["a: 1"], UpdateMark.of(LEADER))
     assert path.stat().st_mode & 0o777 == 0o640
     assert link.is_symlink()
     assert sorted(each.name for each in tmp_path.iterdir()) == ["leader.yaml", "link.yaml"]
@@ -118,21 +118,21 @@ async def fails(error: Exception) -> EndpointState:
 
 
 async def test_several_are_here_when_all_are() -> None:
-    both = await look_at_all([direction(here=True, sentence="a", epoch=3), direction(here=True, sentence="b", epoch=4)])
-    assert both == EndpointState(here=True, epoch=4, sentence="a")
-    assert await look_at_all([direction(here=True, sentence="a"), direction(here=False, sentence="b")]) == EndpointState(
-        here=False, sentence="b"
+    both = await read_all([direction(here=True, sentence="a", epoch=3), direction(here=True, sentence="b", epoch=4)])
+    assert both == EndpointState(is_current=True, epoch=4, sentence="a")
+    assert await read_all([direction(here=True, sentence="a"), direction(here=False, sentence="b")]) == EndpointState(
+        is_current=False, sentence="b"
     )
 
 
 async def test_one_that_cannot_be_asked_is_not_here_and_does_not_hide_the_rest() -> None:
-    found = await look_at_all([direction(here=True, sentence="a"), fails(ActionError("b is away"))])
-    assert found == EndpointState(here=False, sentence="b is away")
+    found = await read_all([direction(here=True, sentence="a"), fails(ActionError("b is away"))])
+    assert found == EndpointState(is_current=False, sentence="b is away")
     with pytest.raises(ActionError, match="a is away; b is away"):
-        await look_at_all([fails(ActionError("a is away")), fails(ActionError("b is away"))])
+        await read_all([fails(ActionError("a is away")), fails(ActionError("b is away"))])
 
 
-@pytest.mark.parametrize("error", [ActionTooLate("over"), Overtaken("newer"), ZeroDivisionError("a bug")])
+@pytest.mark.parametrize("error", [ActionTooLate("over"), Superseded("newer"), ZeroDivisionError("a bug")])
 async def test_what_ends_a_turn_for_good_is_not_hidden_among_errors(error: Exception) -> None:
     turned: list[str] = []
 
@@ -142,11 +142,11 @@ async def test_what_ends_a_turn_for_good_is_not_hidden_among_errors(error: Excep
 
     turns: list[Awaitable[None]] = [fails(ActionError("a is away")), fails(error), turn()]  # type: ignore[list-item]
     with pytest.raises(type(error)):
-        await turn_all(turns)
+        await update_all(turns)
     assert turned == ["c"]
 
 
 async def test_an_error_of_the_connection_is_one_sentence() -> None:
     with pytest.raises(ActionError, match=r"^HAProxy is unreachable: Connection refused$"):
-        async with asking("HAProxy", 1.0):
+        async with request_deadline("HAProxy", 1.0):
             raise ConnectionRefusedError(111, "Connection refused")

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
 from actions.endpoint import Leader
-from actions.proxies.pgbouncer import DatabaseTargets, PgBouncerEndpoint, _addresses
+from actions.proxies.pgbouncer import DatabaseTargets, PgBouncerEndpoint, _resolve_or_empty
 from actions.proxies.pgbouncer_options import PgBouncerOptions
 from tests.contract.proxy_scenes import NODES, Scene
 from tests.plugins.left_out import require_part
@@ -20,8 +20,8 @@ def options(**more: object) -> PgBouncerOptions:
 
 
 def test_the_include_names_the_leader_for_each_database() -> None:
-    signpost = PgBouncerEndpoint(options(settings={"app": "dbname=main pool_size=5"}, port=5433))
-    assert signpost._body(LEADER).splitlines() == [
+    endpoint = PgBouncerEndpoint(options(settings={"app": "dbname=main pool_size=5"}, port=5433))
+    assert endpoint._body(LEADER).splitlines() == [
         "[databases]",
         "app = host=192.0.2.11 port=5433 dbname=main pool_size=5",
         "log = host=192.0.2.11 port=5433",
@@ -29,8 +29,8 @@ def test_the_include_names_the_leader_for_each_database() -> None:
 
 
 def test_all_that_is_not_right_is_said() -> None:
-    assert DatabaseTargets({}, (), ()).here
-    assert DatabaseTargets({}, (), (), all_paused=None).here, "an old one does not tell"
+    assert DatabaseTargets({}, (), ()).is_current
+    assert DatabaseTargets({}, (), (), all_paused=None).is_current, "an old one does not tell"
     assert DatabaseTargets({}, (), (), all_paused=True).sentence == "has all databases paused"
     for off in (
         DatabaseTargets({"app": "nowhere"}, (), ()),
@@ -38,16 +38,16 @@ def test_all_that_is_not_right_is_said() -> None:
         DatabaseTargets({}, (), ("app",)),
         DatabaseTargets({}, (), (), all_paused=True),
     ):
-        assert not off.here
+        assert not off.is_current
     everything = DatabaseTargets({"app": "192.0.2.12:5432"}, ("log",), ("app",))
     assert everything.sentence == "routes app to 192.0.2.12:5432, has log paused, still has clients of app on the old leader"
 
 
 async def test_what_is_no_host_has_no_address() -> None:
     """An old leader whose name is gone must not keep PgBouncer from the new one."""
-    assert await _addresses("127.0.0.1", 1.0) == {"127.0.0.1"}
+    assert await _resolve_or_empty("127.0.0.1", 1.0) == {"127.0.0.1"}
     for host in ("/run/postgresql", "a socket", "old..example"):
-        assert await _addresses(host, 1.0) == frozenset()
+        assert await _resolve_or_empty(host, 1.0) == frozenset()
 
 
 # ------------------------------------------------------------------ its part of tests/contract

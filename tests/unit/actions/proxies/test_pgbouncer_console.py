@@ -18,14 +18,14 @@ class Newer(Console):
 
     version = (1, 24, 1)
 
-    async def ask(self, command: object) -> Sequence[Mapping[str, Any]]:
+    async def execute(self, command: object) -> Sequence[Mapping[str, Any]]:
         assert command == "SHOW STATE"
         return [{"key": "active", "value": "yes"}, {"key": "paused", "value": self.name}, {"key": "suspended", "value": "no"}]
 
 
 @pytest.mark.parametrize(("said", "all_paused"), [("yes", True), ("no", False)])
 async def test_a_newer_one_says_whether_everybody_waits(said: str, all_paused: bool) -> None:
-    assert await Newer(said, cast("Connection", None), 1.0).all_paused() is all_paused
+    assert await Newer(said, cast("Connection", None), 1.0).is_all_paused() is all_paused
 
 
 async def test_no_pgbouncer_there_is_one_sentence() -> None:

@@ -24,8 +24,8 @@ SERVERS = "traefik/tcp/services/db/loadbalancer/servers"
 
 def missing(keys: dict[str, str], **more: object) -> list[tuple[str, str]]:
     """Verb and key of what is written where these keys are."""
-    signpost = TraefikConsulEndpoint(TraefikConsulOptions.model_validate({"service": "db", **more}))
-    return [(each["KV"]["Verb"], each["KV"]["Key"]) for each in signpost._missing(keys, LEADER)]
+    endpoint = TraefikConsulEndpoint(TraefikConsulOptions.model_validate({"service": "db", **more}))
+    return [(each["KV"]["Verb"], each["KV"]["Key"]) for each in endpoint._needed_operations(keys, LEADER)]
 
 
 def test_the_leader_becomes_the_only_server() -> None:
@@ -56,8 +56,8 @@ def test_what_is_the_operators_stays() -> None:
 )
 async def test_the_file_is_yaml_as_traefik_reads_it(tmp_path: Path, protocol: str, section: str, server: dict[str, str]) -> None:
     raw = {"service": "db", "path": str(tmp_path / "db.yaml"), "protocol": protocol, "port": 80, "load_balancer": {"strategy": "wrr"}}
-    signpost = TraefikFileEndpoint(TraefikFileOptions.model_validate(raw))
-    await signpost.update(LEADER, GUARD)
+    endpoint = TraefikFileEndpoint(TraefikFileOptions.model_validate(raw))
+    await endpoint.update(LEADER, GUARD)
     text = (tmp_path / "db.yaml").read_text(encoding="utf-8")
     assert json.loads(text.partition("\n")[0].removeprefix("# quorate: "))["epoch"] == 7
     assert yaml.safe_load(text) == {section: {"services": {"db": {"loadBalancer": {"strategy": "wrr", "servers": [server]}}}}}

@@ -3,8 +3,8 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from actions.instance_process import life_of
-from actions.redis.files import STANDBY, note_role
+from actions.instance_process import identify_process
+from actions.redis.files import STANDBY, record_role
 from actions.redis.lifecycle import Fence
 from tests.guards import GUARD
 from tests.unit.actions.examples import redis
@@ -15,9 +15,9 @@ async def test_a_server_that_went_elsewhere_is_killed_too(tmp_path: Path) -> Non
     (tmp_path / "data").mkdir()
     server = subprocess.Popen(["/bin/sleep", "60"])  # noqa: ASYNC220
     try:
-        life = life_of(server.pid)
+        life = identify_process(server.pid)
         assert life is not None
-        note_role(tmp_path / "data", STANDBY, life)
+        record_role(tmp_path / "data", STANDBY, life)
         await Fence(redis(tmp_path), 1.0).apply(GUARD)
         assert server.wait(5) == -9
     finally:

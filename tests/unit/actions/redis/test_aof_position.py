@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from actions.redis.aof_position import DATES_FILE, KEPT_DATES, AofPosition, last_date, newest_file, note_date
+from actions.redis.aof_position import MAX_POSITIONS, POSITIONS_FILE, AofPosition, current_aof_file, last_position, record_position
 
 
 def grow(file: Path, size: int) -> None:
@@ -22,57 +22,57 @@ def config(tmp_path: Path) -> Path:
 
 
 def test_the_newest_of_its_files_is_the_one_that_is_written(config: Path, tmp_path: Path) -> None:
-    assert newest_file(config, tmp_path) is None
+    assert current_aof_file(config, tmp_path) is None
     grow(tmp_path / "all.aof", 9)
-    assert newest_file(config, tmp_path) == tmp_path / "all.aof"
+    assert current_aof_file(config, tmp_path) == tmp_path / "all.aof"
     for name in ("all.aof.9.incr.aof", "all.aof.10.incr.aof", "all.aof.11.base.rdb", "other.aof.12.incr.aof", "all.aof.x.incr.aof"):
         grow(tmp_path / "appendonlydir" / name, 9)
-    assert newest_file(config, tmp_path) == tmp_path / "appendonlydir" / "all.aof.10.incr.aof"
+    assert current_aof_file(config, tmp_path) == tmp_path / "appendonlydir" / "all.aof.10.incr.aof"
 
 
 def test_a_file_that_lost_its_end_has_what_an_older_note_says(config: Path, tmp_path: Path) -> None:
     file = tmp_path / "all.aof"
     for size, offset in ((100, 90), (200, 190)):
         grow(file, size)
-        note_date(config, tmp_path, 3, offset, 5)
-    assert last_date(config, tmp_path) == AofPosition(file.stat().st_ino, 105, 3, 90), "what was not written yet is not counted on"
+        record_position(config, tmp_path, 3, offset, 5)
+    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 105, 3, 90), "what was not written yet is not counted on"
     grow(file, 205)
-    assert last_date(config, tmp_path) == AofPosition(file.stat().st_ino, 205, 3, 190)
+    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 205, 3, 190)
     grow(file, 104)
-    assert last_date(config, tmp_path) is None
-    note_date(config, tmp_path, 4, 60, 0)
+    assert last_position(config, tmp_path) is None
+    record_position(config, tmp_path, 4, 60, 0)
     grow(file, 300)
-    assert last_date(config, tmp_path) == AofPosition(file.stat().st_ino, 104, 4, 60), "notes of what was cut off hold no more"
+    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 104, 4, 60), "notes of what was cut off hold no more"
 
 
 def test_a_note_speaks_of_no_other_file(config: Path, tmp_path: Path) -> None:
     file = tmp_path / "all.aof"
     grow(file, 100)
-    note_date(config, tmp_path, 3, 90, 0)
+    record_position(config, tmp_path, 3, 90, 0)
     copy = tmp_path / "copy"
     copy.write_bytes(file.read_bytes())
     copy.rename(file)
-    assert last_date(config, tmp_path) is None
-    note_date(config, tmp_path, 4, 10, 0)
-    assert json.loads((tmp_path / DATES_FILE).read_text()) == [[file.stat().st_ino, 100, 4, 10]], "those of the other one are gone"
+    assert last_position(config, tmp_path) is None
+    record_position(config, tmp_path, 4, 10, 0)
+    assert json.loads((tmp_path / POSITIONS_FILE).read_text()) == [[file.stat().st_ino, 100, 4, 10]], "those of the other one are gone"
 
 
 @pytest.mark.parametrize("text", ["", "{", "[1]", "[[1, 2]]", '[["a", 1, 1, 1]]', "7"])
 def test_a_damaged_note_is_none(config: Path, tmp_path: Path, text: str) -> None:
     grow(tmp_path / "all.aof", 100)
-    (tmp_path / DATES_FILE).write_text(text)
-    assert last_date(config, tmp_path) is None
-    for offset in range(2 * KEPT_DATES):
-        note_date(config, tmp_path, 3, offset, 0)
-    assert last_date(config, tmp_path) == AofPosition((tmp_path / "all.aof").stat().st_ino, 100, 3, 2 * KEPT_DATES - 1)
-    assert (tmp_path / DATES_FILE).read_text().count("[") == 1 + KEPT_DATES
+    (tmp_path / POSITIONS_FILE).write_text(text)
+    assert last_position(config, tmp_path) is None
+    for offset in range(2 * MAX_POSITIONS):
+        record_position(config, tmp_path, 3, offset, 0)
+    assert last_position(config, tmp_path) == AofPosition((tmp_path / "all.aof").stat().st_ino, 100, 3, 2 * MAX_POSITIONS - 1)
+    assert (tmp_path / POSITIONS_FILE).read_text().count("[") == 1 + MAX_POSITIONS
 
 
 def test_the_position_after_a_clean_stop_is_final_until_the_file_changes(config: Path, tmp_path: Path) -> None:
     file = tmp_path / "all.aof"
     grow(file, 100)
-    note_date(config, tmp_path, 3, 80, 0)
-    note_date(config, tmp_path, 3, 90, 0, is_final=True)
-    assert last_date(config, tmp_path) == AofPosition(file.stat().st_ino, 100, 3, 90, is_final=True)
+    record_position(config, tmp_path, 3, 80, 0)
+    record_position(config, tmp_path, 3, 90, 0, is_final=True)
+    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 100, 3, 90, is_final=True)
     grow(file, 101)
-    assert last_date(config, tmp_path) == AofPosition(file.stat().st_ino, 100, 3, 90, is_final=False)
+    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 100, 3, 90, is_final=False)

@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 from actions.base import ActionError
 from actions.memory import available_bytes
 from actions.redis.instance import Address, RedisInstance
-from actions.redis.persistence import persistence_of
+from actions.redis.persistence import read_persistence
 from actions.redis.replaced_data import ID_FILE, swap
-from actions.redis.restic import failure_in, parse_variables
+from actions.redis.restic import failure_message, parse_variables
 from actions.redis.restore_choice import newest_until
 from actions.redis.snapshots import DAY_S, Entry, Snapshot, expired, parse_listing
 
@@ -61,7 +61,7 @@ def test_an_invalid_listing_raises_only_value_error(output: str) -> None:
         assert parse_listing(output) == ()
 
 
-@given(st.text(st.characters(exclude_characters="\n\0")), st.sampled_from("\"'"))
+@given(st.text(st.character_count(exclude_characters="\n\0")), st.sampled_from("\"'"))
 def test_a_quoted_value_is_taken_literally(value: str, quote: str) -> None:
     text = f"# a comment\r\nRESTIC_PASSWORD=a=$b\r\n\nexport OTHER={quote}{value}{quote}"
     assert parse_variables(text) == {"RESTIC_PASSWORD": "a=$b", "OTHER": value}
@@ -75,7 +75,7 @@ def test_an_invalid_env_file(text: str, problem: str) -> None:
 
 def test_a_failure_shows_no_secret() -> None:
     output = "retrying\nFatal: Head https://ann:hunter2@example.test/config with s3cret: refused\nrest:https://example.test\n"
-    assert failure_in(output, {"AWS_SECRET_ACCESS_KEY": "s3cret"}) == "Head https://***@example.test/config with ***: refused"
+    assert failure_message(output, {"AWS_SECRET_ACCESS_KEY": "s3cret"}) == "Head https://***@example.test/config with ***: refused"
 
 
 @pytest.mark.parametrize(
@@ -88,16 +88,16 @@ def test_a_failure_shows_no_secret() -> None:
     ],
 )
 def test_a_failure_is_plain_text(output: str, failure: str) -> None:
-    assert failure_in(output, {"B2_ACCOUNT_KEY": 'a"<b'}) == failure
+    assert failure_message(output, {"B2_ACCOUNT_KEY": 'a"<b'}) == failure
 
 
 def test_included_files_decide_what_redis_loads(tmp_path: Path) -> None:
     (tmp_path / "local.inc").write_text('APPENDONLY yes\ndbfilename "my dump.rdb"\nrequirepass it\'s\n')
-    found = persistence_of(instance_in(tmp_path, f"appendonly no\n# dbfilename old\ninclude {tmp_path}/*.inc\n"))
+    found = read_persistence(instance_in(tmp_path, f"appendonly no\n# dbfilename old\ninclude {tmp_path}/*.inc\n"))
     assert (found.is_append_only, found.dump_name, found.lines) == (True, "my dump.rdb", ('dbfilename "my dump.rdb"',))
     for invalid in ("include redis.conf", "dbfilename", "appenddirname .."):
         with pytest.raises(ActionError):
-            persistence_of(instance_in(tmp_path, invalid))
+            read_persistence(instance_in(tmp_path, invalid))
 
 
 def test_a_control_group_limits_the_available_memory(tmp_path: Path) -> None:

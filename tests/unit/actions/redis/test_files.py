@@ -11,8 +11,18 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from actions.redis.files import HISTORY_FILE, KEPT_BRANCHES, Line, is_sealed, note_line, note_role, read_history, seal, sweep
-from actions.redis.process import Process, noted_process
+from actions.redis.files import (
+    HISTORY_FILE,
+    MAX_HISTORY_ENTRIES,
+    HistoryEntry,
+    is_sealed,
+    read_history,
+    record_history_entry,
+    record_role,
+    remove_temporary_files,
+    seal,
+)
+from actions.redis.process import Process, recorded_process
 
 
 @pytest.mark.parametrize(
@@ -74,7 +84,7 @@ def test_only_what_redis_left_half_written_is_deleted(tmp_path: Path) -> None:
         (tmp_path / name).write_text("data")
     (tmp_path / "temp-0.rdb").mkdir()
     (tmp_path / "temp-1.rdb").symlink_to("dump.rdb")
-    sweep(tmp_path)
+    remove_temporary_files(tmp_path)
     assert {path.name for path in tmp_path.iterdir()} == set(kept)
 
 
@@ -102,27 +112,27 @@ def test_who_writes_while_an_older_writer_hangs_comes_after_it(tmp_path: Path, m
 
 
 def test_the_role_names_one_life(tmp_path: Path) -> None:
-    assert noted_process(tmp_path) is None
-    note_role(tmp_path, "leader", Process(os.getpid(), 77))
-    assert noted_process(tmp_path) == Process(os.getpid(), 77)
+    assert recorded_process(tmp_path) is None
+    record_role(tmp_path, "leader", Process(os.getpid(), 77))
+    assert recorded_process(tmp_path) == Process(os.getpid(), 77)
 
 
 def test_a_promotion_and_a_reader_that_write_at_once_do_not_lose_each_others_line(tmp_path: Path) -> None:
     """A promotion whose note fails is undone: the server is killed, and with it what only its memory has."""
-    lines = [Line(f"{number:040x}", number, 0, 5) for number in range(KEPT_BRANCHES)]
+    lines = [HistoryEntry(f"{number:040x}", number, 0, 5) for number in range(MAX_HISTORY_ENTRIES)]
     with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda line: note_line(tmp_path, line), lines))
+        list(pool.map(lambda line: record_history_entry(tmp_path, line), lines))
     assert set(read_history(tmp_path)) == set(lines)
 
 
 def test_histories_are_bounded_and_nonsense_is_none(tmp_path: Path) -> None:
     assert read_history(tmp_path) == ()
-    for number in range(KEPT_BRANCHES + 2):
-        note_line(tmp_path, Line(f"{number:040x}", number, number - 1, 5))
-    note_line(tmp_path, Line(f"{9:040x}", 99, 8, 5))
+    for number in range(MAX_HISTORY_ENTRIES + 2):
+        record_history_entry(tmp_path, HistoryEntry(f"{number:040x}", number, number - 1, 5))
+    record_history_entry(tmp_path, HistoryEntry(f"{9:040x}", 99, 8, 5))
     known = read_history(tmp_path)
-    assert len(known) == KEPT_BRANCHES
-    assert known[-1] == Line(f"{9:040x}", 99, 8, 5)
+    assert len(known) == MAX_HISTORY_ENTRIES
+    assert known[-1] == HistoryEntry(f"{9:040x}", 99, 8, 5)
     for nonsense in ("{", '{"a": 1}', "[[1]]", "7"):
         (tmp_path / HISTORY_FILE).write_text(nonsense)
         assert read_history(tmp_path) == ()

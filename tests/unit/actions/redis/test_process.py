@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from actions.instance_process import Process
-from actions.ownership import give_path
-from actions.redis.files import LEADER, note_role
+from actions.ownership import set_path_owner
+from actions.redis.files import LEADER, record_role
 from actions.redis.process import find_server, processes_of
 from tests.polling import eventually
 
@@ -46,9 +46,9 @@ def test_the_server_is_found_by_where_it_works_and_its_forks_are_not_it(tmp_path
     assert found is not None
     assert found.pid == server.pid
     assert find_server(tmp_path) is None
-    note_role(data_dir, LEADER, Process(found.pid, found.start_ticks + 1))
+    record_role(data_dir, LEADER, Process(found.pid, found.start_ticks + 1))
     assert find_server(data_dir) == found, "another life of that number is not believed"
-    note_role(tmp_path, LEADER, found)
+    record_role(tmp_path, LEADER, found)
     assert (find_server(tmp_path), processes_of(tmp_path)) == (found, (found.pid,)), "it may have gone elsewhere (CONFIG SET dir)"
     server.kill()
     eventually(lambda: processes_of(tmp_path) == (), what="a zombie is over")
@@ -59,7 +59,7 @@ def test_somebody_elses_shell_is_none_of_its_processes_but_a_server_is_whoever_r
     program = tmp_path / "redis-server"
     shutil.copy("/bin/sleep", program)
     if folder == tmp_path:
-        give_path(tmp_path, 65534)
+        set_path_owner(tmp_path, 65534)
     shell, server = (subprocess.Popen([name, "60"], cwd=folder) for name in ("/bin/sleep", program))
     try:
         found = processes_of(folder)

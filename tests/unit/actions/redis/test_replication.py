@@ -7,9 +7,9 @@ from typing import cast
 import pytest
 
 from actions.base import ActionError
-from actions.redis.files import Line
+from actions.redis.files import HistoryEntry
 from actions.redis.instance import Address
-from actions.redis.replication import ask_timeline, publish, published
+from actions.redis.replication import publish_timeline, query_timeline, read_published_timeline
 from actions.redis.session import RedisSession
 from agent.toolkit.resp import Reply
 
@@ -20,7 +20,7 @@ class Title:
     said = "{title} {listen-addr} {server-mode}"
     role = "master"
 
-    async def do(self, *words: str) -> Reply:
+    async def execute(self, *words: str) -> Reply:
         if words[1] == "SET":
             self.said = words[3]
             return "OK"
@@ -33,14 +33,14 @@ class Title:
 async def test_a_timeline_is_said_in_the_title_and_read_again() -> None:
     title = Title()
     session = cast("RedisSession", title)
-    assert await published(session) is None
-    line = Line("ab", 7, 6, 12345)
-    await publish(session, line)
-    assert await published(session) == line
+    assert await read_published_timeline(session) is None
+    line = HistoryEntry("ab", 7, 6, 12345)
+    await publish_timeline(session, line)
+    assert await read_published_timeline(session) == line
     title.role = "slave"
-    assert await published(session) is None, "what a rewritten file gave to a later life says nothing"
+    assert await read_published_timeline(session) is None, "what a rewritten file gave to a later life says nothing"
 
 
 async def test_who_does_not_answer_says_nothing() -> None:
     with pytest.raises(ActionError, match="cannot connect to"):
-        await ask_timeline(Address("127.0.0.1", 1), 1.0)
+        await query_timeline(Address("127.0.0.1", 1), 1.0)

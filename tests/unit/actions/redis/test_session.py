@@ -42,7 +42,7 @@ async def answering(answer: bytes) -> AsyncIterator[tuple[Callable[[Login], Addr
 )
 async def test_what_an_answer_means(answer: bytes, value: object) -> None:
     async with answering(answer) as (address, heard), connected(address(Login("default"))) as session:
-        assert await session.do("CONFIG", "GET", "é") == value
+        assert await session.execute("CONFIG", "GET", "é") == value
         assert heard == ["*3\r\n$6\r\nCONFIG\r\n$3\r\nGET\r\n$2\r\né\r\n".encode()]
 
 
@@ -58,7 +58,7 @@ async def test_what_an_answer_means(answer: bytes, value: object) -> None:
 async def test_what_is_no_answer(answer: bytes, sentence: str) -> None:
     async with answering(answer) as (address, _), connected(address(Login("default"))) as session:
         with pytest.raises(ActionError, match=sentence):
-            await session.do("PING")
+            await session.execute("PING")
 
 
 async def test_a_refusal_names_its_code_and_no_password() -> None:

@@ -22,7 +22,7 @@ SH = "/bin/sh"
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """Everybody waits for what takes its time, on a busy machine, too."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 20.0)
-    monkeypatch.setattr(vip_exec, "LOOK_S", 20.0)
+    monkeypatch.setattr(vip_exec, "CHECK_WAIT_S", 20.0)
 
 
 def moved(folder: Path, up: str = "touch here", down: str = "rm -f here", check: str = "test -e here") -> ExecVip:
@@ -34,7 +34,7 @@ def moved(folder: Path, up: str = "touch here", down: str = "rm -f here", check:
 
 async def test_commands_are_told_what_it_is_about(tmp_path: Path) -> None:
     one = moved(tmp_path, up="env | grep QUORATE_ | sort > here")
-    await one.raise_here(GUARD, lambda: 5.0)
+    await one.assign(GUARD, lambda: 5.0)
     assert (tmp_path / "here").read_text().splitlines() == [
         "QUORATE_ADDRESS=192.0.2.100/24",
         "QUORATE_GROUP=pg-main",
@@ -53,16 +53,16 @@ async def test_commands_are_told_what_it_is_about(tmp_path: Path) -> None:
 )
 async def test_what_goes_wrong_is_one_sentence(tmp_path: Path, scripts: dict[str, str], sentence: str) -> None:
     with pytest.raises(ActionError, match=sentence):
-        await moved(tmp_path, **scripts).raise_here(GUARD, lambda: 5.0)
+        await moved(tmp_path, **scripts).assign(GUARD, lambda: 5.0)
 
 
 async def test_a_check_that_takes_its_time_says_what_it_said_last(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     one = moved(tmp_path, check="test ! -p hold || read x < hold; test -e here")
-    assert not await one.points_here()
-    monkeypatch.setattr(vip_exec, "LOOK_S", 0.01)
+    assert not await one.is_present()
+    monkeypatch.setattr(vip_exec, "CHECK_WAIT_S", 0.01)
     (tmp_path / "here").touch()
     hold = moved(tmp_path, up=f"mkfifo {tmp_path}/hold")
     await hold._run("up", hold._options.up)
-    assert not await one.points_here()
+    assert not await one.is_present()
     await asyncio.to_thread((tmp_path / "hold").write_text, "go on\n")  # waits until the check reads it
-    await eventually_async(one.points_here)
+    await eventually_async(one.is_present)

@@ -23,7 +23,7 @@ class Slow(ExternalVip):
         self.fault = ""
         self.begun: list[str] = []
 
-    async def is_here(self) -> bool:
+    async def is_assigned(self) -> bool:
         if self.here is None:
             raise ActionError("nobody can say")
         return self.here
@@ -35,10 +35,10 @@ class Slow(ExternalVip):
             raise ActionError(self.fault)
         self.here = here
 
-    async def bring(self) -> None:
+    async def assign_address(self) -> None:
         await self._move("bring", here=True)
 
-    async def send_away(self) -> None:
+    async def remove_address(self) -> None:
         await self._move("send away", here=False)
 
 
@@ -50,47 +50,47 @@ def slow(monkeypatch: pytest.MonkeyPatch) -> Slow:
 
 async def test_what_takes_its_time_holds_up_nobody_and_is_begun_once(slow: Slow) -> None:
     for _ in range(2):
-        await slow.raise_here(GUARD, lambda: 5.0)
-    assert await slow.points_here(), "it is on its way"
+        await slow.assign(GUARD, lambda: 5.0)
+    assert await slow.is_present(), "it is on its way"
     slow.done.set()
     await eventually_async(lambda: slow.here)
     slow.here = False
-    assert not await slow.points_here()
+    assert not await slow.is_present()
     assert slow.begun == ["bring"]
 
 
 async def test_one_that_failed_counts_as_here_only_when_it_is_seen(slow: Slow) -> None:
-    await slow.raise_here(GUARD, lambda: 5.0)
+    await slow.assign(GUARD, lambda: 5.0)
     slow.fault = "no such router"
     slow.done.set()
     await eventually_async(lambda: slow.problem == "no such router")
-    assert not await slow.points_here()
+    assert not await slow.is_present()
     slow.done.clear()
     with pytest.raises(ActionError, match="no such router"):
-        await slow.raise_here(GUARD, lambda: 5.0)
-    assert not await slow.points_here()
+        await slow.assign(GUARD, lambda: 5.0)
+    assert not await slow.is_present()
     slow.fault = ""
     slow.done.set()
     await eventually_async(lambda: not slow.problem)
-    assert await slow.points_here()
+    assert await slow.is_present()
 
 
 async def test_one_that_was_lost_counts_as_here_only_when_it_is_seen(slow: Slow) -> None:
     slow.here = None
     with pytest.raises(ActionError, match="nobody can say"):
-        await slow.points_here()
+        await slow.is_present()
     with pytest.raises(ActionError, match="nobody can say"):
-        await slow.raise_here(GUARD, lambda: 5.0)
+        await slow.assign(GUARD, lambda: 5.0)
     slow.done.set()
-    await slow.raise_here(GUARD, lambda: 5.0)
-    assert await slow.points_here()
+    await slow.assign(GUARD, lambda: 5.0)
+    assert await slow.is_present()
 
 
 async def test_a_drop_ends_what_brings_it_and_says_when_it_is_not_over(slow: Slow) -> None:
-    await slow.raise_here(GUARD, lambda: 5.0)
+    await slow.assign(GUARD, lambda: 5.0)
     with pytest.raises(ActionError, match=r"^vip 192\.0\.2\.100 is still being removed$"):
-        await slow.drop()
+        await slow.remove()
     slow.done.set()
-    await slow.drop()
+    await slow.remove()
     assert slow.begun == ["bring", "send away"]
     assert not slow.here

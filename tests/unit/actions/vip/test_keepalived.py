@@ -34,20 +34,20 @@ async def test_file_and_address_have_to_agree(tmp_path: Path) -> None:
     file = tmp_path / "leads"
     one = held(file)
     with pytest.raises(ActionError, match=r"^192\.0\.2\.100 is not assigned to this host, although .*/leads contains nothing$"):
-        await one.points_here()
+        await one.is_present()
     file.write_text("0\n")
-    assert not await one.points_here()
+    assert not await one.is_present()
     ip("addr", "add", ADDRESS, "dev", "near")
     with pytest.raises(ActionError, match=r"^192\.0\.2\.100 is assigned to this host, although .*/leads contains 0$"):
-        await one.points_here()
+        await one.is_present()
     file.write_text("100")
-    assert await one.points_here()
+    assert await one.is_present()
 
 
 async def test_a_keepalived_that_does_nothing_is_told(tmp_path: Path) -> None:
     one = held(tmp_path / "leads")
     with pytest.raises(ActionError, match=r"^keepalived did not assign 192\.0\.2\.100 within 0\.1 s, although .*/leads contains 100"):
-        await one.raise_here(GUARD, lambda: 5.0)
+        await one.assign(GUARD, lambda: 5.0)
     assert (tmp_path / "leads").read_text() == "100\n"
 
 
@@ -55,7 +55,7 @@ async def test_what_a_dead_one_left_is_taken_off(tmp_path: Path) -> None:
     ip("addr", "add", ADDRESS, "dev", "near")
     one = held(tmp_path / "leads")
     with pytest.raises(ActionError, match=r"the agent removed it"):
-        await one.drop()
+        await one.remove()
     assert "192.0.2.100" not in ip("addr", "show")
-    await one.drop()
-    assert not await one.points_here()
+    await one.remove()
+    assert not await one.is_present()

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv6Address
 import pytest
 
 from actions.base import ActionError
-from actions.vip.link import PROBE_S, Link, announce, rival_of
+from actions.vip.link import PROBE_S, Link, announce, probe_for_conflict
 from actions.vip.packets import arp_announcements, neighbour_announcement
 from tests.unit.actions.netns import wired
 
@@ -56,18 +56,18 @@ async def test_whoever_answers_is_the_rival(far: socket.socket, stands_still_s: 
         threading.Event().wait(stands_still_s)
 
     asking = asyncio.create_task(answer(arp_announcements(OTHER, VIP)[1], VIP.packed))
-    assert await rival_of(NEAR, VIP) == OTHER
+    assert await probe_for_conflict(NEAR, VIP) == OTHER
     await asking
     asking = asyncio.create_task(answer(neighbour_announcement(OTHER, VIP6), b"\x87\x00"))
-    assert await rival_of(NEAR, VIP6) == OTHER
+    assert await probe_for_conflict(NEAR, VIP6) == OTHER
     await asking
 
 
 @pytest.mark.usefixtures("far")
 async def test_silence_is_nobody_and_a_link_without_neighbours_is_not_asked() -> None:
-    assert await rival_of(NEAR, VIP) is None
-    assert await rival_of(NEAR, VIP6) is None
-    assert await rival_of(TUNNEL, VIP) is None
+    assert await probe_for_conflict(NEAR, VIP) is None
+    assert await probe_for_conflict(NEAR, VIP6) is None
+    assert await probe_for_conflict(TUNNEL, VIP) is None
     announce(TUNNEL, VIP)
 
 
@@ -80,7 +80,7 @@ async def test_a_storm_does_not_hold_it_up(far: socket.socket) -> None:
 
     storming = asyncio.create_task(storm())
     async with asyncio.timeout(60):
-        assert await rival_of(NEAR, VIP) is None
+        assert await probe_for_conflict(NEAR, VIP) is None
     storming.cancel()
 
 
@@ -90,4 +90,4 @@ async def test_a_link_that_is_not_there_is_said() -> None:
         announce(NOWHERE, VIP)
     for address in (VIP, VIP6):
         with pytest.raises(ActionError, match="nowhere"):
-            await rival_of(NOWHERE, address)
+            await probe_for_conflict(NOWHERE, address)

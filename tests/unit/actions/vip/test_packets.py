@@ -6,12 +6,12 @@ import pytest
 
 from actions.vip.packets import (
     arp_announcements,
+    arp_conflict,
     arp_probe,
-    arp_rival,
     mac_text,
     neighbour_announcement,
+    neighbour_conflict,
     neighbour_probe,
-    neighbour_rival,
 )
 
 MAC = bytes.fromhex("020000000001")
@@ -60,7 +60,7 @@ def test_a_neighbour_announcement_byte_by_byte() -> None:
 
 def test_whoever_claims_an_address_or_probes_for_it_is_a_rival() -> None:
     request, reply = arp_announcements(OTHER, VIP)
-    assert [arp_rival(frame, VIP, OWN) for frame in (request, reply, arp_probe(OTHER, VIP))] == [OTHER] * 3
+    assert [arp_conflict(frame, VIP, OWN) for frame in (request, reply, arp_probe(OTHER, VIP))] == [OTHER] * 3
     assert mac_text(OTHER) == "02:00:00:00:00:02"
 
 
@@ -79,22 +79,22 @@ def test_whoever_claims_an_address_or_probes_for_it_is_a_rival() -> None:
     ],
 )
 def test_nobody_else_is(frame: bytes) -> None:
-    assert arp_rival(frame, VIP, OWN) is None
+    assert arp_conflict(frame, VIP, OWN) is None
 
 
 def test_a_question_for_the_address_by_somebody_with_another_one_is_no_claim() -> None:
     asks = arp_probe(OTHER, VIP)
     asks = asks[:28] + IPv4Address("192.0.2.7").packed + asks[32:]
-    assert arp_rival(asks, VIP, OWN) is None
+    assert arp_conflict(asks, VIP, OWN) is None
 
 
 def test_an_advertisement_by_somebody_else_is_a_rival() -> None:
-    assert neighbour_rival(neighbour_announcement(OTHER, VIP6)[54:], VIP6, OWN) == OTHER
+    assert neighbour_conflict(neighbour_announcement(OTHER, VIP6)[54:], VIP6, OWN) == OTHER
     without_option = neighbour_announcement(OTHER, VIP6)[54:78]
-    assert neighbour_rival(without_option, VIP6, OWN) == bytes(6)
+    assert neighbour_conflict(without_option, VIP6, OWN) == bytes(6)
     other_option = without_option + b"\x01\x01" + bytes(6) + b"\x02\x01" + OTHER
-    assert neighbour_rival(other_option, VIP6, OWN) == OTHER
-    assert neighbour_rival(without_option + b"\x01\x00" + bytes(6), VIP6, OWN) == bytes(6)
+    assert neighbour_conflict(other_option, VIP6, OWN) == OTHER
+    assert neighbour_conflict(without_option + b"\x01\x00" + bytes(6), VIP6, OWN) == bytes(6)
 
 
 @pytest.mark.parametrize(
@@ -108,4 +108,4 @@ def test_an_advertisement_by_somebody_else_is_a_rival() -> None:
     ],
 )
 def test_an_own_echo_another_address_and_a_question_are_none(message: bytes) -> None:
-    assert neighbour_rival(message, VIP6, OWN) is None
+    assert neighbour_conflict(message, VIP6, OWN) is None

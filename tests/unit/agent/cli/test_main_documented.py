@@ -16,7 +16,7 @@ import pytest
 
 from agent.decision.memory import Memory
 from agent.engines.rules import decide
-from agent.group.disk.decision_recorder import record_of
+from agent.group.disk.decision_recorder import build_record
 from agent.toolkit.codec import dumps
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.reporting.samples import NOW, document, gate_closed, leading_view
@@ -74,7 +74,7 @@ def here(config: Path, face: Face, tmp_path: Path, monkeypatch: pytest.MonkeyPat
     face.on_submit = lambda: face.swap_leader() if face.intents else None
     (tmp_path / "records").mkdir()
     view = leading_view()
-    record = record_of(Memory(), view, NOW, decide(Memory(), view, NOW), 1_700_000_000.0)
+    record = build_record(Memory(), view, NOW, decide(Memory(), view, NOW), 1_700_000_000.0)
     (tmp_path / "records" / "00000001-pg-main.json").write_bytes(dumps(record))
     (alert,) = re.findall(r"(?s)```json\n(.*?)```", (ROOT / "docs/remediations.md").read_text(encoding="utf-8"))
     (tmp_path / "alert.json").write_text(alert, encoding="utf-8")

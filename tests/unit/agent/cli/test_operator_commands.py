@@ -171,7 +171,7 @@ def test_it_is_not_done_unless_clients_can_use_the_group(
         }
         face.document = replace(face.document, groups=(after[problem],))
 
-    monkeypatch.setattr(client_access, "VERIFY_S", 0.1)
+    monkeypatch.setattr(client_access, "VERIFY_TIMEOUT_S", 0.1)
     face.on_submit = go_wrong
     ran = quorate(command, "pg-main", "--config", config, "--output", "json")
     result = json.loads(ran.out)

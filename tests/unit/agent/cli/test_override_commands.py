@@ -172,7 +172,7 @@ def test_an_order_has_failed_unless_clients_can_use_the_group(
         "out of memory": {"writes": WritesStatus(taken=False, node="pg1", for_s=1.0, sentence="out of memory", cause="out_of_memory")},
         "dns db": {"members": unrouted},
     }
-    monkeypatch.setattr(client_access, "VERIFY_S", 0.1)
+    monkeypatch.setattr(client_access, "VERIFY_TIMEOUT_S", 0.1)
     monkeypatch.setattr(override_progress, "WAIT_S", 5.0)
     change(face, **changes[problem])
     code, result = ended(quorate, config, *words, *BOTH)
@@ -193,7 +193,7 @@ def test_a_rebuilt_member_must_be_known_to_stream_from_the_leader(
     quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch, changes: dict[str, Any]
 ) -> None:
     monkeypatch.setattr(override_progress, "WAIT_S", 1.0)
-    monkeypatch.setattr(client_access, "VERIFY_S", 0.1)
+    monkeypatch.setattr(client_access, "VERIFY_TIMEOUT_S", 0.1)
     change_pg2(face, healthy=False, **changes)
     assert ended(quorate, config, *REINIT, *BOTH)[0] == 3
 

@@ -10,7 +10,7 @@ from agent.decision.memory import Memory
 from agent.engines.rules import decide
 from agent.group.disk import decision_record as record_module
 from agent.group.disk.decision_record import DecisionRecord
-from agent.group.disk.decision_recorder import record_of
+from agent.group.disk.decision_recorder import build_record
 from agent.toolkit.codec import dumps
 from tests.unit.agent.cli.conftest import Run
 from tests.unit.agent.reporting.samples import NOW, leading_view
@@ -21,7 +21,7 @@ def same() -> DecisionRecord:
     view = leading_view()
     now = NOW.after(1.5)
     decision = decide(Memory(), view, now)
-    return replace(record_of(Memory(), view, now, decision, 1_700_000_000.0), version="0.0.9")
+    return replace(build_record(Memory(), view, now, decision, 1_700_000_000.0), version="0.0.9")
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from agent.simulation import run, search
 from agent.simulation.engines import EngineName
 from agent.simulation.mutants import hunting
 from agent.simulation.plan import Plan
-from agent.simulation.report import Failed, MutantResult
+from agent.simulation.report import FailedRun, MutantResult
 from agent.simulation.shrink import shrink
 from agent.simulation.watchdog import HostWatchdog
 from tests.polling import eventually
@@ -42,7 +42,7 @@ def short(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 @pytest.fixture
 def broken(monkeypatch: pytest.MonkeyPatch) -> None:
     """A watchdog that never fences, in worlds where it is the only one who could."""
-    monkeypatch.setattr(HostWatchdog, "turn", lambda _: None)
+    monkeypatch.setattr(HostWatchdog, "enforce", lambda _: None)
     monkeypatch.setattr(run, "draw", lambda seed, *_: plan_for_a_watchdog(seed))
     monkeypatch.setattr(search, "shrink", functools.partial(shrink, tries=6))
 
@@ -169,12 +169,12 @@ SURVIVED = MutantResult("no-seal", "single-writer", caught=False, runs=2000, see
 
 @pytest.mark.usefixtures("short")
 def test_mutants_are_a_table_and_one_that_survives_is_a_failure(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hunting, "failures_of_the_whole", lambda *_: [])
-    monkeypatch.setattr(hunting, "hunt_all", hunted(CAUGHT))
+    monkeypatch.setattr(hunting, "unmutated_failures", lambda *_: [])
+    monkeypatch.setattr(hunting, "check_all_mutants", hunted(CAUGHT))
     ran = quorate("simulate", "--runs", "1", "--mutants")
     assert ran.code == 0
     assert "no-watchdog  single-writer  after 12 runs  It never fences." in ran.out
-    monkeypatch.setattr(hunting, "hunt_all", hunted(CAUGHT, SURVIVED))
+    monkeypatch.setattr(hunting, "check_all_mutants", hunted(CAUGHT, SURVIVED))
     assert "SURVIVED 2000 runs" in quorate("simulate", "--runs", "1", "--mutants").out
     ran = quorate("simulate", "--runs", "1", "--mutants", "-o", "json")
     assert ran.code == 1
@@ -187,8 +187,8 @@ def test_mutants_are_a_table_and_one_that_survives_is_a_failure(quorate: Run, mo
 
 @pytest.mark.usefixtures("short")
 def test_an_agent_with_all_rules_that_fails_beside_its_mutants_is_a_failure(quorate: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hunting, "hunt_all", hunted(CAUGHT))
-    monkeypatch.setattr(hunting, "failures_of_the_whole", lambda *_: [Failed(11, "single-vip", 3.0, "slow-fence, with all rules: two")])
+    monkeypatch.setattr(hunting, "check_all_mutants", hunted(CAUGHT))
+    monkeypatch.setattr(hunting, "unmutated_failures", lambda *_: [FailedRun(11, "single-vip", 3.0, "slow-fence, with all rules: two")])
     ran = quorate("simulate", "--runs", "1", "--mutants")
     assert ran.code == 1
     assert "seed 11: single-vip: slow-fence, with all rules: two" in ran.out

@@ -7,10 +7,10 @@ import pytest
 from rich.console import Console, RenderableType
 
 from agent.cli import simulation_view as view
-from agent.simulation.report import MutantResult, Tally
-from agent.simulation.run import Timed
-from agent.simulation.search import Found
-from agent.simulation.world import Ending, Line
+from agent.simulation.report import MutantResult, RunTotals
+from agent.simulation.run import TimedResult
+from agent.simulation.search import SearchResult
+from agent.simulation.world import RunResult, TraceLine
 
 
 def text(*things: RenderableType) -> str:
@@ -21,19 +21,19 @@ def text(*things: RenderableType) -> str:
     return console.file.getvalue()
 
 
-def ended(seed: int, broken: str | None = None, healed_s: float | None = 1.0) -> Timed:
-    return Timed(Ending(seed, broken, "two take writes" if broken else "", 7.25, healed_s, 1, 1, 10, needs_person=False), 0.1)
+def ended(seed: int, broken: str | None = None, healed_s: float | None = 1.0) -> TimedResult:
+    return TimedResult(RunResult(seed, broken, "two take writes" if broken else "", 7.25, healed_s, 1, 1, 10, needs_operator=False), 0.1)
 
 
-def tally_of(*timed: Timed) -> Tally:
-    tally = Tally()
+def tally_of(*timed: TimedResult) -> RunTotals:
+    tally = RunTotals()
     for each in timed:
         tally.add(each)
     return tally
 
 
 def test_a_report_names_what_broke_and_where() -> None:
-    told = text(view.report(Found(tally_of(ended(1), ended(2, "single-writer", None)), 0.5, is_whole=False)))
+    told = text(view.report(SearchResult(tally_of(ended(1), ended(2, "single-writer", None)), 0.5, is_complete=False)))
     assert "2 runs (interrupted), 1 violations" in told
     assert "1  single-writer" in told
     assert "seed 2 after 7.2 s: single-writer: two take writes" in told
@@ -42,17 +42,17 @@ def test_a_report_names_what_broke_and_where() -> None:
 
 
 def test_nothing_done_is_no_error() -> None:
-    assert "no run recovered" in text(view.report(Found(Tally(), 0.0, is_whole=False)))
+    assert "no run recovered" in text(view.report(SearchResult(RunTotals(), 0.0, is_complete=False)))
 
 
 def test_what_took_longest_has_its_row() -> None:
-    told = text(view.report(Found(tally_of(ended(1, healed_s=70.0)), 1.0, is_whole=True)))
+    told = text(view.report(SearchResult(tally_of(ended(1, healed_s=70.0)), 1.0, is_complete=True)))
     assert "over 64 s       1 █" in told
 
 
 def test_a_trace_says_how_many_lines_came_before() -> None:
     console = Console(file=io.StringIO(), width=200, markup=False)
-    view.show_trace(console, [Line(1.0, "h1", "service.down", "[it] crashed")], hidden=7)
+    view.show_trace(console, [TraceLine(1.0, "h1", "service.down", "[it] crashed")], hidden=7)
     assert isinstance(console.file, io.StringIO)
     told = console.file.getvalue()
     assert "7 earlier lines" in told
@@ -62,12 +62,12 @@ def test_a_trace_says_how_many_lines_came_before() -> None:
 @pytest.mark.parametrize(
     ("ending", "said"),
     [
-        (ended(1, "one-history", None).ending, "BROKEN one-history: two take writes"),
-        (ended(1).ending, "recovered 1.0 s"),
-        (Ending(1, None, "", 1.0, None, 0, 0, 0, needs_person=True), "needs an operator"),
+        (ended(1, "one-history", None).result, "BROKEN one-history: two take writes"),
+        (ended(1).result, "recovered 1.0 s"),
+        (RunResult(1, None, "", 1.0, None, 0, 0, 0, needs_operator=True), "needs an operator"),
     ],
 )
-def test_the_last_word(ending: Ending, said: str) -> None:
+def test_the_last_word(ending: RunResult, said: str) -> None:
     console = Console(file=io.StringIO(), width=200)
     view.show_verdict(console, ending)
     assert isinstance(console.file, io.StringIO)

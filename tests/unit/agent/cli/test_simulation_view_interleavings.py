@@ -7,25 +7,25 @@ import pytest
 from agent.cli import simulation_view
 from agent.cli.main import run
 from agent.simulation.stepped import interleavings
-from agent.simulation.stepped.interleavings import Explored, Violation
+from agent.simulation.stepped.interleavings import ExplorationResult, Violation
 
 
-def explored(*, violation: Violation | None = None, is_complete: bool = False) -> Explored:
-    return Explored("a calm pair", 120, 300, 40, 14, {"a": 7, "b": 6}, 3, 1.25, is_complete, violation)
+def explored(*, violation: Violation | None = None, is_complete: bool = False) -> ExplorationResult:
+    return ExplorationResult("a calm pair", 120, 300, 40, 14, {"a": 7, "b": 6}, 3, 1.25, is_complete, violation)
 
 
 BROKEN = Violation("single-writer", "a and b take writes at once", ("a: turn", "b: turn"))
 
 
 @pytest.fixture
-def found(monkeypatch: pytest.MonkeyPatch) -> list[Explored]:
-    answers: list[Explored] = []
+def found(monkeypatch: pytest.MonkeyPatch) -> list[ExplorationResult]:
+    answers: list[ExplorationResult] = []
     monkeypatch.setattr(interleavings, "CONFIGURATIONS", interleavings.CONFIGURATIONS[:1])
     monkeypatch.setattr(interleavings, "explore", lambda _configuration, _limit: answers[0])
     return answers
 
 
-def test_what_was_covered_is_said_exactly(found: list[Explored], capsys: pytest.CaptureFixture[str]) -> None:
+def test_what_was_covered_is_said_exactly(found: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
     found.append(explored())
     assert run(["simulate", "--interleavings", "120"]) == 0
     said = capsys.readouterr().out
@@ -33,7 +33,7 @@ def test_what_was_covered_is_said_exactly(found: list[Explored], capsys: pytest.
         assert words in said
 
 
-def test_what_broke_is_shown_with_its_schedule(found: list[Explored], capsys: pytest.CaptureFixture[str]) -> None:
+def test_what_broke_is_shown_with_its_schedule(found: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
     found.append(explored(violation=BROKEN))
     assert run(["simulate", "--interleavings", "120"]) == 1
     said = capsys.readouterr().out
@@ -41,7 +41,7 @@ def test_what_broke_is_shown_with_its_schedule(found: list[Explored], capsys: py
     assert "  b: turn" in said
 
 
-def test_as_json(found: list[Explored], capsys: pytest.CaptureFixture[str]) -> None:
+def test_as_json(found: list[ExplorationResult], capsys: pytest.CaptureFixture[str]) -> None:
     found.append(explored(violation=BROKEN))
     assert run(["simulate", "--interleavings", "120", "--output", "json"]) == 1
     said = json.loads(capsys.readouterr().out)

@@ -188,7 +188,7 @@ def test_a_command_that_failed_for_one_group_can_be_repeated(quorate: Run, confi
 def test_a_move_fails_until_clients_can_use_every_group(
     quorate: Run, configure: Configure, west: West, monkeypatch: pytest.MonkeyPatch, consuls: int, words: tuple[str, ...]
 ) -> None:
-    monkeypatch.setattr(client_access, "VERIFY_S", 0.1)
+    monkeypatch.setattr(client_access, "VERIFY_TIMEOUT_S", 0.1)
     config = configure(consuls=consuls)
     west.strict = "two"
     assert ended(quorate, config, *words)[:2] == (1, {"one": "done", "two": "failed"})

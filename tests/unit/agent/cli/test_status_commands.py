@@ -10,7 +10,7 @@ from agent.cli import status_commands
 from agent.coordination.history import HistoryReason
 from agent.reporting.explanation import Explanation, RuleHeld
 from agent.reporting.status import WritesStatus, from_json
-from agent.reporting.verdict import judged
+from agent.reporting.verdict import with_verdict
 from tests.unit.agent.cli.conftest import Run, running, write_config
 from tests.unit.agent.reporting.samples import document
 from tests.unit.agent.web.face import Face
@@ -38,7 +38,7 @@ def test_another_node_answers_for_a_dead_one(quorate: Run, config: Path) -> None
 
 
 def test_a_monitoring_system_reads_the_exit_code(quorate: Run, tmp_path: Path, closed_port: int) -> None:
-    dead = judged(replace(document().groups[0], writes=WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="it hangs")), "pg1")
+    dead = with_verdict(replace(document().groups[0], writes=WritesStatus(taken=False, node="pg1", for_s=42.0, sentence="it hangs")), "pg1")
     with running(Face(document=replace(document(), groups=(dead,)))) as one, running(Face()) as two:
         bad, well = (
             write_config(folder, port, closed_port, closed_port)

@@ -23,7 +23,7 @@ from agent.reporting.status import (
     WatchdogStatus,
     WritesStatus,
 )
-from agent.reporting.verdict import judged
+from agent.reporting.verdict import with_verdict
 from tests.unit.agent.reporting.samples import WALL_S, check_status, document, ha
 
 
@@ -36,7 +36,7 @@ def text(shown: StatusDocument, only: str | None = None, *, columns: int = 200, 
 
 def changed(**changes: object) -> StatusDocument:
     group: GroupStatus = replace(document().groups[0], **changes)  # type: ignore[arg-type]
-    return replace(document(), groups=(judged(group, "pg1"),))
+    return replace(document(), groups=(with_verdict(group, "pg1"),))
 
 
 def test_a_group_that_is_well_shows_no_rule_and_no_zero_and_fits_a_small_screen() -> None:
@@ -140,8 +140,8 @@ def test_a_group_that_sentinel_fails_over_shows_each_sentinel_in_place_of_lease_
 
 
 def test_what_sends_clients_to_the_leader_is_shown_and_what_is_wrong_with_it() -> None:
-    signposts = (EndpointView("dns db", 3, here=True), EndpointView("dns rw", 3, here=False, sentence="rw is 192.0.2.12"))
-    members = tuple(replace(m, signposts=signposts if m.name == "pg1" else ()) for m in document().groups[0].members)
+    endpoints = (EndpointView("dns db", 3, here=True), EndpointView("dns rw", 3, here=False, sentence="rw is 192.0.2.12"))
+    members = tuple(replace(m, signposts=endpoints if m.name == "pg1" else ()) for m in document().groups[0].members)
     shown = text(changed(members=members))
     assert "  ! pg1: dns rw: rw is 192.0.2.12" in shown
     assert next("dns db" in line and "dns rw" not in line for line in shown.splitlines() if line.startswith("  pg1 "))

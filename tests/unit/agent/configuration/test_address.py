@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.address import host_and_port, is_only_here
+from agent.configuration.address import host_and_port, is_local_only
 from agent.configuration.loader import parse
 from agent.toolkit.errors import ConfigurationError
 
@@ -32,8 +32,8 @@ def test_anything_else_is_no_address(address: str) -> None:
 
 
 def test_who_is_only_here() -> None:
-    assert all(map(is_only_here, ("127.0.0.1", "::1", "0.0.0.0", "Localhost")))  # noqa: S104 - nobody listens
-    assert not any(map(is_only_here, ("192.0.2.1", "db.example.test")))
+    assert all(map(is_local_only, ("127.0.0.1", "::1", "0.0.0.0", "Localhost")))  # noqa: S104 - nobody listens
+    assert not any(map(is_local_only, ("192.0.2.1", "db.example.test")))
 
 
 @pytest.mark.parametrize("host", ["db;}x{", "{MASTER}", "$HOST", "<address>", "a,b", "a..b", "-a", "fe80::1%a;}b{"])

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from agent.configuration.cautions import failsafe_cautions
-from agent.configuration.group_spec import NO_KEY, failsafe_absence
+from agent.configuration.cautions import failsafe_warnings
+from agent.configuration.group_spec import NO_PEER_KEY, failsafe_off_reason
 from agent.configuration.model import Configuration
-from agent.configuration.references import judge_failsafe
+from agent.configuration.references import validate_failsafe
 
 KEY = {"peer_key_file": "/etc/quorate/peer.key"}
 
@@ -26,28 +26,28 @@ def configuration(
     ("given", "absence"),
     [
         (configuration(api=KEY), ""),
-        (configuration(), NO_KEY),
+        (configuration(), NO_PEER_KEY),
         (configuration({"failsafe": False}, api=KEY), "lease.failsafe is false"),
         (configuration(members="a"), ""),
     ],
 )
 def test_whether_the_holder_asks(given: Configuration, absence: str) -> None:
-    assert failsafe_absence(given, "pg") == absence
+    assert failsafe_off_reason(given, "pg") == absence
 
 
 def test_what_was_asked_for_in_so_many_words_and_cannot_be_is_a_mistake() -> None:
-    (problem,) = judge_failsafe(configuration({"failsafe": True}))
-    assert (problem.path, problem.sentence) == (("groups", "pg", "lease", "failsafe"), NO_KEY)
-    assert list(judge_failsafe(configuration({"failsafe": True}, api=KEY))) == []
-    assert list(judge_failsafe(configuration())) == []
-    assert list(judge_failsafe(configuration({"failsafe": True}, local=True))) == []
+    (problem,) = validate_failsafe(configuration({"failsafe": True}))
+    assert (problem.path, problem.sentence) == (("groups", "pg", "lease", "failsafe"), NO_PEER_KEY)
+    assert list(validate_failsafe(configuration({"failsafe": True}, api=KEY))) == []
+    assert list(validate_failsafe(configuration())) == []
+    assert list(validate_failsafe(configuration({"failsafe": True}, local=True))) == []
 
 
 def test_the_default_without_a_key_is_a_caution_where_a_coordinator_can_be_away() -> None:
-    (caution,) = failsafe_cautions(configuration())
+    (caution,) = failsafe_warnings(configuration())
     assert caution.startswith("group pg: failsafe mode is off")
     for other in (configuration(api=KEY), configuration(local=True), configuration({"failsafe": False})):
-        assert list(failsafe_cautions(other)) == []
+        assert list(failsafe_warnings(other)) == []
 
 
 def test_a_key_file_is_a_path() -> None:

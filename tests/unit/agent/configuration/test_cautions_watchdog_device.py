@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from agent.configuration.cautions import device_cautions
+from agent.configuration.cautions import watchdog_device_warnings
 from agent.configuration.model import Configuration
-from agent.configuration.references import judge_devices
+from agent.configuration.references import validate_watchdog_devices
 
 
 def configuration(watchdog: dict[str, Any] | None, members: str = "ab") -> Configuration:
@@ -24,21 +24,21 @@ def test_the_default_fits_the_default_lease() -> None:
     assert given.nodes["a"].watchdog is not None
     assert str(given.nodes["a"].watchdog.device) == "/dev/watchdog"
     assert given.nodes["b"].watchdog is None
-    assert list(judge_devices(given)) == []
-    assert list(device_cautions(given)) == []
+    assert list(validate_watchdog_devices(given)) == []
+    assert list(watchdog_device_warnings(given)) == []
 
 
 @pytest.mark.parametrize(("timeout", "shown"), [("1500ms", "1500ms"), ("500ms", "500ms"), ("11m", "11m")])
 def test_a_time_that_no_device_counts_is_a_mistake(timeout: str, shown: str) -> None:
-    (problem,) = judge_devices(configuration({"timeout": timeout}))
+    (problem,) = validate_watchdog_devices(configuration({"timeout": timeout}))
     assert problem.path == ("nodes", "a", "watchdog", "timeout")
     assert problem.sentence == f"expected whole seconds, at most 10m, not {shown}"
 
 
 def test_a_device_that_comes_after_the_lease_is_a_caution() -> None:
-    (caution,) = device_cautions(configuration({"timeout": "5s"}))
+    (caution,) = watchdog_device_warnings(configuration({"timeout": "5s"}))
     assert caution.startswith("node a: watchdog.timeout 5s")
     assert "group pg (ttl + fence_budget - renew = 4500ms)" in caution
-    assert list(device_cautions(configuration({"timeout": "4s"}))) == []
-    assert list(device_cautions(configuration({"timeout": "5s"}, members="bc"))) == []
-    assert list(device_cautions(configuration(None))) == []
+    assert list(watchdog_device_warnings(configuration({"timeout": "4s"}))) == []
+    assert list(watchdog_device_warnings(configuration({"timeout": "5s"}, members="bc"))) == []
+    assert list(watchdog_device_warnings(configuration(None))) == []

@@ -2,7 +2,7 @@ import pytest
 
 import checks.loading
 from agent.configuration import check_kinds
-from agent.configuration.check_kinds import judge_options, options_of
+from agent.configuration.check_kinds import options_of, validate_options
 from agent.configuration.loader import parse
 from agent.configuration.model import CheckEntry
 from agent.toolkit.errors import ConfigurationError
@@ -23,8 +23,8 @@ def test_a_kind_whose_library_is_missing_is_a_sentence(monkeypatch: pytest.Monke
     def unavailable(kind: str) -> None:
         raise KindUnavailable(f"checks of type '{kind}' cannot be used: the Python package redis is not installed")
 
-    monkeypatch.setattr(check_kinds, "loaded_kind", unavailable)
-    options, problems = judge_options("cache", CheckEntry(type="tcp"), {})
+    monkeypatch.setattr(check_kinds, "load_kind_cached", unavailable)
+    options, problems = validate_options("cache", CheckEntry(type="tcp"), {})
     assert options is None
     assert [problem.sentence for problem in problems] == ["checks of type 'tcp' cannot be used: the Python package redis is not installed"]
     assert checks.loading.known_kinds()
@@ -67,7 +67,7 @@ def test_a_check_without_a_level_is_deep_unless_it_can_cause_an_action(use: str,
 
 def test_severity_is_validated_unless_the_type_has_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
     entry = CheckEntry.model_validate({"type": "tcp", "address": "127.0.0.1:80", "severity": "err"})
-    assert [problem.path for problem in judge_options("log", entry, {})[1]] == [("checks", "log", "severity")]
+    assert [problem.path for problem in validate_options("log", entry, {})[1]] == [("checks", "log", "severity")]
 
     class Options(load_kind("tcp").options_model):
         severity: str = "notice"

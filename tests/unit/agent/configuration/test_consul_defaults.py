@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from agent.configuration.loader import parse
-from agent.configuration.shown import shown
+from agent.configuration.shown import effective_configuration
 from agent.toolkit.errors import ConfigurationError
 
 FILE = """\
@@ -24,7 +24,7 @@ TLS = {"ca": "/ca", "cert": "/c", "key": "/k", "tls_server_name": "server.dc1.co
 
 
 def entries(own: str, **environment: str) -> list[dict[str, Any]]:
-    tree: Any = shown(parse(FILE.replace("OWN", own), "f", environment))
+    tree: Any = effective_configuration(parse(FILE.replace("OWN", own), "f", environment))
     return [tree["checks"]["c"], *(options for entry in tree["groups"]["g"]["follows_leader"] for options in entry.values())]
 
 

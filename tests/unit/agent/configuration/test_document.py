@@ -6,7 +6,7 @@ from agent.configuration.document import (
     Path,
     Tree,
     UnreadableDocument,
-    dotted,
+    dotted_path,
     expand,
     looks_like_a_key,
     read_document,
@@ -14,7 +14,7 @@ from agent.configuration.document import (
 
 
 def told(document: Document) -> list[tuple[int, str, str]]:
-    return [(problem.line or document.line(problem.path), dotted(problem.path), problem.sentence) for problem in document.problems]
+    return [(problem.line or document.line(problem.path), dotted_path(problem.path), problem.sentence) for problem in document.problems]
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ def test_a_key_that_is_no_text_is_a_problem() -> None:
 def test_a_key_without_value_is_a_problem(nothing: str) -> None:
     document = read_document(f"a:\n  b: {nothing}\n", {})
     assert told(document) == [(2, "a.b", "the key has no value; set one or remove the key")]
-    assert document.blanks == {("a", "b")}
+    assert document.invalid_paths == {("a", "b")}
 
 
 def test_anchors_and_merges_share_values_and_lines() -> None:
@@ -179,11 +179,11 @@ def test_a_control_character_is_a_problem(text: str) -> None:
 
 
 def test_a_path_is_shown_as_people_write_it() -> None:
-    assert dotted(("groups", "pg-main", "witnesses", 0)) == "groups.pg-main.witnesses[0]"
-    assert dotted(()) == ""
+    assert dotted_path(("groups", "pg-main", "witnesses", 0)) == "groups.pg-main.witnesses[0]"
+    assert dotted_path(()) == ""
 
 
 def test_a_key_that_may_be_a_value_is_not_shown() -> None:
-    assert dotted(("nodes", "password:hunter2")) == "nodes.?"
+    assert dotted_path(("nodes", "password:hunter2")) == "nodes.?"
     assert not looks_like_a_key("a\nb")
     assert not looks_like_a_key("x" * 64)

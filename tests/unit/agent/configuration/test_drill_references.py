@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from agent.configuration.loader import parse
-from agent.configuration.shown import shown
+from agent.configuration.shown import effective_configuration
 
 SECTIONS = {
     "postgres": "postgres: {socket_dir: /run/x, data_dir: /srv/x}",
@@ -71,4 +71,4 @@ def test_the_default_rpo_depends_on_the_durability(keys: str, rpo_s: float) -> N
 
 def test_a_password_in_the_connection_string_is_never_shown() -> None:
     configuration = parse(text("postgres", "drills: {client: {dsn: 'host=a password=hunter2'}}"), "f", {})
-    assert "hunter2" not in f"{configuration!r} {shown(configuration)}"
+    assert "hunter2" not in f"{configuration!r} {effective_configuration(configuration)}"

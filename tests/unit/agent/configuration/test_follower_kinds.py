@@ -8,7 +8,7 @@ import pytest
 from pydantic import ValidationError
 
 from actions.dns.consul import ConsulOptions
-from actions.loading import Folder, known_kinds
+from actions.loading import Package, known_kinds
 from actions.proxies.haproxy import HAProxyOptions, Others
 from agent.configuration.follower_kinds import OptionsOf
 from agent.configuration.model import FollowsLeaderEntry
@@ -18,7 +18,7 @@ HAPROXY = {"sockets": ["/run/haproxy/admin.sock"], "backend": "pg-main", "others
 
 
 def test_each_kind_has_its_key_after_those_that_are_no_proxies() -> None:
-    assert tuple(FollowsLeaderEntry.model_fields) == ("vip", "hook", "dns", *known_kinds(Folder.PROXIES))
+    assert tuple(FollowsLeaderEntry.model_fields) == ("vip", "hook", "dns", *known_kinds(Package.PROXIES))
 
 
 @pytest.mark.parametrize(
@@ -53,15 +53,15 @@ def test_what_is_wrong_has_its_place(raw: dict[str, object], kind: str, place: t
 def test_the_keys_that_may_stand_there_are_known() -> None:
     assert set(known_keys(FollowsLeaderEntry, ("haproxy",))) == set(HAProxyOptions.model_fields)
     assert {"tsig_file", "zone_id"} <= set(known_keys(FollowsLeaderEntry, ("dns",)))
-    assert OptionsOf(Folder.PROXIES, "haproxy").models() == (HAProxyOptions,)
+    assert OptionsOf(Package.PROXIES, "haproxy").models() == (HAProxyOptions,)
 
 
 def test_only_the_kinds_that_a_file_names_are_loaded() -> None:
     script = (
         "import sys; from agent.configuration.model import FollowsLeaderEntry\n"
         f"FollowsLeaderEntry.model_validate({{'haproxy': {HAPROXY!r}}})\n"
-        "from actions.loading import Folder, known_kinds\n"
-        "print([module for folder in Folder for module in known_kinds(folder).values() if module in sys.modules])"
+        "from actions.loading import Package, known_kinds\n"
+        "print([module for folder in Package for module in known_kinds(folder).values() if module in sys.modules])"
     )
     said = subprocess.run([sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=240).stdout
     assert said == "['actions.proxies.haproxy']\n"

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.followers import commands_of, hook_roles, judge_followers, vips_of
+from agent.configuration.followers import commands_of, hook_roles, validate_routing, vips_of
 from agent.configuration.model import Configuration, Group, Hook
 from agent.decision.command import HookRole
 
@@ -21,7 +21,7 @@ def judged(*followers: dict[str, object]) -> list[str]:
             "nodes": {"pg1": {"address": "192.0.2.11", "api": "[2001:db8::11]:8480"}, "pg2": {"address": "named.example.test"}},
         }
     ).model_copy(update={"groups": {"pg-main": group(*followers)}})
-    return [problem.sentence for problem in judge_followers(whole)]
+    return [problem.sentence for problem in validate_routing(whole)]
 
 
 def test_what_the_agent_makes_of_it() -> None:

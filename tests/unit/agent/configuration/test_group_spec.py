@@ -1,7 +1,7 @@
 import pytest
 
-from agent.configuration.cautions import cautions
-from agent.configuration.group_spec import group_spec_of, node_named
+from agent.configuration.cautions import configuration_warnings
+from agent.configuration.group_spec import group_spec_of, local_node_name
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.decision.group import Candidacy, Durability, FenceLayer, OnCrash
@@ -61,7 +61,7 @@ def test_a_sync_timeout_that_cannot_work_is_refused(base: str, group: str, pg2: 
 
 @pytest.mark.parametrize(("durability", "count"), [("sync", 1), ("async", 0)])
 def test_nosync_that_leaves_no_candidate_is_a_warning(base: str, durability: str, count: int) -> None:
-    found = cautions(parse(with_keys(base, f"durability: {durability}", "nosync: true"), "f", {}))
+    found = configuration_warnings(parse(with_keys(base, f"durability: {durability}", "nosync: true"), "f", {}))
     assert sum("nosync" in each for each in found) == count
 
 
@@ -83,16 +83,16 @@ def test_an_unknown_group_names_the_nearest(configuration: Configuration) -> Non
 def test_a_node_is_named_by_option_environment_or_host(
     configuration: Configuration, given: str | None, environment: dict[str, str], hostname: str, node: str
 ) -> None:
-    assert node_named(configuration, given, environment, hostname) == node
+    assert local_node_name(configuration, given, environment, hostname) == node
 
 
 def test_a_wrong_option_is_wrong_usage(configuration: Configuration) -> None:
     with pytest.raises(UsageError, match=r"gp1 in --node \(did you mean pg1\?\)"):
-        node_named(configuration, "gp1", {}, "pg1")
+        local_node_name(configuration, "gp1", {}, "pg1")
 
 
 def test_a_wrong_variable_or_host_is_a_wrong_configuration(configuration: Configuration) -> None:
     with pytest.raises(ConfigurationError, match=r"zzz in QUORATE_NODE; .* pg1, pg2"):
-        node_named(configuration, None, {"QUORATE_NODE": "zzz"}, "pg1")
+        local_node_name(configuration, None, {"QUORATE_NODE": "zzz"}, "pg1")
     with pytest.raises(ConfigurationError, match=r"host name zzz .*pg1, pg2.* --node or QUORATE_NODE"):
-        node_named(configuration, None, {}, "zzz")
+        local_node_name(configuration, None, {}, "zzz")

@@ -14,8 +14,8 @@ def test_each_engine_has_its_instance_and_its_section_of_a_group() -> None:
 
 
 def test_an_instance_says_which_folder_is_its_own() -> None:
-    assert Postgres(data_dir=Path("/data"), socket_dir=Path("/run")).folder == Path("/data")
-    assert Instance().folder is None
+    assert Postgres(data_dir=Path("/data"), socket_dir=Path("/run")).exclusive_directory == Path("/data")
+    assert Instance().exclusive_directory is None
 
 
 def test_one_password_is_enough() -> None:
@@ -42,9 +42,9 @@ def test_there_is_one_way_to_run_a_service(keys: dict[str, object], sentence: st
 def test_only_what_runs_on_the_leader_alone_has_a_port_to_shut() -> None:
     everywhere = Service.model_validate({"runs": "everywhere", "port": 80, "preempt": True, "preempt_after": "5s", "health": ["edge"]})
     alone = Service.model_validate({"runs": "leader", "port": 80, "unit": "a.service"})
-    assert (everywhere.shut_port, alone.shut_port) == (None, 80)
+    assert (everywhere.fenced_port, alone.fenced_port) == (None, 80)
     contained = Service.model_validate({"runs": "leader", "port": 80, "container": "one"})
-    assert (contained.shut_port, contained.asked_port) == (None, 80), "Docker's own rules pass its clients on"
+    assert (contained.fenced_port, contained.probe_port) == (None, 80), "Docker's own rules pass its clients on"
     assert (everywhere.preempt_after_s, alone.preempt_after_s) == (5.0, None)
-    assert (everywhere.judged_by, everywhere.has_data) == (("edge",), False)
-    assert (Instance().judged_by, Instance().has_data, Instance().preempt_after_s, Instance(port=1).shut_port) == ((), True, None, 1)
+    assert (everywhere.health_checks, everywhere.has_data) == (("edge",), False)
+    assert (Instance().health_checks, Instance().has_data, Instance().preempt_after_s, Instance(port=1).fenced_port) == ((), True, None, 1)

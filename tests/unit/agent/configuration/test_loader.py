@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from agent.configuration.engine_section import instance_of
 from agent.configuration.loader import MAX_FILE_BYTES, load, parse
 from agent.configuration.model import Configuration, FollowsLeaderEntry
-from agent.configuration.shown import shown
+from agent.configuration.shown import effective_configuration
 from agent.toolkit.errors import ConfigurationError
 from checks.loading import known_kinds
 
@@ -239,7 +239,7 @@ def judge(text: str) -> None:
     except ConfigurationError as error:
         problems = error.problems
     else:
-        shown(configuration)
+        effective_configuration(configuration)
         for group in configuration.groups.values():
             for node in group.members:
                 instance_of(group, node)

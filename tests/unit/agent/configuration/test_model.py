@@ -7,7 +7,7 @@ from typing import Any, get_args, get_origin
 import pytest
 from pydantic import BaseModel, SecretStr, ValidationError
 
-from actions.loading import Folder
+from actions.loading import Package
 from actions.loading import known_kinds as known_followers
 from actions.vip.options import ExecVipOptions, KeepalivedVipOptions, NetlinkVipOptions
 from agent.configuration import model
@@ -25,7 +25,7 @@ from agent.configuration.model import (
     Group,
     Node,
 )
-from agent.configuration.schema import sentences
+from agent.configuration.schema import field_docstrings
 from agent.configuration.section import Section
 from agent.configuration.traffic import Split
 from agent.configuration.wording import known_keys
@@ -39,9 +39,9 @@ SECTIONS = [value for value in vars(model).values() if inspect.isclass(value) an
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: str(section.__name__))
 def test_every_section_and_key_has_its_sentence(section: type[Section]) -> None:
     assert section.__doc__
-    folder = {FollowsLeaderEntry: Folder.PROXIES, Split: Folder.WEIGHTS}.get(section)
+    folder = {FollowsLeaderEntry: Package.PROXIES, Split: Package.WEIGHTS}.get(section)
     elsewhere = set(known_followers(folder)) if folder else set()  # beside their classes
-    assert section.model_fields.keys() - elsewhere <= sentences(section).keys()
+    assert section.model_fields.keys() - elsewhere <= field_docstrings(section).keys()
 
 
 def test_secrets_are_in_no_repr() -> None:
@@ -101,7 +101,7 @@ def test_the_walk_sees_the_whole_model() -> None:
 @pytest.mark.parametrize("path", paths(Configuration), ids=".".join)
 def test_every_key_is_in_the_annotated_file(path: tuple[str, ...]) -> None:
     pattern = [re.compile("[^ ]+" if step == "*" else re.escape(step)) for step in path]
-    given = [place for place in uncommented().spots if len(place) == len(path)]
+    given = [place for place in uncommented().locations if len(place) == len(path)]
     assert any(all(step.fullmatch(str(part)) for step, part in zip(pattern, place, strict=True)) for place in given)
 
 

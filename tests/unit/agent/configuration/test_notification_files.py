@@ -6,7 +6,7 @@ import pytest
 
 from agent.configuration import notification_files
 from agent.configuration.loader import parse
-from agent.configuration.notification_files import missing_package, unreadable
+from agent.configuration.notification_files import missing_apprise_errors, notification_file_problems
 
 FILE = """\
 coordination: {{local: {{path: /c}}}}
@@ -23,7 +23,7 @@ def test_each_file_that_this_host_cannot_use_is_named(tmp_path: Path) -> None:
     (tmp_path / "urls").write_text("hunter2\n", encoding="utf-8")
     (tmp_path / "url").write_text("https://chat.example.test/hunter2\n", encoding="utf-8")
     (tmp_path / "url").chmod(0o644)
-    assert list(unreadable(configuration)) == [
+    assert list(notification_file_problems(configuration)) == [
         f"notifications.ops: {tmp_path}/urls:1: expected an Apprise URL, such as json://HOST/PATH",
         f"notifications.chat: {tmp_path}/url is accessible to all users (mode 0644); change its mode to 0600 or 0640",
         f"notifications.chat: cannot read {tmp_path}/headers: No such file or directory",
@@ -32,13 +32,13 @@ def test_each_file_that_this_host_cannot_use_is_named(tmp_path: Path) -> None:
     (tmp_path / "headers").write_text("Authorization: Bearer hunter2\n", encoding="utf-8")
     for name in ("urls", "url", "headers"):
         (tmp_path / name).chmod(0o600)
-    assert list(unreadable(configuration)) == []
+    assert list(notification_file_problems(configuration)) == []
 
 
 def test_a_package_that_is_missing_is_named_with_what_to_type(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     configuration = parse(FILE.format(folder=tmp_path), "f", {})
-    assert missing_package(configuration) == ()
+    assert missing_apprise_errors(configuration) == ()
     monkeypatch.setattr(notification_files, "find_spec", lambda _: None)
-    assert missing_package(configuration) == (
+    assert missing_apprise_errors(configuration) == (
         "notifications.ops.urls_file requires the Python package apprise. Install it with pip install 'quorate[notify]'",
     )

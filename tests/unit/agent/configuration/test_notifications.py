@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.notification_references import is_address
+from agent.configuration.notification_references import is_webhook_url
 from agent.configuration.notifications import DEFAULT_EVENTS, EVENTS
 from agent.notifications.troubles import is_wanted
 
@@ -21,7 +21,7 @@ from agent.notifications.troubles import is_wanted
     ],
 )
 def test_a_request_can_go_to_an_address_without_a_login(url: str, *, is_right: bool) -> None:
-    assert is_address(url) is is_right
+    assert is_webhook_url(url) is is_right
 
 
 def test_each_event_that_is_told_by_default_is_one() -> None:

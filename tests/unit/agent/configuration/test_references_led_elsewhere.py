@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from agent.configuration.cautions import cautions
+from agent.configuration.cautions import configuration_warnings
 from agent.configuration.group_spec import group_spec_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Group
-from agent.configuration.references import OWNERS_KEYS
+from agent.configuration.references import FAILOVER_KEYS
 from agent.toolkit.errors import ConfigurationError
 
 TEXT = """
@@ -25,10 +25,10 @@ groups:
 def test_nothing_is_to_be_fenced_and_no_lease_to_be_careful_of() -> None:
     configuration = parse(TEXT, "f", {})
     assert group_spec_of(configuration, "cache").required_fences == frozenset()
-    assert cautions(configuration) == ()
+    assert configuration_warnings(configuration) == ()
 
 
-@pytest.mark.parametrize("key", OWNERS_KEYS)
+@pytest.mark.parametrize("key", FAILOVER_KEYS)
 def test_each_key_of_an_owner_is_one_of_a_group_and_refused(key: str) -> None:
     assert key in Group.model_fields
     value = {"fence": "[]", "durability": "async", "max_lag": "1MiB", "on_crash": "restart", "remote_fence": "{exec: [/bin/x]}"}.get(

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.configuration.loader import parse
-from agent.configuration.remediation_references import limits_of, places_of, remediation_specs
+from agent.configuration.remediation_references import limits_of, node_aliases, remediation_specs
 from agent.policies.matchers import Matcher
-from agent.policies.remediation import THERE, Budget, Limits, Mode
+from agent.policies.remediation import TARGET_NODE, Budget, Limits, Mode
 from agent.toolkit.errors import ConfigurationError
 
 FILE = """\
@@ -39,7 +39,7 @@ def test_as_the_core_gets_them() -> None:
     exporter, shop = remediation_specs(configuration)
     assert (shop.name, shop.steps, shop.confirm, shop.only_while, shop.mode) == ("shop-hangs", 2, {"shop": 2}, ("spare",), Mode.ACT)
     assert shop.matchers[1] == Matcher("severity", "=~", "critical|page")
-    assert (exporter.confirm, exporter.mode, exporter.budget) == ({"exporter": THERE}, Mode.ASK, Budget(3, 86400.0))
+    assert (exporter.confirm, exporter.mode, exporter.budget) == ({"exporter": TARGET_NODE}, Mode.ASK, Budget(3, 86400.0))
     assert (shop.node, exporter.node) == ("edge1", "{instance}")
     assert limits_of(configuration) == Limits(600.0, 1, 1, Budget(6, 86400.0))
 
@@ -47,7 +47,7 @@ def test_as_the_core_gets_them() -> None:
 def test_an_alert_may_name_a_node_by_any_address_that_is_its_own() -> None:
     nodes = 'pg1: {address: 192.0.2.11, api: "198.51.100.11:8480"}, edge1: {}'
     configuration = parse(FILE.replace('pg1: {}, edge1: {api: "127.0.0.1:8481"}', nodes), "f", {})
-    assert places_of(configuration) == {"pg1": {"pg1", "192.0.2.11", "198.51.100.11"}, "edge1": {"edge1"}}
+    assert node_aliases(configuration) == {"pg1": {"pg1", "192.0.2.11", "198.51.100.11"}, "edge1": {"edge1"}}
 
 
 @pytest.mark.parametrize(

@@ -4,20 +4,20 @@ from collections.abc import Callable
 
 import pytest
 
-from agent.configuration.remediations import address, place, sureness
+from agent.configuration.remediations import validate_alertmanager_url, validate_confirmation, validate_target_node
 from agent.policies.matchers import parse_matcher
-from checks.network import as_written
+from checks.network import validated_by
 
-matcher = as_written(parse_matcher).func
+matcher = validated_by(parse_matcher).func
 
 
 @pytest.mark.parametrize(
     ("read", "text"),
     [
-        (address, "http://192.0.2.11:9093"),
-        (address, "https://alerts.example.test/alertmanager"),
-        (place, "edge1"),
-        (place, "{instance}"),
+        (validate_alertmanager_url, "http://192.0.2.11:9093"),
+        (validate_alertmanager_url, "https://alerts.example.test/alertmanager"),
+        (validate_target_node, "edge1"),
+        (validate_target_node, "{instance}"),
         (matcher, "severity=~critical|page"),
     ],
 )
@@ -28,15 +28,15 @@ def test_what_is_taken_as_it_is(read: Callable[[str], str], text: str) -> None:
 @pytest.mark.parametrize(
     ("read", "given"),
     [
-        (address, "http://me:secret@192.0.2.11:9093"),
-        (address, "ftp://192.0.2.11"),
-        (address, "http://192.0.2.11/?a=b"),
-        (place, "{}"),
-        (place, "{a} or {b}"),
+        (validate_alertmanager_url, "http://me:secret@192.0.2.11:9093"),
+        (validate_alertmanager_url, "ftp://192.0.2.11"),
+        (validate_alertmanager_url, "http://192.0.2.11/?a=b"),
+        (validate_target_node, "{}"),
+        (validate_target_node, "{a} or {b}"),
         (matcher, "ShopDown"),
-        (sureness, 0),
-        (sureness, True),
-        (sureness, "2"),
+        (validate_confirmation, 0),
+        (validate_confirmation, True),
+        (validate_confirmation, "2"),
     ],
 )
 def test_what_is_refused(read: Callable[[object], object], given: object) -> None:
@@ -45,5 +45,5 @@ def test_what_is_refused(read: Callable[[object], object], given: object) -> Non
 
 
 def test_an_address_ends_without_a_slash_and_a_check_counts_for_nodes_or_there() -> None:
-    assert address("http://192.0.2.11:9093/") == "http://192.0.2.11:9093"
-    assert (sureness("there"), sureness(2)) == ("there", 2)
+    assert validate_alertmanager_url("http://192.0.2.11:9093/") == "http://192.0.2.11:9093"
+    assert (validate_confirmation("there"), validate_confirmation(2)) == ("there", 2)

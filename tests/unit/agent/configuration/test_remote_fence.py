@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from agent.configuration.model import Configuration, Group
-from agent.configuration.remote_fence import filled, judge_remote_fences
+from agent.configuration.remote_fence import fill_placeholders, validate_remote_fences
 
 DOCKER = {"containers": {"pg1": "db-1", "pg2": "db-2"}}
 
@@ -13,7 +13,7 @@ DOCKER = {"containers": {"pg1": "db-1", "pg2": "db-2"}}
 def judged(**fence: Any) -> list[str]:
     group = Group.model_validate({"engine": "postgres", "members": {"pg1": {}, "pg2": {}}, "remote_fence": fence})
     whole = Configuration.model_validate({"coordination": {"local": {"path": "/x"}}, "nodes": {"pg1": {}, "pg2": {}}})
-    found = judge_remote_fences(whole.model_copy(update={"groups": {"pg-main": group}}))
+    found = validate_remote_fences(whole.model_copy(update={"groups": {"pg-main": group}}))
     return [f"{'.'.join(map(str, problem.path[2:]))}: {problem.sentence}" for problem in found]
 
 
@@ -63,4 +63,4 @@ def test_ways_that_are_wrong(fence: dict[str, Any], sentence: str) -> None:
 
 
 def test_what_the_placeholders_stand_for() -> None:
-    assert filled("{node} {address} {epoch} {x}", "pg1", "192.0.2.11", 7) == "pg1 192.0.2.11 7 {x}"
+    assert fill_placeholders("{node} {address} {epoch} {x}", "pg1", "192.0.2.11", 7) == "pg1 192.0.2.11 7 {x}"

@@ -6,7 +6,7 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
-from agent.routing.endpoints_of_groups import leader_here, signposts_of
+from agent.routing.endpoints_of_groups import build_endpoints, local_leader
 from agent.routing.vips_of_groups import build_vips
 from agent.toolkit.errors import ConfigurationError
 
@@ -67,7 +67,7 @@ def test_a_member_may_be_named_after_its_site_only_without_sites() -> None:
     with pytest.raises(ConfigurationError, match="west is also the name of a node"):
         parsed(dns("west: [192.0.2.1]"), far="west")
     configuration = parsed(dns("west: [192.0.2.1]"), sites="", consul="{}", far="west")
-    assert leader_here(configuration, "pg", "west").site is None
+    assert local_leader(configuration, "pg", "west").site is None
 
 
 def test_each_site_maintains_its_own_entries_and_those_without_a_site() -> None:
@@ -81,8 +81,8 @@ def test_each_site_maintains_its_own_entries_and_those_without_a_site() -> None:
         "dns: {provider: consul, name: db, site: west}",
     )
     group = configuration.groups["pg"]
-    site = leader_here(configuration, "pg", "w1").site
-    assert [each.name for each in (*build_vips("pg", group, "w1", site), *signposts_of("pg", group, site))] == [
+    site = local_leader(configuration, "pg", "w1").site
+    assert [each.name for each in (*build_vips("pg", group, "w1", site), *build_endpoints("pg", group, site))] == [
         "vip 198.51.100.100",
         "route default via 198.51.100.1",
         "vip 203.0.113.7",

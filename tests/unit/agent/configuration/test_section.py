@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from agent.toolkit.option_types import absolute
+from agent.toolkit.option_types import require_absolute
 
 
 def test_a_relative_path_is_refused() -> None:
-    assert absolute(Path("/a")) == Path("/a")
+    assert require_absolute(Path("/a")) == Path("/a")
     with pytest.raises(ValueError, match="absolute"):
-        absolute(Path("a"))
+        require_absolute(Path("a"))

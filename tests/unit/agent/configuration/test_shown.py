@@ -4,7 +4,7 @@ import pytest
 import yaml
 
 from agent.configuration.loader import load, parse
-from agent.configuration.shown import shown
+from agent.configuration.shown import effective_configuration
 
 CONFIG = Path(__file__).parents[4] / "config"
 EXAMPLES = [CONFIG / "quorate.yaml", *sorted((CONFIG / "examples").glob("*/quorate.yaml"))]
@@ -13,15 +13,15 @@ BACKUPS = {"postgres": {"pgbackrest": {}}, "redis": {"restic": {"repositories": 
 
 @pytest.mark.parametrize("file", EXAMPLES, ids=str)
 def test_what_is_shown_is_a_file_that_means_the_same(file: Path) -> None:
-    tree = shown(load(file, {}))
-    assert shown(parse(yaml.safe_dump(tree, sort_keys=False), "shown", {})) == tree
+    tree = effective_configuration(load(file, {}))
+    assert effective_configuration(parse(yaml.safe_dump(tree, sort_keys=False), "shown", {})) == tree
 
 
 def test_defaults_are_filled_in_and_secrets_are_not(base: str) -> None:
     text = base.replace("{socket_dir: /run/postgresql}", "{socket_dir: /run/postgresql, monitor: {user: eye, password: hunter2}}")
     checks = "defaults: {every: 7s}\nchecks:\n  pg: {type: postgres, dsn: host=/run, password: hunter2, fall: 1}\n"
     checks += "  web: {type: http, url: 'http://127.0.0.1/', headers: {X-Any: hunter2}}\n"
-    tree = shown(parse(text + checks, "f", {}))
+    tree = effective_configuration(parse(text + checks, "f", {}))
     assert "hunter2" not in str(tree)
     assert str(tree).count("********") == 4
     expected = {"every": "7s", "timeout": "2s", "rise": 2, "fall": 1, "slow_after": "5s", "max_lag": "16MiB"}
@@ -44,6 +44,6 @@ def test_drills_that_a_group_cannot_have_are_not_shown(example: str, *, has_back
     group.pop("backups", None)
     if has_backups and group["engine"] in BACKUPS:
         group["backups"] = BACKUPS[group["engine"]]
-    tree = shown(parse(yaml.safe_dump(file, sort_keys=False), "f", {}))
-    assert shown(parse(yaml.safe_dump(tree, sort_keys=False), "shown", {})) == tree
+    tree = effective_configuration(parse(yaml.safe_dump(file, sort_keys=False), "f", {}))
+    assert effective_configuration(parse(yaml.safe_dump(tree, sort_keys=False), "shown", {})) == tree
     assert ("restore" in tree["groups"][name]["drills"]) == ("backups" in group)  # type: ignore[index,call-overload,operator]

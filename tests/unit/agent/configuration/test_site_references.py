@@ -9,7 +9,7 @@ from agent.configuration.engine_section import seen_from
 from agent.configuration.gate_references import gate_specs
 from agent.configuration.group_spec import group_spec_of, nodes_sharing_coordinator
 from agent.configuration.loader import parse
-from agent.configuration.shown import shown
+from agent.configuration.shown import effective_configuration
 from agent.policies.gates import components_of
 from tests.site_files import THREE_SITES, TWO_SITES, edited
 
@@ -71,7 +71,7 @@ def test_a_key_without_a_value_selects_the_defaults() -> None:
 @pytest.mark.parametrize(("node", "url", "token_file"), [("e2", "http://192.0.2.11:8500", "/t"), ("w1", "http://198.51.100.11:8500", None)])
 def test_checks_and_routing_inherit_the_consul_of_the_nodes_site(node: str, url: str, token_file: str | None) -> None:
     text = f"{TWO_SITES}    follows_leader: [{{consul_service: {{name: a}}}}]\nchecks: {{c: {{type: consul}}}}\n"
-    tree: Any = shown(seen_from(parse(text, "f", {}), node))
+    tree: Any = effective_configuration(seen_from(parse(text, "f", {}), node))
     check = tree["checks"]["c"]
     routing = tree["groups"]["pg"]["follows_leader"][0]["consul_service"]
     assert (check["url"], check.get("token_file"), routing["url"], routing.get("token_file")) == (url, token_file, [url], token_file)
@@ -79,7 +79,7 @@ def test_checks_and_routing_inherit_the_consul_of_the_nodes_site(node: str, url:
 
 @pytest.mark.parametrize("text", [TWO_SITES, THREE_SITES])
 def test_what_is_shown_is_valid_and_has_no_token(text: str) -> None:
-    printed = json.dumps(shown(parse(text, "f", {})))
+    printed = json.dumps(effective_configuration(parse(text, "f", {})))
     assert "hidden" not in printed
     assert group_spec_of(parse(printed, "f", {}), "pg") == group_spec_of(parse(text, "f", {}), "pg")
 
@@ -88,4 +88,4 @@ def test_what_is_shown_is_valid_and_has_no_token(text: str) -> None:
 def test_a_gate_counts_the_nodes_that_share_the_coordinator(text: str, expected: tuple[str, ...]) -> None:
     configuration = parse(edited(text, {"groups:": GATE.replace("ON", "e1, w1")}), "f", {})
     (gate,) = gate_specs(configuration, nodes_sharing_coordinator(configuration, "w2"))
-    assert [each.nodes for each in components_of(gate.needs)] == [expected]
+    assert [each.nodes for each in components_of(gate.requirement)] == [expected]

@@ -12,7 +12,7 @@ from agent.configuration.document import Tree, read_document
 from agent.configuration.engine_section import instance_of
 from agent.configuration.loader import load, parse
 from agent.configuration.model import Configuration
-from agent.configuration.shown import shown
+from agent.configuration.shown import effective_configuration
 from tests.unit.agent.configuration.conftest import Problems
 
 FILE = """\
@@ -39,7 +39,7 @@ groups:
       - dns: {provider: rfc2136, name: db, zone: example.test, server: 192.0.2.53, ttl: 5, addresses: {pg1: ["2001:db8::1"]}}
     postgres: {data_dir: /srv/pg, socket_dir: /run/postgresql, port: 5433}
 """
-MEANT = shown(parse(FILE, "f", {}))
+MEANT = effective_configuration(parse(FILE, "f", {}))
 
 
 def read(old: str, new: str) -> Configuration:
@@ -81,7 +81,7 @@ def read(old: str, new: str) -> Configuration:
     ],
 )
 def test_another_spelling_is_the_same_configuration(old: str, new: str) -> None:
-    assert shown(read(old, new)) == MEANT
+    assert effective_configuration(read(old, new)) == MEANT
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_another_spelling_is_the_same_configuration(old: str, new: str) -> None:
 )
 def test_another_editor_saves_the_same_configuration(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "quorate.yaml").write_bytes(content)
-    assert shown(load(tmp_path / "quorate.yaml", {})) == MEANT
+    assert effective_configuration(load(tmp_path / "quorate.yaml", {})) == MEANT
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_another_editor_saves_the_same_configuration(tmp_path: Path, content: by
 def test_a_program_may_write_the_file_anew(written: Callable[[Tree], str]) -> None:
     """Templates, spreadsheets and inventories give every value in quotes, or all of it as JSON."""
     text = (Path(__file__).parents[4] / "config/quorate.yaml").read_text(encoding="utf-8")
-    assert shown(parse(written(read_document(text, {}).values), "f", {})) == shown(parse(text, "f", {}))
+    assert effective_configuration(parse(written(read_document(text, {}).values), "f", {})) == effective_configuration(parse(text, "f", {}))
 
 
 def as_text(tree: Tree) -> Tree:

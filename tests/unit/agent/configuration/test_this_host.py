@@ -8,7 +8,7 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
-from agent.configuration.this_host import lacking, refuse_strange_users
+from agent.configuration.this_host import missing_users_and_files, require_os_users
 from agent.toolkit.errors import ConfigurationError
 
 SOMEBODY = pwd.getpwuid(0).pw_name
@@ -31,19 +31,19 @@ def configured(base: str, *, more: str = "", monitor: str = "", user: str = SOME
 def test_a_strange_user_is_named_where_its_service_runs(base: str) -> None:
     given = configured(base, user="postgrs")
     with pytest.raises(ConfigurationError) as caught:
-        refuse_strange_users(given, "pg1")
+        require_os_users(given, "pg1")
     assert caught.value.problems == ("groups.pg-main.postgres.os_user: system user postgrs does not exist on this host",)
-    assert lacking(given, "pg1") == caught.value.problems
-    refuse_strange_users(given, "eye")
-    refuse_strange_users(configured(base), "pg1")
+    assert missing_users_and_files(given, "pg1") == caught.value.problems
+    require_os_users(given, "eye")
+    require_os_users(configured(base), "pg1")
 
 
 def test_a_witness_reads_the_monitors_secret_and_no_other(base: str) -> None:
     given = configured(
         base, monitor=", password_file: /none/monitor", more="    remote_fence: {http: {url: 'http://192.0.2.9/', headers_file: /none/h}}\n"
     )
-    witness = lacking(given, "eye")
-    member = lacking(given, "pg1")
+    witness = missing_users_and_files(given, "eye")
+    member = missing_users_and_files(given, "pg1")
     assert witness == tuple(
         f"groups.pg-main.members.{name}.monitor.password_file: cannot read /none/monitor: No such file or directory"
         for name in ("pg1", "pg2")
@@ -57,20 +57,20 @@ def test_a_witness_reads_the_monitors_secret_and_no_other(base: str) -> None:
 @pytest.mark.timeout(20)
 def test_a_named_pipe_is_refused_without_waiting_for_a_writer(base: str, tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe", 0o600)
-    (line,) = lacking(configured(base, monitor=f", password_file: {tmp_path}/pipe"), "pg1")
+    (line,) = missing_users_and_files(configured(base, monitor=f", password_file: {tmp_path}/pipe"), "pg1")
     assert f"{tmp_path}/pipe: not a regular file" in line
 
 
 def test_a_secret_that_everybody_may_read(base: str, secret: Path) -> None:
     given = configured(base, monitor=f", password_file: {secret}")
-    assert lacking(given, "pg1") == ()
+    assert missing_users_and_files(given, "pg1") == ()
     secret.chmod(0o644)
-    (line,) = lacking(given, "pg1")
+    (line,) = missing_users_and_files(given, "pg1")
     assert line.startswith(f"groups.pg-main.members.pg1.monitor.password_file: {secret} is accessible to all users")
 
 
 def test_a_check_wants_its_files_where_it_runs(base: str) -> None:
     check = "checks:\n  pg: {type: postgres, dsn: host=/run/postgresql, password_file: /none/p, on: [pg2]}\napi: {tokens_file: /none/t}\n"
     given = configured(base, more=check)
-    assert [line.split(": ")[0] for line in lacking(given, "pg1")] == ["api.tokens_file"]
-    assert [line.split(": ")[0] for line in lacking(given, "pg2")] == ["api.tokens_file", "checks.pg.password_file"]
+    assert [line.split(": ")[0] for line in missing_users_and_files(given, "pg1")] == ["api.tokens_file"]
+    assert [line.split(": ")[0] for line in missing_users_and_files(given, "pg2")] == ["api.tokens_file", "checks.pg.password_file"]

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from actions.ownership import give_path
+from actions.ownership import set_path_owner
 from agent.configuration.loader import parse
-from agent.configuration.this_host import unready
+from agent.configuration.this_host import host_problems
 from agent.toolkit.names import Resolver
 from tests.plugins.left_out import does_not_apply
 
@@ -49,7 +49,7 @@ def host(tmp_path: Path) -> Path:
 
 def said(folder: Path, api: str = "127.0.0.1:0", hook: str = "/bin/sh") -> tuple[str, ...]:
     written = FILE.format(folder=folder, api=api.replace(":0", ":65000"), hook=hook)
-    return unready(parse(written, "f", {}), "pg1")
+    return host_problems(parse(written, "f", {}), "pg1")
 
 
 def test_a_host_that_is_ready(host: Path) -> None:
@@ -90,7 +90,7 @@ def test_data_of_another_user(host: Path) -> None:
     if os.geteuid() != 0:
         does_not_apply("only root can give files away")
     nobody = pwd.getpwnam("nobody")
-    give_path(host / "data", nobody.pw_uid, nobody.pw_gid)
+    set_path_owner(host / "data", nobody.pw_uid, nobody.pw_gid)
     (caution,) = said(host)
     assert caution.startswith(f"groups.g.postgres: {host}/data is owned by nobody")
     assert "os_user" in caution
@@ -118,6 +118,6 @@ groups:
     members: {{r1: {{}}}}
     redis: {{data_dir: {tmp_path}/data, config_file: {tmp_path}/redis.conf, bin_dir: {tmp_path}}}
 """
-    assert unready(parse(written, "f", {}), "r1") == (f"groups.g.redis.bin_dir: cannot find redis-server in {tmp_path}",)
+    assert host_problems(parse(written, "f", {}), "r1") == (f"groups.g.redis.bin_dir: cannot find redis-server in {tmp_path}",)
     (tmp_path / "valkey-server").touch(0o700)
-    assert unready(parse(written, "f", {}), "r1") == ()
+    assert host_problems(parse(written, "f", {}), "r1") == ()

@@ -4,7 +4,7 @@ from typing import Annotated, Literal
 from pydantic import BaseModel, ConfigDict, Field
 
 from agent.configuration.document import Tree
-from agent.configuration.validation import Section, place_of, validate
+from agent.configuration.validation import Section, path_of_loc, validate
 
 
 class Colour(StrEnum):
@@ -27,7 +27,7 @@ class Outer(BaseModel):
 
 def judged(values: dict[str, Tree]) -> tuple[Outer | None, list[tuple[str | int, ...]], tuple[tuple[str | int, ...], ...]]:
     result = validate(Outer, values, Section({}))
-    return result.model, [problem.path for problem in result.problems], result.cut
+    return result.model, [problem.path for problem in result.problems], result.removed
 
 
 def test_what_is_right_has_no_problem_and_nothing_cut() -> None:
@@ -84,4 +84,4 @@ def test_a_root_that_misses_a_key_is_nothing() -> None:
 
 
 def test_a_place_passes_over_pydantics_own_names() -> None:
-    assert place_of({"choice": ["red"]}, ("choice", "tuple[Colour, ...]", 0)) == ("choice", 0)
+    assert path_of_loc({"choice": ["red"]}, ("choice", "tuple[Colour, ...]", 0)) == ("choice", 0)

@@ -1,7 +1,7 @@
 import pytest
 
 from agent.configuration.model import Configuration
-from agent.configuration.wording import known_keys, nearest, quoted, sentence_of, unknown_key
+from agent.configuration.wording import did_you_mean, error_message, known_keys, quote_value, unknown_key_message
 
 
 def test_the_known_keys_are_found_through_names_lists_and_choices() -> None:
@@ -15,36 +15,36 @@ def test_the_known_keys_are_found_through_names_lists_and_choices() -> None:
 
 
 def test_the_nearest_name_does_not_mind_case_or_dashes() -> None:
-    assert nearest("Data-Dir", ("data_dir", "port")) == " (did you mean data_dir?)"
-    assert nearest("xyz", ("data_dir", "port")) == ""
+    assert did_you_mean("Data-Dir", ("data_dir", "port")) == " (did you mean data_dir?)"
+    assert did_you_mean("xyz", ("data_dir", "port")) == ""
 
 
 @pytest.mark.parametrize("path", [("password",), ("admin", "password"), ("token",), ("dsn",), ("headers", "X-Any"), ("api_key",)])
 def test_what_may_be_a_secret_is_not_quoted(path: tuple[str, ...]) -> None:
-    assert quoted(path, "hunter2") == ""
+    assert quote_value(path, "hunter2") == ""
 
 
 @pytest.mark.parametrize("written", [None, "", "x" * 41, "two\nlines", "https://user:hunter2@host", "password=hunter2", "ü"])
 def test_only_short_plain_words_are_quoted(written: str | None) -> None:
-    assert quoted(("ttl",), written) == ""
-    assert quoted(("ttl",), "5 s") == ", not '5 s'"
-    assert quoted(("password_file",), "relative") == ", not 'relative'"
+    assert quote_value(("ttl",), written) == ""
+    assert quote_value(("ttl",), "5 s") == ", not '5 s'"
+    assert quote_value(("password_file",), "relative") == ", not 'relative'"
 
 
 def test_few_known_keys_are_listed_when_none_is_near() -> None:
-    assert "different type" in unknown_key(("a", "one"), ("one", "two"))
-    assert unknown_key(("a", "zzz"), ("one", "two")) == "unknown key; valid keys are one, two"
-    assert unknown_key(("a", "zzz"), [f"key{number}" for number in range(13)]) == "unknown key"
+    assert "different type" in unknown_key_message(("a", "one"), ("one", "two"))
+    assert unknown_key_message(("a", "zzz"), ("one", "two")) == "unknown key; valid keys are one, two"
+    assert unknown_key_message(("a", "zzz"), [f"key{number}" for number in range(13)]) == "unknown key"
 
 
 def test_what_people_call_a_key_leads_to_its_name() -> None:
-    assert unknown_key(("notify",), ("api", "notifications")) == "unknown key (did you mean notifications?)"
+    assert unknown_key_message(("notify",), ("api", "notifications")) == "unknown key (did you mean notifications?)"
 
 
 def test_a_value_that_is_quoted_anyway_hides_no_sentence() -> None:
     """`api: 192.0.2.11` was told "invalid value", for the hint's example is of that address."""
     fault = {"type": "value_error", "loc": ("api",), "msg": "", "input": None, "ctx": {"error": ValueError("expected 192.0.2.11:8480")}}
-    assert sentence_of(fault, ("api",), "192.0.2.11", "192.0.2.11", ()) == "expected 192.0.2.11:8480, not '192.0.2.11'"  # type: ignore[arg-type]
+    assert error_message(fault, ("api",), "192.0.2.11", "192.0.2.11", ()) == "expected 192.0.2.11:8480, not '192.0.2.11'"  # type: ignore[arg-type]
 
 
 def test_a_validators_sentence_is_shown_unless_it_repeats_the_value() -> None:
@@ -52,7 +52,7 @@ def test_a_validators_sentence_is_shown_unless_it_repeats_the_value() -> None:
 
     def said(message: str) -> str:
         fault = {"type": "value_error", "loc": loc, "msg": "", "input": None, "ctx": {"error": ValueError(message)}}
-        return sentence_of(fault, loc, "host=db password=hunter2", "host=db password=hunter2", ())  # type: ignore[arg-type]
+        return error_message(fault, loc, "host=db password=hunter2", "host=db password=hunter2", ())  # type: ignore[arg-type]
 
     assert said("expected one host,\n not  several") == "expected one host, not several"
     assert said("cannot read hunter2") == "invalid value"
@@ -60,9 +60,9 @@ def test_a_validators_sentence_is_shown_unless_it_repeats_the_value() -> None:
 
 def test_an_error_of_a_kind_nobody_thought_of_is_still_a_sentence() -> None:
     fault = {"type": "url_parsing", "loc": ("url",), "msg": "Input should be a valid URL, relative URL without a base", "input": None}
-    assert sentence_of(fault, ("url",), "x", "x", ()) == "expected a valid URL, relative URL without a base, not 'x'"  # type: ignore[arg-type]
+    assert error_message(fault, ("url",), "x", "x", ()) == "expected a valid URL, relative URL without a base, not 'x'"  # type: ignore[arg-type]
 
 
 def test_a_name_that_is_not_plain_is_never_proposed() -> None:
-    assert nearest("edge1", ["\ud7fcedge1"]) == ""
-    assert nearest("edge2", ["\ud7fcedge1", "edge1"]) == " (did you mean edge1?)"
+    assert did_you_mean("edge1", ["\ud7fcedge1"]) == ""
+    assert did_you_mean("edge2", ["\ud7fcedge1", "edge1"]) == " (did you mean edge1?)"

@@ -7,8 +7,8 @@ from agent.coordination.health_report import (
     ReportedCheck,
     ReportedCloudspace,
     ReportedPool,
-    bulletin_key,
-    hear,
+    health_report_key,
+    merge_reports,
 )
 from agent.coordination.values import decode, encode
 from agent.decision.transaction import Entry
@@ -27,7 +27,7 @@ def bulletin(beat: int, life: str = "life-1") -> NodeHealthReport:
 
 def snapshot(**by_node: NodeHealthReport | bytes) -> Snapshot:
     values = {node: value if isinstance(value, bytes) else encode(value) for node, value in by_node.items()}
-    return Snapshot(9, {bulletin_key(node): Entry(value, 9) for node, value in values.items()})
+    return Snapshot(9, {health_report_key(node): Entry(value, 9) for node, value in values.items()})
 
 
 def test_a_bulletin_is_read_as_it_was_written() -> None:
@@ -35,16 +35,16 @@ def test_a_bulletin_is_read_as_it_was_written() -> None:
 
 
 def test_only_who_speaks_while_it_is_listened_to_is_heard() -> None:
-    first = hear(None, snapshot(n1=bulletin(3)), at(1))
+    first = merge_reports(None, snapshot(n1=bulletin(3)), at(1))
     assert first == {"n1": ReceivedHealthReport(bulletin(3), None)}, "it may lie there since yesterday"
-    assert hear(first, snapshot(n1=bulletin(3)), at(2)) == first
-    later = hear(first, snapshot(n1=bulletin(4), n2=bulletin(1)), at(3))
+    assert merge_reports(first, snapshot(n1=bulletin(3)), at(2)) == first
+    later = merge_reports(first, snapshot(n1=bulletin(4), n2=bulletin(1)), at(3))
     assert later == {"n1": ReceivedHealthReport(bulletin(4), at(3)), "n2": ReceivedHealthReport(bulletin(1), at(3))}
     assert later["n1"].age_s(at(8)) == 5
 
 
 def test_what_comes_late_says_nothing() -> None:
-    before = hear({}, snapshot(n1=bulletin(4)), at(3))
-    assert hear(before, snapshot(n1=bulletin(2)), at(9)) == before, "the store went back"
-    assert hear(before, snapshot(n1=bulletin(1, "life-2")), at(9))["n1"].at == at(9), "its agent began anew"
-    assert hear(before, snapshot(n1=b"{}"), at(9)) == {}, "of a version that cannot be read"
+    before = merge_reports({}, snapshot(n1=bulletin(4)), at(3))
+    assert merge_reports(before, snapshot(n1=bulletin(2)), at(9)) == before, "the store went back"
+    assert merge_reports(before, snapshot(n1=bulletin(1, "life-2")), at(9))["n1"].received_at == at(9), "its agent began anew"
+    assert merge_reports(before, snapshot(n1=b"{}"), at(9)) == {}, "of a version that cannot be read"

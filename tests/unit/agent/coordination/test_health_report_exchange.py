@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from agent.coordination.coordinator import Coordinator
-from agent.coordination.health_report import NodeHealthReport, ReportedCheck, bulletin_key
+from agent.coordination.health_report import NodeHealthReport, ReportedCheck, health_report_key
 from agent.coordination.health_report_exchange import READ_GAP_PER_NODE_S, HealthReportExchange
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import encode
@@ -33,7 +33,11 @@ class Speaker:
         self.news += 1
 
     def hears(self) -> dict[str, Status]:
-        return {node: heard.bulletin.checks["east"].status for node, heard in self.exchange.heard().items() if heard.at is not None}
+        return {
+            node: heard.report.checks["east"].status
+            for node, heard in self.exchange.peer_reports().items()
+            if heard.received_at is not None
+        }
 
 
 @pytest.fixture
@@ -53,7 +57,7 @@ async def test_each_hears_the_other_and_what_changes(two: tuple[Speaker, Speaker
     await eventually_async(lambda: one.hears() == {"n2": Status.HEALTHY} and other.hears() == {"n1": Status.HEALTHY}, 20)
     other.status = Status.UNHEALTHY
     before = one.news
-    other.exchange.tell_soon()
+    other.exchange.publish_soon()
     await eventually_async(lambda: one.hears() == {"n2": Status.UNHEALTHY})
     assert one.news > before
 
@@ -72,11 +76,11 @@ async def test_while_the_coordinator_is_away_nothing_fails(two: tuple[Speaker, S
     third = Speaker("n3", wires)
     third.exchange.start()
     try:
-        await eventually_async(lambda: third.exchange.is_cut_off)
+        await eventually_async(lambda: third.exchange.is_disconnected)
         await holds_async(lambda: not third.hears(), 0.5)
         wires.away = None
         await eventually_async(lambda: third.hears().keys() == {"n1", "n2"} and "n3" in two[0].hears(), 20)
-        assert not third.exchange.is_cut_off
+        assert not third.exchange.is_disconnected
     finally:
         await third.exchange.stop()
         await wires.close()
@@ -89,7 +93,7 @@ async def test_in_a_large_fleet_one_read_covers_many_reports(tmp_path: Path) -> 
 
     async def report(nodes: list[str], beat: int) -> None:
         value = encode(NodeHealthReport(beat, "life"))
-        await coordinator.transact(tuple(Operation(Verb.SET, bulletin_key(node), value=value) for node in nodes), 60)
+        await coordinator.transact(tuple(Operation(Verb.SET, health_report_key(node), value=value) for node in nodes), 60)
 
     await report(others, 0)
     began_s = time.monotonic()
@@ -97,7 +101,7 @@ async def test_in_a_large_fleet_one_read_covers_many_reports(tmp_path: Path) -> 
     try:
         await eventually_async(lambda: listener.news)
         await report(others[:1], 1)
-        await eventually_async(lambda: listener.exchange.heard()[others[0]].bulletin.beat == 1)
+        await eventually_async(lambda: listener.exchange.peer_reports()[others[0]].report.beat == 1)
         assert listener.news <= 1 + (time.monotonic() - began_s) / (len(others) * READ_GAP_PER_NODE_S)
     finally:
         await listener.exchange.stop()

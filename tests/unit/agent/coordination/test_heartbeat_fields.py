@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import fields
 
-from agent.coordination.reading import Heard, member_view, published
+from agent.coordination.reading import SeenHeartbeat, heartbeat_value, member_view
 from agent.decision.view import MemberView
 from agent.toolkit.instant import Instant
 
@@ -13,5 +13,5 @@ def test_every_published_field_reaches_the_other_nodes() -> None:
     local = {"name", "moved", "is_double", "routes"}
     values = {field.name: object() for field in fields(MemberView) if field.name not in local}
     sent = MemberView("pg1", Instant(1, 1), **values)
-    heartbeat = published(sent, 1, (), "")
-    assert member_view("pg1", heartbeat, Heard(1, sent.moved, ())) == sent
+    heartbeat = heartbeat_value(sent, 1, (), "")
+    assert member_view("pg1", heartbeat, SeenHeartbeat(1, sent.heartbeat_at, ())) == sent

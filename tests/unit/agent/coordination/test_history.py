@@ -12,7 +12,7 @@ from agent.coordination.history import (
     HistoryReason,
     HistoryStep,
     append,
-    append_half,
+    append_predecessor_steps,
     read_history,
 )
 from agent.coordination.local.coordinator import LocalCoordinator
@@ -58,7 +58,7 @@ async def test_an_epoch_has_one_entry_the_latest_written(coordinator: LocalCoord
 
 
 async def test_only_the_latest_entries_are_kept(coordinator: LocalCoordinator, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(history, "KEPT", 3)
+    monkeypatch.setattr(history, "MAX_ENTRIES", 3)
     for epoch in range(1, 7):
         await append(coordinator, "pg", replace(ENTRY, epoch=epoch))
     assert [entry.epoch for entry in await read_history(coordinator, "pg")] == [4, 5, 6]
@@ -68,7 +68,7 @@ async def test_only_the_latest_entries_are_kept(coordinator: LocalCoordinator, m
 async def test_both_leaders_tell_their_half_and_no_clocks_are_compared(coordinator: LocalCoordinator) -> None:
     new = (HistoryStep("detected", 0.2), HistoryStep("vacated", 0.25), HistoryStep("promoted", 0.4))
     await append(coordinator, "pg", replace(ENTRY, steps=new))
-    await append_half(
+    await append_predecessor_steps(
         coordinator, "pg", ENTRY.epoch, (HistoryStep("detected", -0.3), HistoryStep("fenced", -0.05), HistoryStep("vacated", 0.0))
     )
     (entry,) = await read_history(coordinator, "pg")
@@ -76,7 +76,7 @@ async def test_both_leaders_tell_their_half_and_no_clocks_are_compared(coordinat
 
 
 async def test_a_half_without_its_other_one_tells_nothing(coordinator: LocalCoordinator) -> None:
-    await append_half(coordinator, "pg", 2, (HistoryStep("fenced", -0.05),))
+    await append_predecessor_steps(coordinator, "pg", 2, (HistoryStep("fenced", -0.05),))
     assert await read_history(coordinator, "pg") == ()
     await append(coordinator, "pg", ENTRY)
     assert await read_history(coordinator, "pg") == (ENTRY,)

@@ -8,7 +8,7 @@ import pytest
 
 from agent.coordination import intents
 from agent.coordination.coordinator import Committed, Refused
-from agent.coordination.intents import StoredIntent, decode_intent, finishing, submit
+from agent.coordination.intents import StoredIntent, decode_intent, finish_transaction, submit
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.coordination.values import decode, encode
 from agent.decision.command import IntentOutcome
@@ -43,7 +43,7 @@ async def finish(coordinator: LocalCoordinator, identity: str) -> None:
     entry = (await entries(coordinator))[intent_key("pg", identity)]
     stored = decode(StoredIntent, entry.value)
     assert stored is not None
-    outcome = await coordinator.transact(finishing("pg", identity, entry.index, stored, IntentOutcome.DONE, "paused"), 5)
+    outcome = await coordinator.transact(finish_transaction("pg", identity, entry.index, stored, IntentOutcome.DONE, "paused"), 5)
     assert isinstance(outcome, Committed)
 
 
@@ -100,12 +100,12 @@ async def test_an_intent_is_finished_once(coordinator: LocalCoordinator) -> None
     identity = await ask(coordinator)
     entry = (await entries(coordinator))[intent_key("pg", identity)]
     await finish(coordinator, identity)
-    again = finishing("pg", identity, entry.index, STORED, IntentOutcome.REFUSED, "too late")
+    again = finish_transaction("pg", identity, entry.index, STORED, IntentOutcome.REFUSED, "too late")
     assert isinstance(await coordinator.transact(again, 5), Refused)
 
 
 async def test_open_intents_are_bounded(coordinator: LocalCoordinator, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(intents, "MAX_OPEN", 3)
+    monkeypatch.setattr(intents, "MAX_PENDING", 3)
     identities = [await ask(coordinator) for _ in range(3)]
     with pytest.raises(CoordinationRefused, match="3 pending requests"):
         await ask(coordinator)
@@ -116,7 +116,7 @@ async def test_open_intents_are_bounded(coordinator: LocalCoordinator, monkeypat
 async def test_the_oldest_finished_intents_are_cleared_and_open_ones_never(
     coordinator: LocalCoordinator, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(intents, "KEPT_FINISHED", 2)
+    monkeypatch.setattr(intents, "MAX_FINISHED", 2)
     open_one = await ask(coordinator)
     done = []
     for _ in range(4):
@@ -128,7 +128,7 @@ async def test_the_oldest_finished_intents_are_cleared_and_open_ones_never(
 
 
 async def test_what_nobody_can_read_is_cleared_too(coordinator: LocalCoordinator, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(intents, "KEPT_FINISHED", 1)
+    monkeypatch.setattr(intents, "MAX_FINISHED", 1)
     for name in ("x", "y"):
         await coordinator.transact((Operation(Verb.SET, intent_key("pg", name), value=b"junk"),), 5)
     await ask(coordinator)

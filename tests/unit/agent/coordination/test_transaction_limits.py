@@ -1,6 +1,6 @@
 import pytest
 
-from agent.coordination.transaction_limits import MAX_VALUES_BYTES, check_shape, writes
+from agent.coordination.transaction_limits import MAX_VALUES_BYTES, has_writes, validate_transaction
 from agent.decision.transaction import Operation, Transaction, Verb
 from agent.toolkit.errors import CoordinationRefused
 
@@ -21,7 +21,7 @@ LET_GO = Operation(Verb.UNLOCK, "pg/key", session="s")
     ],
 )
 def test_taken(transaction: Transaction) -> None:
-    check_shape(transaction)
+    validate_transaction(transaction)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_taken(transaction: Transaction) -> None:
 )
 def test_refused_with_a_sentence(transaction: Transaction, why: str) -> None:
     with pytest.raises(CoordinationRefused, match=why):
-        check_shape(transaction)
+        validate_transaction(transaction)
 
 
 def test_checks_alone_write_nothing() -> None:
@@ -53,6 +53,6 @@ def test_checks_alone_write_nothing() -> None:
         Operation(Verb.CHECK_NOT_EXISTS, "l"),
         Operation(Verb.CHECK_SESSION, "k", session="s"),
     )
-    assert not writes(checks)
-    assert writes((*checks, Operation(Verb.DELETE_CAS, "k", index=1)))
-    assert writes((SET,))
+    assert not has_writes(checks)
+    assert has_writes((*checks, Operation(Verb.DELETE_CAS, "k", index=1)))
+    assert has_writes((SET,))

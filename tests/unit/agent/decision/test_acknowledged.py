@@ -67,8 +67,8 @@ def test_whether_the_holder_is_promoted(given, verdict):
     scene = RESTARTED
     for part in given:
         scene = merge(scene, part)
-    loss = context(scene).loss
-    assert ("promote" if loss is None else "wait" if loss.may_pass else "refuse") == verdict
+    loss = context(scene).data_loss
+    assert ("promote" if loss is None else "wait" if loss.is_inconclusive else "refuse") == verdict
 
 
 def test_the_loss_is_measured_from_the_fork():

@@ -52,7 +52,7 @@ def test_the_longer_log_goes_before_priority_and_the_later_timeline_before_the_l
 def test_who_must_not_be_chosen_is_named_with_the_reason(change: Mapping[str, Any], reason: str) -> None:
     ranking = ranked(change)
     assert ranking.order == ("pg2",)
-    assert reason in ranking.rejected["pg3"]
+    assert reason in ranking.reasons["pg3"]
 
 
 def test_lag_counts_from_where_the_holder_was_heard_last() -> None:
@@ -107,7 +107,7 @@ def test_a_name_that_two_agents_have_is_chosen_by_nobody() -> None:
     """In sync one of the two may have what was acknowledged, and the other one would lead without it."""
     twice = {"is_double": True, "problem": "two agents have this name"}
     found = ranked({"members": {"pg3": twice}})
-    assert (found.order, found.rejected["pg3"]) == (("pg2",), "two agents have this name")
+    assert (found.order, found.reasons["pg3"]) == (("pg2",), "two agents have this name")
     assert ranked({"service": {"state": "down"}, "members": {"pg3": twice}}).order == (), "not even when nobody else can"
 
 
@@ -145,23 +145,23 @@ def test_who_gave_up_comes_last_whatever_it_has() -> None:
 
 
 def test_prospects_are_all_but_the_leader_before_anybody_stopped() -> None:
-    prospects = context({"node": "pg1"}).prospects
+    prospects = context({"node": "pg1"}).forecast_ranking
     assert prospects.order == ("pg2", "pg3")
-    assert prospects.rejected == {"pg1": "current leader"}
+    assert prospects.reasons == {"pg1": "current leader"}
 
 
 def test_the_leader_itself_sees_its_standbys_nearer_than_their_heartbeats() -> None:
     behind = {"members": {"pg2": {"position": [3, 3000]}, "pg3": {"position": [3, 3000]}}}
     own_sight = {"service": {"replicas": [{"name": "pg2", "flushed": 4900}, {"name": "pg3", "flushed": 3100}]}}
-    assert context({"node": "pg1", **behind, **own_sight}).prospects.order == ("pg2",)
-    assert context({"node": "pg2", "members": {"pg3": {"position": [3, 3000]}}}).prospects.order == ("pg2",)
+    assert context({"node": "pg1", **behind, **own_sight}).forecast_ranking.order == ("pg2",)
+    assert context({"node": "pg2", "members": {"pg3": {"position": [3, 3000]}}}).forecast_ranking.order == ("pg2",)
 
 
 def gathered(change: Mapping[str, Any]) -> bool:
     ctx: Context = context(merge({"lease": {"state": "vacated", "moved": "0.1s ago"}, "service": STOPPED}, change))
     assert ctx.record is not None
-    assert ctx.vacancy_began is not None
-    return candidate.has_gathered(ctx.group, ctx.record, ctx.view.members, ctx.vacancy_began, ctx.now)
+    assert ctx.lease_free_since is not None
+    return candidate.has_enough_positions(ctx.group, ctx.record, ctx.view.members, ctx.lease_free_since, ctx.now)
 
 
 @pytest.mark.parametrize(
@@ -211,4 +211,4 @@ NEVER_LED: Mapping[str, Any] = {
 def test_who_never_led_may_hand_the_lease_to_whoever_had_every_write(change: Mapping[str, Any], eligible: tuple[str, ...]) -> None:
     ctx = context(merge(NEVER_LED, change))
     assert ctx.record is not None
-    assert candidate.as_given_up(ctx.record, ctx.view.node, ctx.view.service).sync_set == eligible
+    assert candidate.record_for_release(ctx.record, ctx.view.node, ctx.view.service).sync_set == eligible

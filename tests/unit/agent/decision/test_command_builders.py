@@ -17,12 +17,12 @@ VACANT = {"lease": {"state": "vacated", "cause": "it crashed"}}
 @pytest.mark.parametrize(
     ("order", "given", "name", "fields"),
     [
-        (command_builders.recreate, {"node": "pg1", "lease": {"key": "absent"}}, "FormGroup", {"epoch": 7, "words": ()}),
-        (command_builders.form, {"lease": "none", "words": {"pg2": {}, "edge1": {}}}, "FormGroup", {"epoch": 0}),
-        (command_builders.vacate, {"node": "pg1"}, "VacateLease", {"epoch": 7}),
-        (command_builders.renew, {"node": "pg1"}, "RenewLease", {"relock_over": None}),
-        (command_builders.retake, {"node": "pg1", "tenure": "none"}, "TakeLease", {"votes": ()}),
-        (command_builders.take_vacancy, VACANT, "TakeLease", {"votes": ()}),
+        (command_builders.recreate_lease_key, {"node": "pg1", "lease": {"key": "absent"}}, "FormGroup", {"epoch": 7, "words": ()}),
+        (command_builders.bootstrap, {"lease": "none", "words": {"pg2": {}, "edge1": {}}}, "FormGroup", {"epoch": 0}),
+        (command_builders.release_lease, {"node": "pg1"}, "VacateLease", {"epoch": 7}),
+        (command_builders.renew_lease, {"node": "pg1"}, "RenewLease", {"relock_over": None}),
+        (command_builders.reacquire_lease, {"node": "pg1", "tenure": "none"}, "TakeLease", {"votes": ()}),
+        (command_builders.take_free_lease, VACANT, "TakeLease", {"votes": ()}),
         (command_builders.fence("why"), {}, "FenceService", {"cause": "why"}),
         (command_builders.stop("why"), {}, "StopService", {"cause": "why"}),
         (command_builders.promote, STANDBY, "PromoteService", {"sync_names": None}),
@@ -35,7 +35,12 @@ VACANT = {"lease": {"state": "vacated", "cause": "it crashed"}}
             "CastVote",
             {"over_index": 5, "evidence": ""},
         ),
-        (command_builders.finish, {"node": "pg1", "intents": [{"kind": "resume"}]}, "FinishIntent", {"identity": "i0", "index": 800}),
+        (
+            command_builders.finish_intent,
+            {"node": "pg1", "intents": [{"kind": "resume"}]},
+            "FinishIntent",
+            {"identity": "i0", "index": 800},
+        ),
     ],
 )
 def test_an_order_carries_all_it_needs(
@@ -51,13 +56,13 @@ def test_a_fence_under_way_is_not_ordered_twice() -> None:
 
 
 def test_only_members_words_are_checked() -> None:
-    (command,) = command_builders.form(context({"lease": "none", "words": {"pg2": {}, "edge1": {}, "pg1": {}}}))
-    assert [w.voter for w in command.words] == ["pg1", "pg2"]  # type: ignore[attr-defined]  # a FormGroup
+    (command,) = command_builders.bootstrap(context({"lease": "none", "words": {"pg2": {}, "edge1": {}, "pg1": {}}}))
+    assert [w.voter for w in command.confirmations] == ["pg1", "pg2"]  # type: ignore[attr-defined]  # a FormGroup
 
 
 def test_a_lost_lock_is_taken_again_over_what_was_read() -> None:
-    (command,) = command_builders.renew(context({"node": "pg1", "lease": {"locked_by": "none"}}))
-    assert command.relock_over.index == 900  # type: ignore[attr-defined]  # a RenewLease
+    (command,) = command_builders.renew_lease(context({"node": "pg1", "lease": {"locked_by": "none"}}))
+    assert command.relock_entry.index == 900  # type: ignore[attr-defined]  # a RenewLease
 
 
 @pytest.mark.parametrize(
@@ -68,7 +73,7 @@ def test_a_lost_lock_is_taken_again_over_what_was_read() -> None:
     ],
 )
 def test_a_takeover_says_why(given: Mapping[str, Any], cause: str) -> None:
-    (command,) = command_builders.take_vacancy(context(given))
+    (command,) = command_builders.take_free_lease(context(given))
     assert command.record.cause == cause  # type: ignore[attr-defined]  # a TakeLease
 
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from agent.decision.command import FenceService, RenewLease, Resource, StartService, TakeLease
-from agent.decision.engine_contract import Rejoin
+from agent.decision.engine_contract import RejoinStep
 from agent.decision.view import IntentKind
 from agent.toolkit.instant import NANOSECONDS, Instant
 from tests.scenarios.building import context
@@ -21,15 +21,15 @@ def seconds(moment: Instant | None) -> float | None:
 
 @pytest.mark.parametrize(("answered", "blind"), [("never", True), ("3s ago", False), ("3.01s ago", True)])
 def test_blind_after_three_renewals_without_a_reading(answered: str, blind: bool) -> None:
-    assert context({"answered": answered}).is_blind is blind
+    assert context({"answered": answered}).is_coordinator_unreachable is blind
 
 
 def test_never_formed_is_no_key_a_coordinator_that_answers_and_no_member_that_knows_an_epoch() -> None:
-    assert context({"lease": "none"}).never_formed
-    assert not context({"lease": "none", "members": {"pg3": {"highest_epoch": 1}}}).never_formed
-    assert not context({"lease": "none", "highest_epoch": 1}).never_formed
-    assert not context({"lease": "none", "answered": "never"}).never_formed
-    assert not context().never_formed
+    assert context({"lease": "none"}).needs_bootstrap
+    assert not context({"lease": "none", "members": {"pg3": {"highest_epoch": 1}}}).needs_bootstrap
+    assert not context({"lease": "none", "highest_epoch": 1}).needs_bootstrap
+    assert not context({"lease": "none", "answered": "never"}).needs_bootstrap
+    assert not context().needs_bootstrap
 
 
 @pytest.mark.parametrize(
@@ -63,7 +63,7 @@ def test_the_deadline_is_the_earlier_of_the_own_and_the_one_of_the_watchdog(give
 )
 def test_live_late_or_unknown_and_never_late_while_paused(given: Mapping[str, Any], live: bool, late: bool) -> None:
     ctx = context({**HOLDER, **given})
-    assert (ctx.is_live, ctx.is_late) == (live, late)
+    assert (ctx.has_valid_lease, ctx.is_past_deadline) == (live, late)
 
 
 def test_a_paused_holder_goes_by_its_own_date_for_the_watchdogs_stands_still() -> None:
@@ -75,7 +75,7 @@ def test_either_clock_ends_the_own_time_and_both_must_agree_on_anothers() -> Non
     ctx = context({**HOLDER, "tenure": {"sent": "4.9s ago"}, "lease": {"moved": "5.6s ago"}})
     ahead = Instant(ctx.now.boot_ns + NANOSECONDS // 5, ctx.now.raw_ns)
     late = type(ctx)(ctx.view, ctx.memory, ctx.engine, ahead)
-    assert (late.is_late, late.is_expired) == (True, False)
+    assert (late.is_past_deadline, late.is_expired) == (True, False)
 
 
 def test_who_holds_by_the_record() -> None:
@@ -107,7 +107,7 @@ def test_all_but_a_proven_no_may_be_writable(given: Mapping[str, Any], may: bool
 )
 def test_fenced_since_the_crash_and_not_before_it(fence: Mapping[str, Any], fenced: bool) -> None:
     ctx = context({**HOLDER, "service": {"state": "down", "since": "1s ago"}, "outcomes": {"FenceService": fence} if fence else {}})
-    assert ctx.fenced_since_crash is fenced
+    assert ctx.is_fenced_since_crash is fenced
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_fenced_since_the_crash_and_not_before_it(fence: Mapping[str, Any], fenc
     ],
 )
 def test_armed_for_this_very_epoch_or_nobody_asked(given: Mapping[str, Any], armed: bool) -> None:
-    assert context({**HOLDER, **given}).is_armed is armed
+    assert context({**HOLDER, **given}).is_watchdog_armed is armed
 
 
 def test_missing_fences_are_those_required_that_do_not_stand() -> None:
@@ -146,23 +146,23 @@ def test_missing_fences_are_those_required_that_do_not_stand() -> None:
 )
 def test_when_somebody_may_take_the_lease(given: Mapping[str, Any], expired: bool, vacancy: bool) -> None:
     ctx = context(given)
-    assert (ctx.is_expired, ctx.is_vacancy) == (expired, vacancy)
+    assert (ctx.is_expired, ctx.is_lease_free) == (expired, vacancy)
 
 
 def test_a_vacancy_began_when_a_give_up_was_read_or_when_it_was_noticed() -> None:
-    assert seconds(context({"lease": {"state": "vacated", "moved": "2s ago"}}, vacancy_since=-1.0).vacancy_began) == -2.0
-    assert seconds(context({"lease": {"moved": "9s ago"}}, vacancy_since=-1.0).vacancy_began) == -1.0
-    assert context({"lease": "none"}).vacancy_began is None
+    assert seconds(context({"lease": {"state": "vacated", "moved": "2s ago"}}, lease_free_since=-1.0).lease_free_since) == -2.0
+    assert seconds(context({"lease": {"moved": "9s ago"}}, lease_free_since=-1.0).lease_free_since) == -1.0
+    assert context({"lease": "none"}).lease_free_since is None
 
 
 def test_without_a_record_there_is_no_quorum_no_silence_and_no_leader() -> None:
     ctx = context({"lease": "none"})
-    assert (ctx.votes, ctx.has_quorum, ctx.lease_silence_s, ctx.leader, ctx.rejoin) == ((), False, 0.0, None, Rejoin.WAIT)
+    assert (ctx.down_votes, ctx.has_quorum, ctx.lease_unchanged_s, ctx.leader, ctx.rejoin_step) == ((), False, 0.0, None, RejoinStep.WAIT)
 
 
 def test_nothing_is_concluded_from_a_leader_nobody_hears() -> None:
-    assert context().rejoin is Rejoin.FOLLOW
-    assert context({"members": {"pg1": {"heard": "4s ago"}}}).rejoin is Rejoin.WAIT
+    assert context().rejoin_step is RejoinStep.FOLLOW
+    assert context({"members": {"pg1": {"heard": "4s ago"}}}).rejoin_step is RejoinStep.WAIT
 
 
 def test_the_oldest_intent_is_the_one_written_first() -> None:
@@ -207,10 +207,10 @@ def test_a_node_of_the_group_is_a_member_or_a_witness() -> None:
 def test_the_order_the_prospects_and_the_plan_are_asked_with_what_this_node_knows() -> None:
     stopped = {"stopped_for_epoch": 7, "upstream": "none"}
     assert context({"lease": {"state": "vacated"}, "service": stopped}).ranking.order == ("pg2",)
-    assert context({"members": {"pg3": {"position": [3, 3000]}}}).prospects.order == ("pg2",)
+    assert context({"members": {"pg3": {"position": [3, 3000]}}}).forecast_ranking.order == ("pg2",)
     behind = {"members": {"pg2": {"position": [3, 3000]}, "pg3": "none"}}
-    assert context({"node": "pg1", **behind}).prospects.order == ("pg2",)
-    assert context({"node": "pg1", **behind, "service": {"replicas": []}}).prospects.order == ()
+    assert context({"node": "pg1", **behind}).forecast_ranking.order == ("pg2",)
+    assert context({"node": "pg1", **behind, "service": {"replicas": []}}).forecast_ranking.order == ()
 
 
 def test_the_plan_goes_by_the_record_that_is_known_to_have_committed() -> None:

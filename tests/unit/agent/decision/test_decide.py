@@ -7,8 +7,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from agent.decision import conditions, safeguards
-from agent.decision.command import DropVips, FenceService, PromoteService, Resource, TakeLease
-from agent.decision.context import WITHOUT_MEMORY, Context
+from agent.decision.command import FenceService, PromoteService, RemoveVips, Resource, TakeLease
+from agent.decision.context import MEMORY_INDEPENDENT_PROPERTIES, Context
 from agent.decision.decide import Decision
 from agent.decision.memory import Memory
 from agent.decision.rules import TABLE
@@ -49,7 +49,7 @@ def test_any_view_gets_one_and_the_same_decision(seen: Seen) -> None:
 @given(scenes())
 def test_nothing_is_promoted_while_a_safeguard_forbids_it(seen: Seen) -> None:
     if any(isinstance(c, PromoteService) for c in decided(seen).commands):
-        assert safeguards.forbids_promotion(context(seen)) == ()
+        assert safeguards.promotion_blockers(context(seen)) == ()
 
 
 @PATIENT
@@ -57,7 +57,7 @@ def test_nothing_is_promoted_while_a_safeguard_forbids_it(seen: Seen) -> None:
 def test_what_is_said_without_the_memory_does_not_depend_on_it(seen: Seen) -> None:
     ctx = context(seen)
     other = ctx.with_memory(Memory())
-    for name in WITHOUT_MEMORY - ({"ranking", "prospects", "rejoin"} if ctx.record is None else set()):
+    for name in MEMORY_INDEPENDENT_PROPERTIES - ({"ranking", "prospects", "rejoin"} if ctx.record is None else set()):
         assert getattr(ctx, name) == getattr(Context(ctx.view, Memory(), ctx.engine, ctx.now), name), name
         assert name in ctx.__dict__
         assert getattr(other, name) == getattr(ctx, name)
@@ -71,7 +71,7 @@ def test_one_command_a_resource(seen: Seen) -> None:
     busy = {f.command.resource for f in seen[0].view.in_flight}
     if not conditions.is_service_busy(context(seen)):  # who follows a leader that is no more gives way
         busy.discard(Resource.SERVICE)
-    assert not [c for c in ordered if c.resource in busy and not isinstance(c, FenceService | DropVips)]
+    assert not [c for c in ordered if c.resource in busy and not isinstance(c, FenceService | RemoveVips)]
 
 
 @PATIENT
@@ -79,7 +79,7 @@ def test_one_command_a_resource(seen: Seen) -> None:
 def test_a_held_lease_of_another_node_is_taken_only_after_its_time(seen: Seen) -> None:
     if any(isinstance(c, TakeLease) for c in decided(seen).commands):
         ctx = context(seen)
-        assert not ctx.is_led_by_other or (ctx.is_expired and ctx.has_quorum) or ctx.is_forceable
+        assert not ctx.is_led_by_other or (ctx.is_expired and ctx.has_quorum) or ctx.can_force_takeover
         assert not ctx.vetoes
         assert not ctx.may_be_writable
         assert ctx.record is not None
@@ -91,9 +91,9 @@ def test_a_held_lease_of_another_node_is_taken_only_after_its_time(seen: Seen) -
 def test_nothing_changes_by_time_alone_before_the_wake_up(seen: Seen, extra_ns: list[int]) -> None:
     (view, now) = (seen[0].view, seen[0].now)
     first = decided(seen)
-    assert first.wake_up.boot_ns > now.boot_ns
-    assert first.wake_up.raw_ns > now.raw_ns
-    for offset_ns in moments_between(now, first.wake_up, extra_ns):
+    assert first.wake_at.boot_ns > now.boot_ns
+    assert first.wake_at.raw_ns > now.raw_ns
+    for offset_ns in moments_between(now, first.wake_at, extra_ns):
         later = Instant(now.boot_ns + offset_ns, now.raw_ns + offset_ns)
         assert follows(decide(first.memory, view, later)) == follows(first), f"changed {offset_ns / 1e9} s later"
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from agent.decision import durability
-from agent.decision.candidate import Kind
+from agent.decision.candidate import ObjectionKind
 from agent.decision.durability import SyncPlan
 from agent.decision.lease import Position
 from agent.decision.view import Replica, ServiceState, ServiceView
@@ -62,7 +62,7 @@ def test_one_step_at_a_time(
     names: tuple[str, ...] | None,
 ) -> None:
     step = plan(durability_, set_, service, missing_s)
-    assert (step.record_changes, step.record_set, step.names) == (changes, record_set, names)
+    assert (step.changes_record, step.record_set, step.names) == (changes, record_set, names)
 
 
 @pytest.mark.parametrize(
@@ -79,11 +79,11 @@ def test_who_may_not_lead_makes_room_in_the_set_for_who_may(pg2: dict[str, Any],
     members = {"pg1": {"priority": 100}, "pg2": pg2, "pg3": {"priority": 80}}
     given = {"node": "pg1", "group": {"durability": "sync", "members": members}, "lease": {"sync_set": ["pg2"]}}
     found = context({**given, "service": {"seen": "0s ago", "replicas": replicas, "sync_names": ["pg2"]}}).sync_plan
-    assert (found.record_changes, found.record_set) == ((True, ()) if shrinks else (False, None))
+    assert (found.changes_record, found.record_set) == ((True, ()) if shrinks else (False, None))
 
 
 def test_what_was_not_looked_at_since_proves_no_silence() -> None:
-    assert not plan("sync", ["pg2"], {"replicas": ALONE, "seen": "0.1s ago"}, 3.05).record_changes
+    assert not plan("sync", ["pg2"], {"replicas": ALONE, "seen": "0.1s ago"}, 3.05).changes_record
 
 
 @pytest.mark.parametrize(
@@ -141,7 +141,7 @@ def test_since_when_somebody_promised_or_waited_for_shows_no_life(
     ctx = context(given)
     assert ctx.record is not None
     before = None if before_s is None else ctx.now.after(-before_s)
-    since = durability.missing_since(ctx.record, ctx.view.service, before, ctx.now)
+    since = durability.unresponsive_since(ctx.record, ctx.view.service, before, ctx.now)
     assert since == (None if missing_s is None else ctx.now.after(-missing_s))
 
 
@@ -156,7 +156,16 @@ def primary(lsn: int, *replicas: Replica, state: ServiceState = ServiceState.PRI
 
 
 def standby(flushed: int, reply: str = "12:00", sender: int = 100, heard: Instant | None = EARLIER) -> Replica:
-    return Replica("pg2", streaming=True, flushed_lsn=flushed, is_sync=True, sender=sender, reply=reply, owes=flushed < 50, heard=heard)
+    return Replica(
+        "pg2",
+        streaming=True,
+        flushed_lsn=flushed,
+        is_sync=True,
+        sender_pid=sender,
+        reply_stamp=reply,
+        has_unflushed_wal=flushed < 50,
+        last_alive_at=heard,
+    )
 
 
 @pytest.mark.parametrize(
@@ -181,7 +190,7 @@ def standby(flushed: int, reply: str = "12:00", sender: int = 100, heard: Instan
 )
 def test_a_standby_that_owes_an_answer_is_alive_when_it_gives_any(before: ServiceView, seen: ServiceView, heard: Instant | None) -> None:
     [replica] = durability.with_signs_of_life(before, seen, NOW).replicas
-    assert replica.heard == heard
+    assert replica.last_alive_at == heard
 
 
 # ------------------------------------------------------------------ for people
@@ -207,11 +216,11 @@ def test_commits_that_wait_in_vain_are_named_after_a_second(given: Mapping[str, 
     )
 
 
-@pytest.mark.parametrize(("sync_set", "kind"), [(["pg3"], Kind.NEVER), (["pg2"], None), (None, None)])
-def test_nosync_keeps_a_member_from_leading_only_where_the_sync_set_decides(sync_set: list[str] | None, kind: Kind | None) -> None:
+@pytest.mark.parametrize(("sync_set", "kind"), [(["pg3"], ObjectionKind.NEVER), (["pg2"], None), (None, None)])
+def test_nosync_keeps_a_member_from_leading_only_where_the_sync_set_decides(sync_set: list[str] | None, kind: ObjectionKind | None) -> None:
     """NEVER also keeps a switchover from waiting for it to join the set."""
     group = {"durability": "async" if sync_set is None else "sync", "members": {"pg1": {}, "pg2": {"nosync": True}, "pg3": {}}}
-    objection = context({"node": "pg1", "group": group, "lease": {"sync_set": sync_set}}).prospects.objections.get("pg2")
+    objection = context({"node": "pg1", "group": group, "lease": {"sync_set": sync_set}}).forecast_ranking.objections.get("pg2")
     assert (objection and objection.kind) == kind
 
 
@@ -229,6 +238,6 @@ def test_a_strict_wait_is_indefinite_unless_another_standby_can_take_over(
     service = {"seen": "0s ago", "sync_names": names, "replicas": replicas}
     ctx = context({"node": "pg1", "group": {"durability": "sync"}, "lease": {"sync_set": []}, "service": service}, sync_missing_since=-2.0)
     assert ctx.record is not None
-    wait = durability.wait(replace(ctx.group, is_strict=True), ctx.record, ctx.view.service, ctx.memory.sync_missing_since)
+    wait = durability.sync_wait(replace(ctx.group, is_strict=True), ctx.record, ctx.view.service, ctx.memory.sync_missing_since)
     assert wait is not None
     assert (wait.standbys, wait.is_indefinite) == expected

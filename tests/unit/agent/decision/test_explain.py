@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from agent.decision.explain import Blocker, Outlook, Reason, outlook
+from agent.decision.explain import Blocker, FailoverForecast, Reason, failover_forecast
 from agent.decision.situation import Situation
 from tests.scenarios.building import context
 
@@ -13,7 +13,9 @@ NOT_IN_THE_SET = "not a synchronous standby"
 
 
 def test_a_healthy_group_could_fail_over() -> None:
-    assert outlook(context()) == Outlook(possible=True, heirs=("pg2", "pg3"), blocking=(), rejected=(("pg1", "current leader"),))
+    assert failover_forecast(context()) == FailoverForecast(
+        is_possible=True, candidates=("pg2", "pg3"), blocking=(), rejected=(("pg1", "current leader"),)
+    )
 
 
 @pytest.mark.parametrize(
@@ -26,17 +28,19 @@ def test_a_healthy_group_could_fail_over() -> None:
 )
 def test_without_a_record_it_is_said_why(given: Mapping[str, Any], sentence: str) -> None:
     reason = Reason(Blocker.NO_LEASE, sentence)
-    assert outlook(context(given)) == Outlook(possible=False, heirs=(), blocking=(sentence,), rejected=(), reasons=(reason,))
+    assert failover_forecast(context(given)) == FailoverForecast(
+        is_possible=False, candidates=(), blocking=(sentence,), rejected=(), reasons=(reason,)
+    )
 
 
 def test_a_group_that_is_installed_host_by_host_says_whom_it_waits_for() -> None:
-    (blocking,) = outlook(context({"lease": "none", "members": {"pg1": {}}})).blocking
+    (blocking,) = failover_forecast(context({"lease": "none", "members": {"pg1": {}}})).blocking
     assert "unreachable: pg3" in blocking
 
 
 def test_a_group_whose_data_nobody_can_date_says_what_to_do() -> None:
     words = {name: {"position": [0, 1], "replication_id": name} for name in ("pg1", "pg2", "pg3")}
-    (blocking,) = outlook(context({"lease": "none", "words": words})).blocking
+    (blocking,) = failover_forecast(context({"lease": "none", "words": words})).blocking
     assert "the newest data" in blocking
 
 
@@ -58,8 +62,8 @@ def test_a_group_whose_data_nobody_can_date_says_what_to_do() -> None:
     ],
 )
 def test_what_blocks_is_said(given: Mapping[str, Any], blocking: str) -> None:
-    found = outlook(context(given))
-    assert not found.possible
+    found = failover_forecast(context(given))
+    assert not found.is_possible
     assert any(blocking in reason for reason in found.blocking)
 
 
@@ -87,11 +91,11 @@ BLOCKED: dict[Blocker, dict[str, Any]] = {
 
 @pytest.mark.parametrize("blocker", Blocker)
 def test_each_blocker_can_be_and_is_named(blocker: Blocker) -> None:
-    found = outlook(context(BLOCKED[blocker]))
+    found = failover_forecast(context(BLOCKED[blocker]))
     assert blocker in {reason.blocker for reason in found.reasons}
-    assert blocker not in {reason.blocker for reason in outlook(context()).reasons}
-    assert found.possible is not any(reason.stops for reason in found.reasons)
-    assert found.blocking == tuple(reason.sentence for reason in found.reasons if reason.stops)
+    assert blocker not in {reason.blocker for reason in failover_forecast(context()).reasons}
+    assert found.is_possible is not any(reason.prevents_failover for reason in found.reasons)
+    assert found.blocking == tuple(reason.sentence for reason in found.reasons if reason.prevents_failover)
 
 
 @pytest.mark.parametrize(
@@ -108,17 +112,17 @@ def test_each_blocker_can_be_and_is_named(blocker: Blocker) -> None:
     ],
 )
 def test_what_only_delays_does_not_make_it_impossible(given: Mapping[str, Any], stops: bool) -> None:
-    assert outlook(context(given)).possible is not stops
+    assert failover_forecast(context(given)).is_possible is not stops
 
 
 @pytest.mark.parametrize(("holder", "why"), [({"heard": "60s ago"}, "unreachable"), ({"state": "starting"}, "starting")])
 def test_nobody_is_called_the_leader_after_its_lease(holder: Mapping[str, Any], why: str) -> None:
     """All hosts were rebooted: the record still names who led."""
-    found = outlook(context({"lease": {"moved": "60s ago"}, "members": {"pg1": holder}}))
+    found = failover_forecast(context({"lease": {"moved": "60s ago"}, "members": {"pg1": holder}}))
     assert why in dict(found.rejected)["pg1"]
 
 
 def test_who_is_too_far_behind_is_no_heir() -> None:
-    found = outlook(context({"members": {"pg3": {"position": [3, 100]}}}))
-    assert found.heirs == ("pg2",)
+    found = failover_forecast(context({"members": {"pg3": {"position": [3, 100]}}}))
+    assert found.candidates == ("pg2",)
     assert "4.8 KiB exceeds max_lag of 1000 B" in dict(found.rejected)["pg3"]

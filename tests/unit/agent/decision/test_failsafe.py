@@ -8,28 +8,28 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.decision import failsafe as rules
-from agent.decision.failsafe import KeptPromise, Promise, PromiseReply, Question, VoterState
-from agent.decision.lease import Attempt, Debt, LeaseRecord, LeaseState, Receipt, Tenure, Terms, settle, with_attempt
+from agent.decision.failsafe import Promise, PromiseReply, PromiseRequest, StoredPromise, VoterState
+from agent.decision.lease import Attempt, Debt, HeldLease, LeaseRecord, LeaseState, Receipt, Terms, reconcile, with_attempt
 from agent.decision.quorum import votes_needed
 from agent.toolkit.instant import Instant
 
 NOW = Instant(1_000 * 10**9, 700 * 10**9)
 TERMS = Terms(2.0, 0.3)
 WAIT_S = TERMS.takeover_wait_s
-QUESTION = Question("pg", 7, "n1", "pg1", WAIT_S)
+QUESTION = PromiseRequest("pg", 7, "n1", "pg1", WAIT_S)
 RECORD = LeaseRecord("pg", "pg1", "life-1", 7, 40, "r40", TERMS, LeaseState.HELD, ("pg1", "pg2", "pg3"), 2)
-TENURE = Tenure(RECORD, 900, "s", dated=NOW.after(-3))
+TENURE = HeldLease(RECORD, 900, "s", confirmed_sent_at=NOW.after(-3))
 FREE = VoterState(
     node="pg2",
-    leads=False,
+    is_leader=False,
     highest_epoch=7,
-    hears=True,
+    has_recent_read=True,
     record=RECORD,
     went_back=False,
-    takeover_is_out=False,
-    vote_is_out=False,
-    lost=False,
-    called_unusable_since=None,
+    has_pending_takeover=False,
+    has_pending_vote=False,
+    has_lost_state=False,
+    voted_out_since=None,
     patience_s=10.0,
 )
 
@@ -68,7 +68,7 @@ def test_how_many_it_takes(n: int, needed: int) -> None:
 
 
 def test_a_record_that_asks_for_no_votes_is_never_held_by_promises() -> None:
-    assert rules.extended_from({"a": NOW, "b": NOW}, [(frozenset({"a", "b"}), 0)]) is None
+    assert rules.extension_start({"a": NOW, "b": NOW}, [(frozenset({"a", "b"}), 0)]) is None
 
 
 VOTERS = st.frozensets(st.sampled_from("abcdefg"), min_size=1)
@@ -81,7 +81,7 @@ def test_no_set_of_voters_has_k_left_who_did_not_promise_since_the_date(
     """For each record that a takeover could be built upon; the date is the oldest question counted, and no newer one would do."""
     promises = {name: at(number) for name, number in rounds.items()}
     wanted = [(voters, votes_needed(len(voters))) for voters in sets]
-    since = rules.extended_from(promises, wanted)
+    since = rules.extension_start(promises, wanted)
 
     def suffices(moment: Instant) -> bool:
         bound = {name for name, asked in promises.items() if asked.boot_ns >= moment.boot_ns}
@@ -97,7 +97,7 @@ def test_no_set_of_voters_has_k_left_who_did_not_promise_since_the_date(
 
 def test_the_date_is_the_earlier_by_each_clock() -> None:
     ran_apart = {"a": Instant(5, 9), "b": Instant(6, 8)}
-    assert rules.extended_from(ran_apart, [(frozenset({"a", "b"}), 1)]) == Instant(5, 8)
+    assert rules.extension_start(ran_apart, [(frozenset({"a", "b"}), 1)]) == Instant(5, 8)
 
 
 # ------------------------------------------------------------------ the holder
@@ -106,84 +106,84 @@ def test_the_date_is_the_earlier_by_each_clock() -> None:
 def test_promises_date_the_lease_by_the_oldest_question_counted() -> None:
     """Round 1: pg2 answers, pg3's answer is lost. Round 2: pg3 answers, pg2 is gone."""
     first = rules.with_promise(rules.with_round(TENURE, at(0)), "pg2", at(0))
-    assert (first.promised, first.deadline) == (at(0), at(2))
+    assert (first.extended_at, first.deadline) == (at(0), at(2))
     second = rules.with_round(first, at(0.4))
-    assert (second.promised, second.asked) == (at(0), at(0.4))
+    assert (second.extended_at, second.last_round_at) == (at(0), at(0.4))
     assert rules.with_promise(second, "pg3", at(0.4)).deadline == at(2.4)
     assert rules.with_promise(second, "stranger", at(0.4)).deadline == at(2)
 
 
 def test_an_answer_that_comes_late_takes_nothing_back() -> None:
-    tenure = rules.with_promise(rules.with_round(rules.with_round(TENURE, at(0)), at(0.4)), "pg2", at(0.4))
-    assert rules.with_promise(tenure, "pg2", at(0)) == tenure
-    assert tenure.deadline == at(2.4)
+    held_lease = rules.with_promise(rules.with_round(rules.with_round(TENURE, at(0)), at(0.4)), "pg2", at(0.4))
+    assert rules.with_promise(held_lease, "pg2", at(0)) == held_lease
+    assert held_lease.deadline == at(2.4)
 
 
 def test_the_own_promise_alone_is_not_enough_for_three_and_is_for_one() -> None:
     assert rules.with_round(TENURE, at(0)).deadline == TENURE.deadline
     alone = replace(TENURE, record=replace(RECORD, voters=("pg1",), votes_needed=1))
     assert rules.with_round(alone, at(0)).deadline == at(2)
-    assert rules.voters_asked(alone) == ()
+    assert rules.voters_to_contact(alone) == ()
 
 
 def test_a_list_that_was_sent_and_may_not_be_confirmed_counts_beside_the_confirmed_one() -> None:
     """The reply to a change of the voter list is lost, so the voters of both the old and the new list are asked."""
     undecided = with_attempt(TENURE, sent(replace(RECORD, sequence=41, nonce="r41", voters=("pg1",), votes_needed=1)))
-    assert rules.voters_asked(undecided) == ("pg2", "pg3")
-    assert rules.with_round(undecided, at(0)).promised is None
+    assert rules.voters_to_contact(undecided) == ("pg2", "pg3")
+    assert rules.with_round(undecided, at(0)).extended_at is None
     grown = with_attempt(TENURE, sent(replace(RECORD, nonce="r41", voters=("pg1", "pg2", "pg3", "pg4", "pg5"), votes_needed=3)))
-    assert rules.voters_asked(grown) == ("pg2", "pg3", "pg4", "pg5")
+    assert rules.voters_to_contact(grown) == ("pg2", "pg3", "pg4", "pg5")
     some = rules.with_promise(rules.with_round(grown, at(0)), "pg2", at(0))
-    assert some.promised is None, "2 of 3 are enough, 2 of 5 are not"
-    assert rules.count_of(some) == (2, 3)
-    assert rules.with_promise(some, "pg5", at(0)).promised == at(0)
+    assert some.extended_at is None, "2 of 3 are enough, 2 of 5 are not"
+    assert rules.promise_count(some) == (2, 3)
+    assert rules.with_promise(some, "pg5", at(0)).extended_at == at(0)
     foreign = rules.with_promise(rules.with_promise(rules.with_round(grown, at(0)), "pg4", at(0)), "pg5", at(0))
-    assert foreign.promised is None, "of the confirmed three only the own promise is there"
+    assert foreign.extended_at is None, "of the confirmed three only the own promise is there"
 
 
 def test_a_shorter_ttl_cuts_the_promised_deadline_when_it_is_sent() -> None:
-    tenure = rules.with_promise(rules.with_round(TENURE, at(0)), "pg2", at(0))
-    assert with_attempt(tenure, sent(replace(RECORD, nonce="x", terms=Terms(0.5, 0.3)))).deadline == at(0.5)
-    assert with_attempt(tenure, sent(replace(RECORD, nonce="x", terms=Terms(9.0, 0.3)))).deadline == at(2)
+    held_lease = rules.with_promise(rules.with_round(TENURE, at(0)), "pg2", at(0))
+    assert with_attempt(held_lease, sent(replace(RECORD, nonce="x", terms=Terms(0.5, 0.3)))).deadline == at(0.5)
+    assert with_attempt(held_lease, sent(replace(RECORD, nonce="x", terms=Terms(9.0, 0.3)))).deadline == at(2)
 
 
 def test_a_give_up_that_was_sent_ends_all_promises() -> None:
-    tenure = rules.with_promise(rules.with_round(TENURE, at(0)), "pg2", at(0))
-    given_up = with_attempt(tenure, sent(replace(RECORD, nonce="v", state=LeaseState.VACATED)))
+    held_lease = rules.with_promise(rules.with_round(TENURE, at(0)), "pg2", at(0))
+    given_up = with_attempt(held_lease, sent(replace(RECORD, nonce="v", state=LeaseState.VACATED)))
     assert (given_up.deadline, given_up.promises) == (TENURE.deadline, ())
     assert rules.with_promise(given_up, "pg3", at(0.5)) == given_up
 
 
 def test_a_renewal_that_commits_keeps_the_promises_of_its_epoch_and_the_later_date_counts() -> None:
     renewed = replace(RECORD, sequence=41, nonce="r41")
-    tenure = with_attempt(rules.with_promise(rules.with_round(TENURE, at(0)), "pg2", at(0)), Attempt(renewed, at(-1)))
-    settled = settle(tenure, renewed, 901)
+    held_lease = with_attempt(rules.with_promise(rules.with_round(TENURE, at(0)), "pg2", at(0)), Attempt(renewed, at(-1)))
+    settled = reconcile(held_lease, renewed, 901)
     assert settled is not None
-    assert (settled.deadline, settled.is_by_promises) == (at(2), True)
-    newer = replace(settled, dated=at(1))
-    assert (newer.deadline, newer.is_by_promises) == (at(3), False)
-    assert settle(tenure, replace(renewed, epoch=8), 902) is None
+    assert (settled.deadline, settled.is_extended_by_promises) == (at(2), True)
+    newer = replace(settled, confirmed_sent_at=at(1))
+    assert (newer.deadline, newer.is_extended_by_promises) == (at(3), False)
+    assert reconcile(held_lease, replace(renewed, epoch=8), 902) is None
 
 
 def test_a_question_carries_the_longest_wait_of_what_may_be_in_force() -> None:
     longer = sent(replace(RECORD, sequence=41, nonce="x", terms=Terms(6.0, 0.3)))
-    question = rules.question_of(with_attempt(TENURE, longer), "n2")
-    assert question == Question("pg", 7, "n2", "pg1", Terms(6.0, 0.3).takeover_wait_s, knows_conditions=True)
+    question = rules.build_request(with_attempt(TENURE, longer), "n2")
+    assert question == PromiseRequest("pg", 7, "n2", "pg1", Terms(6.0, 0.3).takeover_wait_s, knows_conditions=True)
     shortened = replace(TENURE, record=replace(RECORD, prior_wait_s=60.0))
-    assert rules.question_of(shortened, "n2").wait_s == 60.0
+    assert rules.build_request(shortened, "n2").wait_s == 60.0
 
 
 # ------------------------------------------------------------------ the voter
 
 
 def test_a_voter_with_nothing_out_promises() -> None:
-    assert rules.why_not_promise(QUESTION, FREE, NOW) == ""
+    assert rules.refusal_reason(QUESTION, FREE, NOW) == ""
 
 
 def test_a_voter_that_is_cut_off_promises_by_what_it_read_last() -> None:
-    older = replace(FREE, hears=False, record=replace(RECORD, epoch=6, holder="pg3"), highest_epoch=6)
-    assert rules.why_not_promise(QUESTION, older, NOW) == ""
-    assert rules.why_not_promise(QUESTION, replace(FREE, hears=False, record=None, highest_epoch=0), NOW) == ""
+    older = replace(FREE, has_recent_read=False, record=replace(RECORD, epoch=6, holder="pg3"), highest_epoch=6)
+    assert rules.refusal_reason(QUESTION, older, NOW) == ""
+    assert rules.refusal_reason(QUESTION, replace(FREE, has_recent_read=False, record=None, highest_epoch=0), NOW) == ""
 
 
 @pytest.mark.parametrize(
@@ -206,24 +206,24 @@ def test_a_voter_that_is_cut_off_promises_by_what_it_read_last() -> None:
     ],
 )
 def test_what_forbids_a_promise(changes: dict[str, object], reason: str) -> None:
-    assert reason in rules.why_not_promise(QUESTION, replace(FREE, **changes), NOW)  # type: ignore[arg-type]
+    assert reason in rules.refusal_reason(QUESTION, replace(FREE, **changes), NOW)  # type: ignore[arg-type]
 
 
 def test_patience_is_not_over_yet() -> None:
-    assert rules.why_not_promise(QUESTION, replace(FREE, called_unusable_since=NOW.after(-9.9)), NOW) == ""
+    assert rules.refusal_reason(QUESTION, replace(FREE, voted_out_since=NOW.after(-9.9)), NOW) == ""
 
 
 def test_no_promise_for_commits_that_wait_for_a_standby_which_is_well() -> None:
     """(A leader lived on by a witness' promises, cut off from Consul and from its standby: nothing was acknowledged any more.)"""
     waiting = replace(QUESTION, awaits=("pg2",))
-    assert "healthy standby" in rules.why_not_promise(waiting, replace(FREE, standbys=frozenset({"pg2"})), NOW)
-    assert rules.why_not_promise(waiting, replace(FREE, standbys=frozenset({"pg3"})), NOW) == ""
-    assert rules.why_not_promise(waiting, replace(FREE, standbys=frozenset({"pg2"}), hears=False), NOW) == ""
+    assert "healthy standby" in rules.refusal_reason(waiting, replace(FREE, standbys=frozenset({"pg2"})), NOW)
+    assert rules.refusal_reason(waiting, replace(FREE, standbys=frozenset({"pg3"})), NOW) == ""
+    assert rules.refusal_reason(waiting, replace(FREE, standbys=frozenset({"pg2"}), has_recent_read=False), NOW) == ""
 
 
 def test_a_promise_lasts_for_the_longest_wait_that_anybody_counts() -> None:
     def wait_s(question_s: float = 1.0, before: Promise | None = None, record: LeaseRecord | None = None, own: Terms = TERMS) -> float:
-        return rules.promise_to(replace(QUESTION, wait_s=question_s), before, own, record, NOW).wait_s
+        return rules.new_promise(replace(QUESTION, wait_s=question_s), before, own, record, NOW).wait_s
 
     assert wait_s() == WAIT_S
     assert wait_s(question_s=9.0) == 9.0
@@ -236,7 +236,7 @@ def test_a_promise_lasts_for_the_longest_wait_that_anybody_counts() -> None:
 
 def test_it_outlasts_the_deadline_that_it_extends_with_the_fence_and_clocks_that_run_apart() -> None:
     """The wait includes fence_budget, and allows for a holder whose clock is 1 % slow and a voter whose clock is 1 % fast."""
-    promise = rules.promise_to(QUESTION, None, TERMS, None, NOW)
+    promise = rules.new_promise(QUESTION, None, TERMS, None, NOW)
     fenced_at_s = (TERMS.ttl_s + TERMS.fence_budget_s) / 0.99
     assert rules.is_in_force(promise, TERMS, None, NOW.after(fenced_at_s * 1.01 - 0.001))
     assert not rules.is_in_force(promise, TERMS, None, NOW.after(promise.wait_s + 1e-6))
@@ -247,56 +247,56 @@ def test_it_outlasts_the_deadline_that_it_extends_with_the_fence_and_clocks_that
 
 @pytest.mark.parametrize(("epoch", "speaks"), [(6, True), (7, True), (8, False)])
 def test_a_promise_speaks_of_its_epoch_and_of_the_past(epoch: int, speaks: bool) -> None:
-    assert rules.speaks_of(Promise(7, "pg1", 1.0, NOW), epoch) is speaks
-    assert rules.speaks_of(Promise(None, "", 1.0, NOW), epoch)
+    assert rules.covers_epoch(Promise(7, "pg1", 1.0, NOW), epoch) is speaks
+    assert rules.covers_epoch(Promise(None, "", 1.0, NOW), epoch)
 
 
 def test_only_a_give_up_of_that_very_epoch_frees_it() -> None:
     promise = Promise(7, "pg1", 1.0, NOW)
     given_up = replace(RECORD, state=LeaseState.VACATED)
-    assert rules.is_freed_by(promise, given_up, "pg2")
-    assert not rules.is_freed_by(promise, RECORD, "pg2")
-    assert not rules.is_freed_by(promise, replace(given_up, epoch=8), "pg2")
-    assert not rules.is_freed_by(promise, replace(RECORD, epoch=8, holder="pg2"), "pg2"), "a takeover that committed late (A9)"
+    assert rules.is_ended_by(promise, given_up, "pg2")
+    assert not rules.is_ended_by(promise, RECORD, "pg2")
+    assert not rules.is_ended_by(promise, replace(given_up, epoch=8), "pg2")
+    assert not rules.is_ended_by(promise, replace(RECORD, epoch=8, holder="pg2"), "pg2"), "a takeover that committed late (A9)"
 
 
 def test_a_fenced_receipt_of_that_epoch_frees_it_once_another_epoch_is_read() -> None:
     promise = Promise(7, "pg1", 1.0, NOW)
     later = replace(RECORD, epoch=8, holder="pg2")
     receipt = Receipt(7, "boot-1", ("n1",))
-    assert rules.is_freed_by(promise, later, "pg3", {"pg1": receipt})
-    assert not rules.is_freed_by(promise, later, "pg3", {"pg2": receipt}), "another's"
-    assert not rules.is_freed_by(promise, later, "pg3", {"pg1": replace(receipt, epoch=6)}), "of before"
-    assert not rules.is_freed_by(promise, RECORD, "pg3", {"pg1": receipt}), "the lease is still the holder's, as far as is read"
+    assert rules.is_ended_by(promise, later, "pg3", {"pg1": receipt})
+    assert not rules.is_ended_by(promise, later, "pg3", {"pg2": receipt}), "another's"
+    assert not rules.is_ended_by(promise, later, "pg3", {"pg1": replace(receipt, epoch=6)}), "of before"
+    assert not rules.is_ended_by(promise, RECORD, "pg3", {"pg1": receipt}), "the lease is still the holder's, as far as is read"
 
 
 def test_what_a_forgotten_life_may_have_promised_ends_when_nobody_it_could_bind_to_is_left() -> None:
     unknown = Promise(None, "", 1.0, NOW)
-    assert unknown.kept is None
-    assert not rules.is_freed_by(unknown, RECORD, "pg2")
-    assert rules.is_freed_by(unknown, RECORD, "pg1")
-    assert rules.is_freed_by(unknown, replace(RECORD, state=LeaseState.VACATED), "pg2")
+    assert unknown.stored_form is None
+    assert not rules.is_ended_by(unknown, RECORD, "pg2")
+    assert rules.is_ended_by(unknown, RECORD, "pg1")
+    assert rules.is_ended_by(unknown, replace(RECORD, state=LeaseState.VACATED), "pg2")
 
 
 def test_the_disk_keeps_no_moment() -> None:
-    assert Promise(7, "pg1", 1.0, NOW).kept == Promise(7, "pg1", 1.0, at(9)).kept == KeptPromise(7, "pg1", 1.0)
+    assert Promise(7, "pg1", 1.0, NOW).stored_form == Promise(7, "pg1", 1.0, at(9)).stored_form == StoredPromise(7, "pg1", 1.0)
 
 
 @pytest.mark.parametrize("change", [{"member": "pg3"}, {"group": "other"}, {"epoch": 8}, {"nonce": "n0"}])
 def test_only_the_answer_to_the_question_fits(change: dict[str, object]) -> None:
     answer = PromiseReply("pg2", "pg", 7, "n1", promised=True)
-    assert answer.fits(QUESTION, "pg2")
-    assert not replace(answer, **change).fits(QUESTION, "pg2")  # type: ignore[arg-type]
+    assert answer.is_reply_to(QUESTION, "pg2")
+    assert not replace(answer, **change).is_reply_to(QUESTION, "pg2")  # type: ignore[arg-type]
 
 
 # ------------------------------------------------------------------ the holder's disk
 
 
 def test_renewals_that_change_nothing_of_weight_cost_no_write() -> None:
-    kept = rules.kept_with((), RECORD)
+    kept = rules.records_to_store_before((), RECORD)
     assert kept == (RECORD,)
-    assert rules.kept_with(kept, replace(RECORD, sequence=41, nonce="r41", sync_set=("pg2",), cause="x")) == kept
-    assert rules.kept_after(kept, replace(TENURE, record=replace(RECORD, sequence=41, nonce="r41"))) is kept
+    assert rules.records_to_store_before(kept, replace(RECORD, sequence=41, nonce="r41", sync_set=("pg2",), cause="x")) == kept
+    assert rules.records_to_store_after(kept, replace(TENURE, record=replace(RECORD, sequence=41, nonce="r41"))) is kept
 
 
 @pytest.mark.parametrize(
@@ -305,21 +305,21 @@ def test_renewals_that_change_nothing_of_weight_cost_no_write() -> None:
 )
 def test_what_promises_rest_on_is_kept_before_it_is_sent_and_until_it_is_decided(change: dict[str, object]) -> None:
     changed = replace(RECORD, sequence=41, nonce="r41", **change)  # type: ignore[arg-type]
-    kept = rules.kept_with((RECORD,), changed)
+    kept = rules.records_to_store_before((RECORD,), changed)
     assert kept == (RECORD, changed)
-    assert rules.kept_after(kept, replace(TENURE, attempts=(sent(changed),))) == kept
-    assert rules.kept_after(kept, replace(TENURE, record=changed)) == (changed,)
-    assert rules.kept_with(kept, replace(RECORD, epoch=8)) == (replace(RECORD, epoch=8),)
+    assert rules.records_to_store_after(kept, replace(TENURE, attempts=(sent(changed),))) == kept
+    assert rules.records_to_store_after(kept, replace(TENURE, record=changed)) == (changed,)
+    assert rules.records_to_store_before(kept, replace(RECORD, epoch=8)) == (replace(RECORD, epoch=8),)
 
 
 def test_a_restarted_agent_has_its_lease_by_disk_and_deadline() -> None:
     shorter = replace(RECORD, sequence=41, nonce="r41", terms=Terms(0.5, 0.3), voters=("pg1", "pg4"), votes_needed=1)
-    tenure = rules.resumed((RECORD, shorter), "pg1", at(1.5), NOW)
-    assert tenure is not None
-    assert (tenure.epoch, tenure.index, tenure.dated, tenure.last_sequence) == (7, 0, None, 41)
-    assert tenure.deadline == at(0), "the shorter ttl, from the earliest moment at which it may have been sent"
-    assert rules.voters_asked(tenure) == ("pg2", "pg3", "pg4")
-    plain = rules.resumed((RECORD,), "pg1", at(1.5), NOW)
+    held_lease = rules.restored_lease((RECORD, shorter), "pg1", at(1.5), NOW)
+    assert held_lease is not None
+    assert (held_lease.epoch, held_lease.index, held_lease.confirmed_sent_at, held_lease.last_sequence) == (7, 0, None, 41)
+    assert held_lease.deadline == at(0), "the shorter ttl, from the earliest moment at which it may have been sent"
+    assert rules.voters_to_contact(held_lease) == ("pg2", "pg3", "pg4")
+    plain = rules.restored_lease((RECORD,), "pg1", at(1.5), NOW)
     assert plain is not None
     assert plain.deadline == at(1.5)
     assert rules.with_promise(rules.with_round(plain, at(1)), "pg3", at(1)).deadline == at(3)
@@ -336,11 +336,11 @@ def test_a_restarted_agent_has_its_lease_by_disk_and_deadline() -> None:
     ],
 )
 def test_a_disk_that_does_not_fit_gives_no_lease(kept: tuple[LeaseRecord, ...]) -> None:
-    assert rules.resumed(kept, "pg1", at(1.5), NOW) is None
+    assert rules.restored_lease(kept, "pg1", at(1.5), NOW) is None
 
 
 def test_what_an_earlier_life_sent_after_what_is_read_may_yet_commit() -> None:
     later = replace(RECORD, sequence=41, nonce="r41", voters=("pg1", "pg4"))
-    assert rules.undecided_of((RECORD, later), RECORD, at(1.5)) == (Attempt(later, at(-0.5)),)
-    assert rules.undecided_of((RECORD, later), replace(RECORD, sequence=42), at(1.5)) == ()
-    assert rules.undecided_of((replace(later, epoch=6),), RECORD, at(1.5)) == ()
+    assert rules.restored_attempts((RECORD, later), RECORD, at(1.5)) == (Attempt(later, at(-0.5)),)
+    assert rules.restored_attempts((RECORD, later), replace(RECORD, sequence=42), at(1.5)) == ()
+    assert rules.restored_attempts((replace(later, epoch=6),), RECORD, at(1.5)) == ()

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from agent.decision.command import IntentOutcome
-from agent.decision.intents import finished
+from agent.decision.intents import next_finished_intent
 from tests.scenarios.building import context
 from tests.scenarios.words import merge
 
@@ -54,7 +54,7 @@ SWITCH = {"intents": [{"kind": "switchover"}]}
     ],
 )
 def test_how_an_intent_ends(given: Mapping[str, Any], outcome: IntentOutcome, sentence: str) -> None:
-    ended = finished(context(merge({"node": "pg1"}, given)))
+    ended = next_finished_intent(context(merge({"node": "pg1"}, given)))
     assert ended is not None
     assert ended[1] is outcome
     assert sentence in ended[2]
@@ -74,7 +74,7 @@ def test_how_an_intent_ends(given: Mapping[str, Any], outcome: IntentOutcome, se
     ],
 )
 def test_what_is_not_over_yet(given: Mapping[str, Any]) -> None:
-    assert finished(context(merge({"node": "pg1"}, given))) is None
+    assert next_finished_intent(context(merge({"node": "pg1"}, given))) is None
 
 
 @pytest.mark.parametrize("first", ["pause", "resume"])
@@ -82,14 +82,14 @@ def test_of_pause_and_resume_the_one_written_last_overtakes_the_other(first: str
     """(Simulator: a pause whose holder was gone before its fences were disarmed stood in the way of every resume after it, for ever.)"""
     kinds = [first, "pause" if first == "resume" else "resume"]
     intents = [{"kind": kinds[0], "index": 5, "identity": "i1"}, {"kind": kinds[1], "index": 6, "identity": "i0"}]
-    ended = finished(context({"node": "pg1", "intents": intents}))
+    ended = next_finished_intent(context({"node": "pg1", "intents": intents}))
     assert ended is not None
     assert (ended[0].identity, ended[1]) == ("i1", IntentOutcome.REFUSED)
 
 
 def test_a_resume_is_not_done_while_a_paused_record_may_yet_commit() -> None:
     given = {"node": "pg1", "intents": [{"kind": "resume"}]}
-    done = finished(context(given))
+    done = next_finished_intent(context(given))
     assert done is not None
     assert done[1] is IntentOutcome.DONE
-    assert finished(context({**given, "tenure": {"attempts": [{"paused": True}]}})) is None
+    assert next_finished_intent(context({**given, "tenure": {"attempts": [{"paused": True}]}})) is None

@@ -16,19 +16,19 @@ from agent.decision.lease import (
     Attempt,
     CountedVote,
     Debt,
+    HeldLease,
     LeaseRecord,
     LeaseState,
     ObservedLease,
     Position,
     Promotion,
-    Tenure,
     Terms,
     UnreadableRecord,
     decode_record,
     encode_record,
     is_expired,
-    look,
-    settle,
+    observe,
+    reconcile,
     with_attempt,
     without_attempt,
 )
@@ -70,7 +70,7 @@ def test_takeover_wait_is_ttl_and_fence_budget_stretched_by_the_clock_error() ->
     ],
 )
 def test_vacant_is_only_a_vacated_record_without_debt(record: LeaseRecord, vacant: bool) -> None:
-    assert record.is_vacant is vacant
+    assert record.is_cleanly_released is vacant
 
 
 @pytest.mark.parametrize("record", [PLAIN, FULL, replace(PLAIN, sync_set=())])
@@ -186,17 +186,17 @@ def test_a_record_with_one_field_changed_is_a_record_or_unreadable(name: str, va
 
 
 def test_keys() -> None:
-    assert lease.group_folder("pg") == "pg/"
+    assert lease.group_prefix("pg") == "pg/"
     keys = [
         lease.lease_key("pg"),
         lease.vote_key("pg", "a"),
         lease.member_key("pg", "a"),
-        lease.formation_key("pg", "a"),
+        lease.bootstrap_key("pg", "a"),
         lease.receipt_key("pg", "a"),
         lease.intent_key("pg", "a"),
     ]
-    assert not lease.history_key("pg", 3).startswith(lease.group_folder("pg")), "every turn reads the group's folder"
-    assert all(key.startswith(lease.group_folder("pg")) for key in keys)
+    assert not lease.history_key("pg", 3).startswith(lease.group_prefix("pg")), "every turn reads the group's folder"
+    assert all(key.startswith(lease.group_prefix("pg")) for key in keys)
     assert len(set(keys)) == len(keys)
     assert lease.history_key("pg", 9) < lease.history_key("pg", 10)
 
@@ -208,8 +208,8 @@ def attempt(sequence: int, sent_s: float, ttl_s: float = 5.0, state: LeaseState 
     return Attempt(replace(PLAIN, sequence=sequence, nonce=f"n{sequence}", terms=Terms(ttl_s, 0.5), state=state), ZERO.after(sent_s))
 
 
-HOLDING = Tenure(PLAIN, 100, "session", ZERO)
-ADOPTED = Tenure(PLAIN, 100, "session", None, adopted_deadline=ZERO.after(4))
+HOLDING = HeldLease(PLAIN, 100, "session", ZERO)
+ADOPTED = HeldLease(PLAIN, 100, "session", None, adopted_deadline=ZERO.after(4))
 
 
 def test_the_deadline_counts_from_when_the_confirmed_write_was_sent() -> None:
@@ -225,7 +225,7 @@ def test_a_shorter_ttl_cuts_the_deadline_when_it_is_sent_and_a_longer_does_not_s
     """From its own sending: nobody sees it before, and the last renewal may be older than it lasts."""
     assert with_attempt(HOLDING, attempt(8, 1, ttl_s=2)).deadline == ZERO.after(3)
     assert with_attempt(HOLDING, attempt(8, 4, ttl_s=2)).deadline == ZERO.after(5)
-    promised = replace(HOLDING, promised=ZERO.after(3))
+    promised = replace(HOLDING, extended_at=ZERO.after(3))
     assert with_attempt(promised, attempt(8, 1, ttl_s=2)).deadline == ZERO.after(5), "who promised knew of it"
     assert with_attempt(HOLDING, attempt(8, 1, ttl_s=9)).deadline == ZERO.after(5)
 
@@ -242,51 +242,51 @@ def test_a_shorter_ttl_cuts_an_adopted_deadline_too() -> None:
 
 
 def test_last_sequence_and_last_sent_are_of_the_newest_attempt() -> None:
-    assert (HOLDING.last_sequence, HOLDING.last_sent) == (7, ZERO)
+    assert (HOLDING.last_sequence, HOLDING.last_sent_at) == (7, ZERO)
     sent = with_attempt(with_attempt(HOLDING, attempt(8, 1)), attempt(9, 2))
-    assert (sent.last_sequence, sent.last_sent) == (9, ZERO.after(2))
+    assert (sent.last_sequence, sent.last_sent_at) == (9, ZERO.after(2))
 
 
 def test_vacating_from_the_moment_it_is_sent_until_a_later_renewal_has_committed() -> None:
-    assert not HOLDING.vacating
+    assert not HOLDING.is_releasing
     giving_up = with_attempt(HOLDING, attempt(8, 1, state=LeaseState.VACATED))
-    assert giving_up.vacating
-    assert with_attempt(giving_up, attempt(9, 2)).vacating
-    renewed = settle(with_attempt(giving_up, attempt(9, 2)), attempt(9, 2).record, 101)
+    assert giving_up.is_releasing
+    assert with_attempt(giving_up, attempt(9, 2)).is_releasing
+    renewed = reconcile(with_attempt(giving_up, attempt(9, 2)), attempt(9, 2).record, 101)
     assert renewed is not None
-    assert not renewed.vacating
-    gone = settle(giving_up, giving_up.attempts[0].record, 101)
+    assert not renewed.is_releasing
+    gone = reconcile(giving_up, giving_up.attempts[0].record, 101)
     assert gone is not None
-    assert gone.vacating
+    assert gone.is_releasing
 
 
 def test_attempts_are_bounded() -> None:
-    tenure = HOLDING
+    held_lease = HOLDING
     for number in range(MAX_ATTEMPTS):
-        tenure = with_attempt(tenure, attempt(8 + number, number))
+        held_lease = with_attempt(held_lease, attempt(8 + number, number))
     with pytest.raises(ValueError, match="too many"):
-        with_attempt(tenure, attempt(999, 999))
+        with_attempt(held_lease, attempt(999, 999))
 
 
 def test_settling_on_the_confirmed_record_changes_nothing_but_the_index() -> None:
-    tenure = with_attempt(HOLDING, attempt(8, 1))
-    assert settle(tenure, PLAIN, 105) == replace(tenure, index=105)
+    held_lease = with_attempt(HOLDING, attempt(8, 1))
+    assert reconcile(held_lease, PLAIN, 105) == replace(held_lease, index=105)
 
 
 def test_settling_dates_by_the_attempt_that_the_record_names() -> None:
-    tenure = HOLDING
+    held_lease = HOLDING
     for number in (1, 2, 3):
-        tenure = with_attempt(tenure, attempt(7 + number, number))
-    settled = settle(tenure, attempt(9, 2).record, 101)
+        held_lease = with_attempt(held_lease, attempt(7 + number, number))
+    settled = reconcile(held_lease, attempt(9, 2).record, 101)
     assert settled is not None
-    assert (settled.dated, settled.index, settled.deadline) == (ZERO.after(2), 101, ZERO.after(7))
+    assert (settled.confirmed_sent_at, settled.index, settled.deadline) == (ZERO.after(2), 101, ZERO.after(7))
     assert settled.attempts == (attempt(10, 3),)
 
 
 def test_settling_gives_an_adopted_lease_a_date_of_its_own() -> None:
-    settled = settle(with_attempt(ADOPTED, attempt(8, 1)), attempt(8, 1).record, 101)
+    settled = reconcile(with_attempt(ADOPTED, attempt(8, 1)), attempt(8, 1).record, 101)
     assert settled is not None
-    assert (settled.dated, settled.adopted_deadline, settled.deadline) == (ZERO.after(1), None, ZERO.after(6))
+    assert (settled.confirmed_sent_at, settled.adopted_deadline, settled.deadline) == (ZERO.after(1), None, ZERO.after(6))
 
 
 @pytest.mark.parametrize(
@@ -294,64 +294,64 @@ def test_settling_gives_an_adopted_lease_a_date_of_its_own() -> None:
     [replace(PLAIN, holder="b"), replace(PLAIN, epoch=4), replace(PLAIN, nonce="of another life")],
 )
 def test_settling_on_a_record_that_is_not_ours_ends_the_tenure(foreign: LeaseRecord) -> None:
-    assert settle(HOLDING, foreign, 101) is None
+    assert reconcile(HOLDING, foreign, 101) is None
 
 
 def test_a_refused_attempt_is_forgotten() -> None:
-    tenure = with_attempt(with_attempt(HOLDING, attempt(8, 1, ttl_s=2)), attempt(9, 2))
-    assert without_attempt(tenure, "n8") == replace(tenure, attempts=(attempt(9, 2),))
+    held_lease = with_attempt(with_attempt(HOLDING, attempt(8, 1, ttl_s=2)), attempt(9, 2))
+    assert without_attempt(held_lease, "n8") == replace(held_lease, attempts=(attempt(9, 2),))
 
 
 # ---------------------------------------------------------------------------------------------------- the observers
 
 
-FIRST = look(None, PLAIN, 100, ZERO)
+FIRST = observe(None, PLAIN, 100, ZERO)
 
 
 def test_the_first_sight_counts_from_itself() -> None:
     wait_s = PLAIN.terms.takeover_wait_s
-    assert look(None, PLAIN, 100, ZERO) == ObservedLease(3, 7, 100, ZERO, wait_s, wait_s, PLAIN.nonce)
+    assert observe(None, PLAIN, 100, ZERO) == ObservedLease(3, 7, 100, ZERO, wait_s, wait_s, PLAIN.nonce)
 
 
 def test_an_unchanged_record_keeps_its_sight() -> None:
-    assert look(FIRST, PLAIN, 100, ZERO.after(3)) == FIRST
+    assert observe(FIRST, PLAIN, 100, ZERO.after(3)) == FIRST
 
 
 @pytest.mark.parametrize(
     "changed", [replace(PLAIN, sequence=8), replace(PLAIN, epoch=4), replace(PLAIN, epoch=2), replace(PLAIN, sequence=6)]
 )
 def test_time_starts_anew_on_a_change(changed: LeaseRecord) -> None:
-    assert look(FIRST, changed, 101, ZERO.after(3)).since == ZERO.after(3)
+    assert observe(FIRST, changed, 101, ZERO.after(3)).since == ZERO.after(3)
 
 
 def test_time_starts_anew_when_the_index_goes_back() -> None:
-    assert look(FIRST, PLAIN, 99, ZERO.after(3)) == replace(FIRST, index=99, since=ZERO.after(3))
+    assert observe(FIRST, PLAIN, 99, ZERO.after(3)) == replace(FIRST, index=99, since=ZERO.after(3))
 
 
 def test_another_nonce_is_a_change_whatever_its_numbers_say() -> None:
     """(Simulator: a key that was deleted and made anew bore the numbers of the renewal that nobody knew to have committed.)"""
     again = replace(PLAIN, nonce="another")
-    assert look(FIRST, again, 101, ZERO.after(3)) == replace(FIRST, index=101, since=ZERO.after(3), nonce="another")
+    assert observe(FIRST, again, 101, ZERO.after(3)) == replace(FIRST, index=101, since=ZERO.after(3), nonce="another")
 
 
 @pytest.mark.parametrize("index", [100, 105])
 def test_a_time_in_which_the_holder_did_not_write_is_not_counted_anew(index: int) -> None:
     """Consul elects for 3 s and drops the dead holder's session: whoever saw the lease before has waited already."""
-    assert look(FIRST, PLAIN, index, ZERO.after(3)) == replace(FIRST, index=index)
+    assert observe(FIRST, PLAIN, index, ZERO.after(3)) == replace(FIRST, index=index)
 
 
 def test_a_lock_that_fell_off_is_no_life_of_the_holder() -> None:
-    released = look(FIRST, PLAIN, 105, ZERO.after(3))
+    released = observe(FIRST, PLAIN, 105, ZERO.after(3))
     assert released == replace(FIRST, index=105)
-    assert look(released, PLAIN, 104, ZERO.after(4)).since == ZERO.after(4)
+    assert observe(released, PLAIN, 104, ZERO.after(4)).since == ZERO.after(4)
 
 
 def test_the_wait_is_the_longer_of_the_record_and_the_one_before() -> None:
     short = Terms(1.0, 0.5).takeover_wait_s
     long = PLAIN.terms.takeover_wait_s
-    shortened = look(FIRST, replace(PLAIN, sequence=8, terms=Terms(1.0, 0.5)), 101, ZERO)
+    shortened = observe(FIRST, replace(PLAIN, sequence=8, terms=Terms(1.0, 0.5)), 101, ZERO)
     assert (shortened.record_wait_s, shortened.wait_s) == (short, long)
-    confirmed = look(shortened, replace(PLAIN, sequence=9, terms=Terms(1.0, 0.5)), 102, ZERO)
+    confirmed = observe(shortened, replace(PLAIN, sequence=9, terms=Terms(1.0, 0.5)), 102, ZERO)
     assert (confirmed.record_wait_s, confirmed.wait_s) == (short, short)
 
 
@@ -372,7 +372,7 @@ LOCK = Operation(Verb.LOCK, "pg/lease", session="mine", value=VALUE)
 
 
 def test_formation_only_where_there_is_no_lease_and_on_every_word_which_it_uses_up() -> None:
-    assert lease.formation(PLAIN, "mine", VOTES) == (
+    assert lease.bootstrap_transaction(PLAIN, "mine", VOTES) == (
         Operation(Verb.CHECK_NOT_EXISTS, "pg/lease"),
         Operation(Verb.CHECK_INDEX, "pg/formation/b", index=8),
         Operation(Verb.CHECK_INDEX, "pg/formation/c", index=9),
@@ -383,7 +383,7 @@ def test_formation_only_where_there_is_no_lease_and_on_every_word_which_it_uses_
 
 
 def test_renewal_only_by_the_session_that_locks_and_over_the_last_index() -> None:
-    assert lease.renewal(PLAIN, "mine", 7) == (
+    assert lease.renewal_transaction(PLAIN, "mine", 7) == (
         Operation(Verb.CHECK_SESSION, "pg/lease", session="mine"),
         Operation(Verb.CAS, "pg/lease", index=7, value=VALUE),
     )
@@ -391,12 +391,12 @@ def test_renewal_only_by_the_session_that_locks_and_over_the_last_index() -> Non
 
 def test_relock_over_a_key_that_is_locked_or_not() -> None:
     check = Operation(Verb.CHECK_INDEX, "pg/lease", index=7)
-    assert lease.relock(PLAIN, "mine", Entry(b"", 7, None)) == (check, LOCK)
-    assert lease.relock(PLAIN, "mine", Entry(b"", 7, "old")) == (check, Operation(Verb.UNLOCK, "pg/lease", session="old"), LOCK)
+    assert lease.relock_transaction(PLAIN, "mine", Entry(b"", 7, None)) == (check, LOCK)
+    assert lease.relock_transaction(PLAIN, "mine", Entry(b"", 7, "old")) == (check, Operation(Verb.UNLOCK, "pg/lease", session="old"), LOCK)
 
 
 def test_vacating_writes_and_unlocks_in_one_step() -> None:
-    assert lease.vacating(PLAIN, "mine", 7) == (
+    assert lease.release_transaction(PLAIN, "mine", 7) == (
         Operation(Verb.CHECK_INDEX, "pg/lease", index=7),
         Operation(Verb.CHECK_SESSION, "pg/lease", session="mine"),
         Operation(Verb.UNLOCK, "pg/lease", session="mine", value=VALUE),
@@ -406,6 +406,6 @@ def test_vacating_writes_and_unlocks_in_one_step() -> None:
 def test_takeover_checks_every_vote_and_the_lease_as_seen() -> None:
     votes = (Operation(Verb.CHECK_INDEX, "pg/votes/b", index=8), Operation(Verb.CHECK_INDEX, "pg/votes/c", index=9))
     check = Operation(Verb.CHECK_INDEX, "pg/lease", index=7)
-    assert lease.takeover(PLAIN, "mine", Entry(b"", 7, None), VOTES) == (*votes, check, LOCK)
+    assert lease.takeover_transaction(PLAIN, "mine", Entry(b"", 7, None), VOTES) == (*votes, check, LOCK)
     unlock = Operation(Verb.UNLOCK, "pg/lease", session="old")
-    assert lease.takeover(PLAIN, "mine", Entry(b"", 7, "old"), VOTES) == (*votes, check, unlock, LOCK)
+    assert lease.takeover_transaction(PLAIN, "mine", Entry(b"", 7, "old"), VOTES) == (*votes, check, unlock, LOCK)

@@ -45,8 +45,8 @@ def test_a_record_of_the_first_form_is_read_and_written_in_the_newest() -> None:
 def test_the_debt_of_the_first_form_ends_by_time_alone() -> None:
     read = decode_record(first_form(debt=[6, "b", 5.6]))
     assert read.debts == (Debt(6, "b", 5.6),)
-    assert not read.is_vacant
-    assert not RECEIPT.proves(read.debts[0])
+    assert not read.is_cleanly_released
+    assert not RECEIPT.ends_wait(read.debts[0])
 
 
 @pytest.mark.parametrize("protocol", [0, 4, 99, True, "2", None, 2.0])
@@ -66,8 +66,8 @@ def test_the_newest_form_says_everything(word: str) -> None:
 
 
 def test_a_receipt_ends_the_very_debt_that_it_names() -> None:
-    assert RECEIPT.proves(DEBT), "written by a later life on the same boot"
-    assert replace(RECEIPT, epoch=9, nonces=("n12", "n39")).proves(DEBT), "it names several, the newest of a later epoch"
+    assert RECEIPT.ends_wait(DEBT), "written by a later life on the same boot"
+    assert replace(RECEIPT, epoch=9, nonces=("n12", "n39")).ends_wait(DEBT), "it names several, the newest of a later epoch"
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_a_receipt_ends_the_very_debt_that_it_names() -> None:
     ],
 )
 def test_a_receipt_ends_no_other_debt(receipt: Receipt, debt: Debt) -> None:
-    assert not receipt.proves(debt)
+    assert not receipt.ends_wait(debt)
 
 
 def test_two_lives_on_one_boot() -> None:
@@ -98,4 +98,4 @@ def test_only_a_record_with_overrides_is_unreadable_to_older_agents() -> None:
     record = replace(RECORD, overrides=(Override(3, "a", 4, Position(2, 900), is_recovery=True, copy_all=True, assumed_down=("d",)),))
     assert decode_record(encode_record(record)) == record
     assert [json.loads(encode_record(each))["protocol"] for each in (RECORD, record)] == [2, 3]
-    assert record.left_out == ("d",)
+    assert record.excluded_nodes == ("d",)

@@ -165,7 +165,7 @@ def test_a_primary_in_another_coordinator_is_not_to_be_powered_off() -> None:
     ctx = context(dead_leader(lease={"key": "absent"}))
     found = advice(Context(replace(ctx.view, seen_writing={"pg1": ctx.now}), Memory(), ctx.engine, ctx.now), WALL_S)
     assert found is not None
-    assert (found.words, found.plan.order) == ("", None)
+    assert (found.when_to_run, found.plan.order) == ("", None)
 
 
 def loss_of(given: dict[str, Any], request: OrderRequest) -> tuple[float | None, float | None]:

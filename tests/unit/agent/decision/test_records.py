@@ -8,7 +8,7 @@ import pytest
 
 from agent.decision import records
 from agent.decision.context import Context
-from agent.decision.lease import RESERVED, Debt, LeaseState, Position, Promotion, Terms
+from agent.decision.lease import RESERVED_LSN, Debt, LeaseState, Position, Promotion, Terms
 from agent.toolkit.instant import Instant
 from tests.scenarios.building import context
 from tests.scenarios.words import merge
@@ -38,10 +38,10 @@ def test_a_group_that_its_members_forgot_begins_above_what_a_witness_remembers()
 
 def test_a_taker_goes_above_every_epoch_it_ever_saw_and_inherits_what_must_not_be_forgotten() -> None:
     given = {"lease": {"state": "vacated", "debts": [[5, "pg3", 4.0]], "paused": False, "heir": "pg2"}, "group": {"durability": "sync"}}
-    record = records.taken_record(context({**given, "highest_epoch": 11}), "why")
+    record = records.takeover_record(context({**given, "highest_epoch": 11}), "why")
     assert (record.epoch, record.holder, record.state, record.heir, record.cause) == (12, "pg2", LeaseState.HELD, None, "why")
     assert record.debts == (Debt(5, "pg3", 4.0),)
-    assert record.promotions == (Promotion(7, "pg1", 3, 2, 3000), Promotion(12, "pg2", 4, 3, RESERVED))
+    assert record.promotions == (Promotion(7, "pg1", 3, 2, 3000), Promotion(12, "pg2", 4, 3, RESERVED_LSN))
     assert record.sync_set == ()
 
 
@@ -49,21 +49,21 @@ def test_a_number_is_reserved_however_many_promotions_there_were() -> None:
     """(After the 32nd the reservation itself was dropped, and nobody could promote any more.)"""
     led = [[epoch, "pg1", epoch + 1, epoch, 100 * epoch] for epoch in range(1, 33)]
     given = {"lease": {"epoch": 32, "promotions": led}, "service": {"position": [33, 9000]}}
-    record = records.taken_record(context(given), "")
-    assert (len(record.promotions), record.promotions[-1]) == (records.KEPT_PROMOTIONS, Promotion(33, "pg2", 34, 33, RESERVED))
+    record = records.takeover_record(context(given), "")
+    assert (len(record.promotions), record.promotions[-1]) == (records.MAX_PROMOTIONS, Promotion(33, "pg2", 34, 33, RESERVED_LSN))
 
 
 def test_a_number_that_may_have_been_used_is_not_forgotten() -> None:
     """(Who took it died before it recorded that. Dropped, the next promotion would have taken it again.)"""
     led = [[epoch, "pg1", epoch + 1, epoch, 100 * epoch] for epoch in range(1, 32)]
     given = {"lease": {"epoch": 32, "promotions": [*led, [32, "pg1", 33, 32, 0]]}, "service": {"position": [32, 9000]}}
-    assert [p.timeline for p in records.taken_record(context(given), "").promotions[-3:]] == [32, 33, 34]
+    assert [p.timeline for p in records.takeover_record(context(given), "").promotions[-3:]] == [32, 33, 34]
 
 
 def test_a_taker_keeps_who_had_every_write_until_it_has_led() -> None:
     given = {"group": {"durability": "sync"}, "lease": {"sync_set": ["pg2"]}}
-    assert records.taken_record(context(given), "").had_all == ("pg1", "pg2")
-    assert records.taken_record(context({}), "").had_all == ()
+    assert records.takeover_record(context(given), "").had_all == ("pg1", "pg2")
+    assert records.takeover_record(context({}), "").had_all == ()
     led = {"node": "pg1", "group": {"durability": "sync"}, "lease": {"sync_set": [], "had_all": ["pg1", "pg2"]}}
     assert records.renewed_record(context(led)).had_all == ()
     assert records.renewed_record(context({**led, "service": {"state": "standby"}})).had_all == ("pg1", "pg2")
@@ -72,19 +72,19 @@ def test_a_taker_keeps_who_had_every_write_until_it_has_led() -> None:
 @pytest.mark.parametrize("state", ["held", "vacated"])
 def test_a_holder_that_takes_its_own_lease_back_still_promises_whom_it_did(state: str) -> None:
     given = {"node": "pg1", "group": {"durability": "sync"}, "lease": {"state": state, "sync_set": ["pg3"]}}
-    assert records.taken_record(context(given), "").sync_set == ("pg3",)
-    assert records.taken_record(context({**given, "node": "pg2"}), "").sync_set == ()
+    assert records.takeover_record(context(given), "").sync_set == ("pg3",)
+    assert records.takeover_record(context({**given, "node": "pg2"}), "").sync_set == ()
 
 
 def test_a_set_outlives_a_taker_whose_file_says_async_until_that_takes_writes() -> None:
     given = {"group": {"durability": "async"}, "lease": {"sync_set": ["pg3"]}}
-    assert records.taken_record(context({**given, "node": "pg1"}), "").sync_set == ("pg3",)
-    assert records.taken_record(context({**given, "node": "pg2"}), "").sync_set == ()
-    assert records.taken_record(context({"node": "pg2", "group": {"durability": "async"}}), "").sync_set is None
+    assert records.takeover_record(context({**given, "node": "pg1"}), "").sync_set == ("pg3",)
+    assert records.takeover_record(context({**given, "node": "pg2"}), "").sync_set == ()
+    assert records.takeover_record(context({"node": "pg2", "group": {"durability": "async"}}), "").sync_set is None
 
 
 OLD = "the terms of before"
-NEW = context({}).group.shared
+NEW = context({}).group.shared_settings
 
 
 @pytest.mark.parametrize(
@@ -107,13 +107,13 @@ def test_whoever_takes_over_in_a_rolling_edit_records_the_terms_that_most_others
     """
     members = {"pg1": "none", "pg2": {"shared": [NEW, OLD]}, **others}
     for recorded in (OLD, NEW):  # also after it was alone for a while, and recorded its own
-        assert records.taken_record(context({"lease": {"shared": recorded}, "members": members}), "").shared == (shared or recorded)
+        assert records.takeover_record(context({"lease": {"shared": recorded}, "members": members}), "").shared == (shared or recorded)
 
 
 def test_terms_that_this_node_never_had_are_not_recorded_anew() -> None:
     """It could not lead by them itself."""
     given = {"lease": {"shared": "long ago"}, "members": {"pg2": {"shared": [NEW, OLD]}, "pg3": {"shared": ["long ago"]}}}
-    assert records.taken_record(context(given), "").shared == NEW
+    assert records.takeover_record(context(given), "").shared == NEW
 
 
 def test_a_holder_is_never_the_only_voter_that_counts_where_others_are_to_vote() -> None:
@@ -126,17 +126,17 @@ def test_a_holder_is_never_the_only_voter_that_counts_where_others_are_to_vote()
 def test_a_new_voter_counts_once_it_is_heard() -> None:
     given = {"node": "pg1", "group": {"witnesses": ["edge1", "edge2"]}, "lease": {"voters": ["pg1", "pg2", "old"], "votes_needed": 2}}
     ctx = context({**given, "members": {"pg3": {"heard": "60s ago"}, "edge2": "none"}})
-    for record in (records.wanted_record(ctx), records.taken_record(ctx, "")):
+    for record in (records.wanted_record(ctx), records.takeover_record(ctx, "")):
         assert (record.voters, record.votes_needed) == (("edge1", "pg1", "pg2"), 2)
 
 
 def test_a_taker_names_the_cluster_when_nobody_did() -> None:
-    record = records.taken_record(context({"lease": {"system_identifier": None}}), "")
+    record = records.takeover_record(context({"lease": {"system_identifier": None}}), "")
     assert record.system_identifier == "7300000000000000001"
 
 
 def test_a_give_up_and_a_switchover() -> None:
-    plain = records.vacated_record(context({"node": "pg1", "tenure": {"attempts": [{}, {}]}}), "it crashed")
+    plain = records.released_record(context({"node": "pg1", "tenure": {"attempts": [{}, {}]}}), "it crashed")
     assert (plain.state, plain.sequence, plain.heir, plain.final_position, plain.cause) == (
         LeaseState.VACATED,
         43,
@@ -144,7 +144,7 @@ def test_a_give_up_and_a_switchover() -> None:
         None,
         "it crashed",
     )
-    named = records.vacated_record(context({"node": "pg1", "intents": [{"kind": "switchover", "to": "pg3"}]}), "switchover")
+    named = records.released_record(context({"node": "pg1", "intents": [{"kind": "switchover", "to": "pg3"}]}), "switchover")
     assert (named.heir, named.final_position) == ("pg3", Position(3, 5000))
 
 
@@ -154,15 +154,15 @@ def test_each_renewal_says_how_far_the_leader_wrote_and_who_comes_next_remembers
     for state in ("down", "hung", "starting", "standby"):
         service = {"state": state, "position": [3, 1000]}
         assert records.renewed_record(context({"node": "pg1", **known, "service": service})).wrote_to == Position(3, 4000)
-    assert records.vacated_record(context({"node": "pg1", **known}), "").wrote_to == Position(3, 4000)
-    assert records.taken_record(context({**known, "members": {"pg1": "none"}}), "").wrote_to == Position(3, 4000)
-    assert records.taken_record(context(known), "").wrote_to == Position(3, 5000), "its heartbeat came after its last renewal"
+    assert records.released_record(context({"node": "pg1", **known}), "").wrote_to == Position(3, 4000)
+    assert records.takeover_record(context({**known, "members": {"pg1": "none"}}), "").wrote_to == Position(3, 4000)
+    assert records.takeover_record(context(known), "").wrote_to == Position(3, 5000), "its heartbeat came after its last renewal"
 
 
 def test_a_renewal_with_nothing_to_say_changes_only_its_sequence() -> None:
     ctx = context({"node": "pg1"})
-    assert ctx.tenure is not None
-    assert records.wanted_record(ctx) == ctx.tenure.record
+    assert ctx.held_lease is not None
+    assert records.wanted_record(ctx) == ctx.held_lease.record
     assert records.renewed_record(ctx).sequence == 41
 
 
@@ -199,7 +199,7 @@ def test_a_promotion_is_recorded_once(change: Mapping[str, Any], known: list[tup
 def test_only_the_latest_promotions_are_kept() -> None:
     many = [[n, "pg1", n, n - 1, n] for n in range(40, 90)]
     wanted = records.wanted_record(context({"node": "pg1", "lease": {"promotions": many}}))
-    assert len(wanted.promotions) == records.KEPT_PROMOTIONS
+    assert len(wanted.promotions) == records.MAX_PROMOTIONS
     assert wanted.promotions[-1].epoch == 7
 
 
@@ -248,7 +248,7 @@ def test_the_set_grows_only_on_firm_ground(change: Mapping[str, Any], wanted: tu
     ],
 )
 def test_the_service_is_never_told_to_forget_somebody_who_is_promised(change: Mapping[str, Any], names: tuple[str, ...] | None) -> None:
-    assert records.wanted_names(context(merge(SYNC, change))) == names
+    assert records.wanted_sync_names(context(merge(SYNC, change))) == names
 
 
 def test_promised_is_who_is_in_any_record_that_counts_or_may_yet_count() -> None:
@@ -262,11 +262,11 @@ def test_promised_is_who_is_in_any_record_that_counts_or_may_yet_count() -> None
             },
         )
     )
-    assert records.promised(ctx) == {"a", "b", "c", "d"}
+    assert records.guaranteed_standbys(ctx) == {"a", "b", "c", "d"}
     # what the leader before promised binds nobody else: least of all to wait for itself
     earlier = merge(SYNC, {"node": "pg2", "lease": {"sync_set": ["pg2"]}, "tenure": {"record": {"epoch": 8, "sync_set": []}}})
-    assert records.promised(context(earlier)) == frozenset()
-    assert records.promised(context({"lease": "none"})) == frozenset()
+    assert records.guaranteed_standbys(context(earlier)) == frozenset()
+    assert records.guaranteed_standbys(context({"lease": "none"})) == frozenset()
 
 
 @pytest.mark.parametrize(
@@ -301,7 +301,7 @@ def test_a_taker_completes_every_promotion_that_its_history_went_through() -> No
     promotions = [[6, "pg1", 3, 2, 3000], [7, "pg2", 4, 3, 0], [7, "pg2", 5, 4, 0]]
     service = {"position": [5, 5000], "history": [[1, 1000], [2, 3000], [3, 4000], [4, 4100]]}
     ctx = context({"lease": {"state": "vacated", "promotions": promotions}, "service": service})
-    known = [(p.epoch, p.timeline, p.parent_timeline, p.switch_lsn) for p in records.taken_record(ctx, "").promotions]
+    known = [(p.epoch, p.timeline, p.parent_timeline, p.switch_lsn) for p in records.takeover_record(ctx, "").promotions]
     assert known == [(6, 3, 2, 3000), (7, 4, 3, 4000), (7, 5, 4, 4100), (8, 6, 5, 0)]
 
 
@@ -316,18 +316,18 @@ def test_a_taker_completes_every_promotion_that_its_history_went_through() -> No
 )
 def test_a_taker_completes_what_its_predecessor_could_not_record(service: Mapping[str, Any], promotions: list[tuple[int, ...]]) -> None:
     ctx = context({"lease": {"state": "vacated", "promotions": [[6, "pg1", 3, 0, 0]]}, "service": service})
-    assert [(p.epoch, p.timeline, p.parent_timeline, p.switch_lsn) for p in records.taken_record(ctx, "").promotions] == promotions
+    assert [(p.epoch, p.timeline, p.parent_timeline, p.switch_lsn) for p in records.takeover_record(ctx, "").promotions] == promotions
 
 
 def _leading(confirmed: Terms, configured: Terms, *, dated_s: float, armed_s: float, prior_wait_s: float = 0.0) -> Context:
     """A leader whose confirmed record has these terms; moments are seconds on a clock of this test's own."""
     ctx = context({"node": "pg1"})
-    assert ctx.tenure is not None
+    assert ctx.held_lease is not None
     zero = Instant(0, 0)
-    record = replace(ctx.tenure.record, terms=confirmed, prior_wait_s=prior_wait_s)
-    tenure = replace(ctx.tenure, record=record, dated=zero.after(dated_s), attempts=())
+    record = replace(ctx.held_lease.record, terms=confirmed, prior_wait_s=prior_wait_s)
+    held_lease = replace(ctx.held_lease, record=record, confirmed_sent_at=zero.after(dated_s), attempts=())
     fences = replace(ctx.view.fences, armed_deadline=zero.after(armed_s))
-    view = replace(ctx.view, tenure=tenure, fences=fences, group=replace(ctx.group, terms=configured))
+    view = replace(ctx.view, held_lease=held_lease, fences=fences, group=replace(ctx.group, terms=configured))
     return Context(view, ctx.memory, ctx.engine, ctx.now)
 
 
@@ -342,9 +342,9 @@ def test_shorter_terms_carry_the_longer_wait_until_the_watchdog_has_gone_over() 
     assert records.wanted_record(confirmed).prior_wait_s == long.takeover_wait_s, "its watchdog is armed beyond the shorter deadline"
     gone_over = _leading(short, short, dated_s=5.0, armed_s=7.0, prior_wait_s=long.takeover_wait_s)
     assert records.wanted_record(gone_over).prior_wait_s == 0.0
-    assert gone_over.tenure is not None
-    adopted = replace(gone_over.tenure, dated=None, adopted_deadline=gone_over.view.fences.armed_deadline)
-    begun_anew = Context(replace(gone_over.view, tenure=adopted), gone_over.memory, gone_over.engine, gone_over.now)
+    assert gone_over.held_lease is not None
+    adopted = replace(gone_over.held_lease, confirmed_sent_at=None, adopted_deadline=gone_over.view.fences.armed_deadline)
+    begun_anew = Context(replace(gone_over.view, held_lease=adopted), gone_over.memory, gone_over.engine, gone_over.now)
     assert records.wanted_record(begun_anew).prior_wait_s == long.takeover_wait_s, "it has the watchdog's deadline for its own"
 
 

@@ -20,13 +20,13 @@ def test_names_are_said_once_and_every_row_has_a_sentence() -> None:
 
 @pytest.mark.parametrize("concern", [c for c in Resource if c is not Resource.LEASE])
 def test_a_busy_row_goes_before_all_that_is_not_a_fence(concern: Resource) -> None:
-    rows = [rule.name for rule in TABLE if rule.concern is concern]
+    rows = [rule.name for rule in TABLE if rule.resource is concern]
     busy = rows.index(f"{concern.value}-busy")
     assert all("fence" in name or name in ("adopt-unformed", "routes-drop") for name in rows[:busy])
 
 
 def test_only_a_recovery_goes_before_a_frozen_lease() -> None:
-    first = [rule.name for rule in TABLE if rule.concern is Resource.LEASE][:5]
+    first = [rule.name for rule in TABLE if rule.resource is Resource.LEASE][:5]
     assert first == ["recover", "recovery-holds-lease", "follow-site", "lease-frozen", "lease-busy"]
 
 
@@ -76,4 +76,4 @@ def test_what_a_row_orders(rule: str, given: Mapping[str, Any], commands: list[s
     ],
 )
 def test_when_a_row_holds(rule: str, given: Mapping[str, Any], holds: bool) -> None:
-    assert bool(BY_NAME[rule].holds(context(given))) is holds
+    assert bool(BY_NAME[rule].matches(context(given))) is holds

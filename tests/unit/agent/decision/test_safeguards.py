@@ -6,14 +6,14 @@ from typing import Any
 import pytest
 
 from agent.decision.safeguards import (
-    cannot_lead,
-    forbids_promotion,
-    forbids_takeover,
-    gives_up,
+    lease_remaining_s,
+    min_promotion_time_s,
+    promotion_blockers,
+    promotion_failure_cause,
     promotion_keeps_failing,
-    remaining_left_s,
+    release_cause,
     switchover_target,
-    tries_for_s,
+    takeover_blockers,
 )
 from tests.scenarios.building import context
 from tests.scenarios.words import merge
@@ -28,7 +28,7 @@ DOWN: Mapping[str, Any] = {
 
 
 def test_a_holder_with_everything_in_place_may_promote() -> None:
-    assert forbids_promotion(context(ELECTED)) == ()
+    assert promotion_blockers(context(ELECTED)) == ()
 
 
 @pytest.mark.parametrize(
@@ -68,19 +68,19 @@ def test_a_holder_with_everything_in_place_may_promote() -> None:
     ],
 )
 def test_each_safeguard_forbids_alone(change: Mapping[str, Any], sentence: str) -> None:
-    assert any(sentence in reason for reason in forbids_promotion(context(merge(ELECTED, change))))
+    assert any(sentence in reason for reason in promotion_blockers(context(merge(ELECTED, change))))
 
 
 def test_a_debt_ends_with_its_wait_and_the_seal_is_set_by_the_promotion() -> None:
     paid = context(merge(ELECTED, {"lease": {"debts": [[6, "pg3", 4.0]]}, "tenure": {"began": "4s ago"}}))
-    assert (paid.own_debts, context().own_debts) == ((), ())
-    assert len(forbids_promotion(paid)) == 1, "the record has to say so first"
-    assert forbids_promotion(context(merge(ELECTED, {"fences": {"standing": ["watchdog"]}}))) == ()
+    assert (paid.pending_debts, context().pending_debts) == ((), ())
+    assert len(promotion_blockers(paid)) == 1, "the record has to say so first"
+    assert promotion_blockers(context(merge(ELECTED, {"fences": {"standing": ["watchdog"]}}))) == ()
 
 
 def test_what_is_left_of_the_own_lease() -> None:
-    assert remaining_left_s(context(ELECTED)) == pytest.approx(4.7)
-    assert remaining_left_s(context()) == 0.0
+    assert lease_remaining_s(context(ELECTED)) == pytest.approx(4.7)
+    assert lease_remaining_s(context()) == 0.0
 
 
 @pytest.mark.parametrize(
@@ -98,8 +98,8 @@ def test_what_is_left_of_the_own_lease() -> None:
     ],
 )
 def test_what_forbids_a_takeover(change: Mapping[str, Any], sentence: str) -> None:
-    assert any(sentence in reason for reason in forbids_takeover(context(merge(READY, change))))
-    assert forbids_takeover(context(READY)) == ()
+    assert any(sentence in reason for reason in takeover_blockers(context(merge(READY, change))))
+    assert takeover_blockers(context(READY)) == ()
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_what_forbids_a_takeover(change: Mapping[str, Any], sentence: str) -> No
 )
 def test_only_resume_lets_only_the_holder_out_of_its_pause(node: str, intents: list[Any], forbidden: bool) -> None:
     ctx = context({"node": node, "lease": {"paused": True}, "tenure": "none", "service": {"state": "standby"}, "intents": intents})
-    assert ("the group is paused" in forbids_takeover(ctx)) is forbidden
+    assert ("the group is paused" in takeover_blockers(ctx)) is forbidden
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ def test_who_a_switchover_is_for(change: Mapping[str, Any], target: str | None) 
     ],
 )
 def test_when_a_holder_gives_up_and_why(change: Mapping[str, Any], reason: str) -> None:
-    assert gives_up(context(merge(DOWN, change), unwritable_since=-3.0)) == reason
+    assert release_cause(context(merge(DOWN, change), unwritable_since=-3.0)) == reason
 
 
 @pytest.mark.parametrize("engine", ["postgres", "service"])
@@ -178,9 +178,9 @@ def test_what_failed_is_tried_once_more_in_a_new_epoch(engine: str) -> None:
 def test_each_epoch_in_a_row_that_nobody_led_lasts_longer(promotions: list[object], seconds: float) -> None:
     """(Two members that could not promote passed the lease on three times a second.)"""
     ctx = context(merge(ELECTED, {"lease": {"promotions": promotions}, "fences": {"standing": []}}), unwritable_since=-seconds - 0.01)
-    assert tries_for_s(ctx) == seconds
-    assert tries_for_s(context(merge(ELECTED, {"group": {"engine": "service"}, "lease": {"promotions": promotions}}))) == 0
-    assert cannot_lead(ctx)
+    assert min_promotion_time_s(ctx) == seconds
+    assert min_promotion_time_s(context(merge(ELECTED, {"group": {"engine": "service"}, "lease": {"promotions": promotions}}))) == 0
+    assert promotion_failure_cause(ctx)
     if seconds:
         early = context(merge(ELECTED, {"lease": {"promotions": promotions}, "fences": {"standing": []}}), unwritable_since=-seconds + 0.1)
-        assert not cannot_lead(early)
+        assert not promotion_failure_cause(early)

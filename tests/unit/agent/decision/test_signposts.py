@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 
 from agent.decision import signposts
-from agent.decision.command import PointSignposts, RestSignposts
+from agent.decision.command import PointEndpoints, StopPointingEndpoints
 from agent.decision.memory import Memory
 from agent.decision.view import ServiceState
 from agent.engines.rules import decide
@@ -18,14 +18,14 @@ from tests.scenarios.building import Scene, context
 def test_only_a_live_holder_whose_service_takes_writes_turns_them(seen: tuple[Scene, Memory]) -> None:
     view = seen[0].view
     kinds = {type(command) for command in decide(seen[1], view, seen[0].now).commands}
-    assert not {PointSignposts, RestSignposts} <= kinds
-    if PointSignposts in kinds:
-        assert view.tenure is not None
+    assert not {PointEndpoints, StopPointingEndpoints} <= kinds
+    if PointEndpoints in kinds:
+        assert view.held_lease is not None
         assert view.service.state is ServiceState.PRIMARY
-        assert view.highest_epoch <= view.tenure.epoch
-        assert any(signpost.epoch != view.tenure.epoch for signpost in view.signposts)
-    if RestSignposts in kinds:
-        assert any(signpost.epoch is not None for signpost in view.signposts)
+        assert view.highest_epoch <= view.held_lease.epoch
+        assert any(endpoint.epoch != view.held_lease.epoch for endpoint in view.endpoints)
+    if StopPointingEndpoints in kinds:
+        assert any(endpoint.epoch is not None for endpoint in view.endpoints)
 
 
 @pytest.mark.parametrize(
@@ -42,4 +42,4 @@ def test_only_a_live_holder_whose_service_takes_writes_turns_them(seen: tuple[Sc
 )
 def test_a_leader_turns_them_for_its_epoch(said: dict[str, Any], points: bool, rests: bool) -> None:
     seen = context({"node": "pg1", **said})
-    assert (signposts.must_point(seen), signposts.must_rest(seen)) == (points, rests)
+    assert (signposts.must_point(seen), signposts.must_stop_pointing(seen)) == (points, rests)

@@ -5,8 +5,15 @@ from typing import Any
 
 import pytest
 
-from agent.decision.conditions import is_unformed_stray
-from agent.decision.succession import chosen, first_sync_names, first_to_form, runs_already, turn_comes_at, undecided
+from agent.decision.conditions import must_stop_for_bootstrap
+from agent.decision.succession import (
+    bootstrap_ambiguity,
+    can_adopt_running_primary,
+    initial_sync_names,
+    is_best_for_bootstrap,
+    is_takeover_due,
+    takeover_due_at,
+)
 from tests.scenarios.building import context
 from tests.scenarios.pieces import START
 from tests.scenarios.words import merge
@@ -35,7 +42,7 @@ def test_the_best_one_forms_when_every_word_is_there(
     node: str, words: Mapping[str, Any], members: Mapping[str, Any] | None, first: bool
 ) -> None:
     group = {"witnesses": ["edge1"], **({} if members is None else {"members": members})}
-    assert first_to_form(context({"node": node, "lease": "none", "group": group, "words": words})) is first
+    assert is_best_for_bootstrap(context({"node": node, "lease": "none", "group": group, "words": words})) is first
 
 
 RUNS = {"state": "primary", "sealed": False, "upstream": "none", "position": [3, 10]}
@@ -62,14 +69,14 @@ OTHERS = {"pg1": {"position": [3, 10]}, "pg3": {"position": "none"}}
 def test_a_primary_that_runs_forms_the_group_around_itself(change: Mapping[str, Any], forms: bool) -> None:
     members = {"pg1": {"state": "standby"}, "pg3": {"state": "down"}}
     ctx = context(merge({"lease": "none", "service": RUNS, "words": OTHERS, "members": members}, change))
-    assert (runs_already(ctx) and first_to_form(ctx)) is forms
-    assert is_unformed_stray(ctx) is not forms, "it is stopped only where that cannot be"
+    assert (can_adopt_running_primary(ctx) and is_best_for_bootstrap(ctx)) is forms
+    assert must_stop_for_bootstrap(ctx) is not forms, "it is stopped only where that cannot be"
 
 
 def test_nobody_counts_the_word_of_one_that_takes_writes_by_now() -> None:
     given = {"node": "pg1", "lease": "none", "words": {**OTHERS, "pg2": {"position": [3, 9]}}, "service": {"position": [3, 10]}}
-    assert first_to_form(context(merge(given, {"members": {"pg2": {"state": "standby"}}})))
-    assert not first_to_form(context(merge(given, {"members": {"pg2": {"state": "primary"}}})))
+    assert is_best_for_bootstrap(context(merge(given, {"members": {"pg2": {"state": "standby"}}})))
+    assert not is_best_for_bootstrap(context(merge(given, {"members": {"pg2": {"state": "primary"}}})))
 
 
 MASTER = [0, 1]
@@ -95,12 +102,12 @@ def test_offsets_decide_only_within_one_replication_id(words: Mapping[str, Any],
     given = {n: {"position": p, "replication_id": i, "took_writes": w} for n, (p, i, w) in {"pg3": (EMPTY, "", False), **words}.items()}
     group = {"engine": "redis", "witnesses": [], "members": {"pg1": {}, "pg2": {}, "pg3": {"nofailover": True}}}
     asked = {node: context({"node": node, "lease": "none", "group": group, "words": given}) for node in given}
-    assert [node for node, ctx in asked.items() if first_to_form(ctx)] == ([] if founder is None else [founder])
-    assert all(why in undecided(ctx) and bool(why) is bool(undecided(ctx)) for ctx in asked.values())
+    assert [node for node, ctx in asked.items() if is_best_for_bootstrap(ctx)] == ([] if founder is None else [founder])
+    assert all(why in bootstrap_ambiguity(ctx) and bool(why) is bool(bootstrap_ambiguity(ctx)) for ctx in asked.values())
 
 
 def turn_s(change: Mapping[str, Any]) -> float | None:
-    turn = turn_comes_at(context(merge(VACANT, change)))
+    turn = takeover_due_at(context(merge(VACANT, change)))
     return None if turn is None else round((turn.boot_ns - START.boot_ns) / 1e9, 3)
 
 
@@ -125,9 +132,9 @@ def test_when_the_turn_of_this_node_comes(change: Mapping[str, Any], seconds: fl
 
 
 def test_chosen_is_who_is_in_the_order_and_whose_turn_has_come() -> None:
-    assert chosen(context(VACANT))
-    assert not chosen(context(merge(VACANT, {"node": "pg3", "members": {"pg2": STOPPED}})))
-    assert not chosen(context(merge(VACANT, {"service": {"stopped_for_epoch": None}})))
+    assert is_takeover_due(context(VACANT))
+    assert not is_takeover_due(context(merge(VACANT, {"node": "pg3", "members": {"pg2": STOPPED}})))
+    assert not is_takeover_due(context(merge(VACANT, {"service": {"stopped_for_epoch": None}})))
 
 
 @pytest.mark.parametrize(
@@ -151,7 +158,7 @@ def test_whom_the_first_commits_wait_for(change: Mapping[str, Any], names: tuple
         "lease": {"sync_set": []},
         "service": {"state": "standby"},
     }
-    assert first_sync_names(context(merge(base, change))) == names
+    assert initial_sync_names(context(merge(base, change))) == names
 
 
 def test_while_an_heir_is_waited_for_the_others_positions_had_time_enough() -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from agent.decision.timers import SLACK_NS, wake_up
+from agent.decision.timers import SLACK_NS, next_decision_at
 from agent.toolkit.instant import NANOSECONDS, Instant
 from tests.scenarios.building import context
 
@@ -13,13 +13,13 @@ FAR = {"lease": "none", "members": {"pg1": "none", "pg3": "none"}}
 """Nothing in sight: a turn after a second, and the own last reading grows old only later."""
 
 
-def wakes_s(given: Mapping[str, Any], **remembered: float) -> float:
-    ctx = context(given, **remembered)
-    return (wake_up(ctx).boot_ns - ctx.now.boot_ns) / NANOSECONDS
+def wakes_s(given: Mapping[str, Any], **persistent_state: float) -> float:
+    ctx = context(given, **persistent_state)
+    return (next_decision_at(ctx).boot_ns - ctx.now.boot_ns) / NANOSECONDS
 
 
 @pytest.mark.parametrize(
-    ("given", "remembered", "seconds"),
+    ("given", "persistent_state", "seconds"),
     [
         ({}, {}, 1.0),
         ({"answered": "2.6s ago"}, {}, 0.4),
@@ -45,15 +45,15 @@ def wakes_s(given: Mapping[str, Any], **remembered: float) -> float:
         (FAR, {}, 1.0),
     ],
 )
-def test_the_nearest_bound_wakes(given: Mapping[str, Any], remembered: Mapping[str, float], seconds: float) -> None:
-    assert wakes_s(given, **remembered) == pytest.approx(seconds, abs=0.001)
+def test_the_nearest_bound_wakes(given: Mapping[str, Any], persistent_state: Mapping[str, float], seconds: float) -> None:
+    assert wakes_s(given, **persistent_state) == pytest.approx(seconds, abs=0.001)
 
 
 def test_a_bound_is_never_met_a_nanosecond_too_early() -> None:
     """(5 + 0.5) * 1.01 / 0.99 s is no whole number of nanoseconds: woken exactly there, the lease would not yet have run out."""
     ctx = context({"lease": {"moved": "5.2s ago"}})
     assert not ctx.is_expired
-    late = type(ctx)(ctx.view, ctx.memory, ctx.engine, wake_up(ctx))
+    late = type(ctx)(ctx.view, ctx.memory, ctx.engine, next_decision_at(ctx))
     assert late.is_expired
     early = Instant(late.now.boot_ns - SLACK_NS - 1, late.now.raw_ns - SLACK_NS - 1)
     assert not type(ctx)(ctx.view, ctx.memory, ctx.engine, early).is_expired
@@ -63,7 +63,7 @@ def drifted(given: Mapping[str, Any], boot_ns: int, raw_ns: int) -> tuple[int, i
     """What is left by each clock when they have run apart."""
     ctx = context(given)
     now = Instant(ctx.now.boot_ns + boot_ns, ctx.now.raw_ns + raw_ns)
-    moment = wake_up(type(ctx)(ctx.view, ctx.memory, ctx.engine, now))
+    moment = next_decision_at(type(ctx)(ctx.view, ctx.memory, ctx.engine, now))
     return moment.boot_ns - now.boot_ns, moment.raw_ns - now.raw_ns
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agent.decision import veto
-from agent.decision.veto import Veto, subjects
+from agent.decision.veto import Veto, primaries_to_watch
 from tests.scenarios.building import scene
 
 
@@ -16,7 +16,7 @@ def vetoes(members: Mapping[str, Any], **lease: Any) -> tuple[Veto, ...]:
     made = scene({"group": {"witnesses": ["edge1"]}, "members": members, "lease": lease})
     record = made.view.lease.record
     assert record is not None
-    return veto.vetoes(record, subjects(record), made.view.members, made.view.group.renew_s, made.now)
+    return veto.vetoes(record, primaries_to_watch(record), made.view.members, made.view.group.renew_s, made.now)
 
 
 def test_a_voter_that_is_heard_and_saw_it_lately() -> None:
@@ -48,5 +48,5 @@ def test_whom_a_record_has_watched() -> None:
     given_up = scene({"lease": {"state": "vacated", "debts": [[6, "pg3", 5.6]]}}).view.lease.record
     assert made is not None
     assert given_up is not None
-    assert subjects(made) == (("pg1", 7), ("pg3", 6))
-    assert subjects(given_up) == (("pg3", 6),), "who gave up is proven over"
+    assert primaries_to_watch(made) == (("pg1", 7), ("pg3", 6))
+    assert primaries_to_watch(given_up) == (("pg3", 6),), "who gave up is proven over"

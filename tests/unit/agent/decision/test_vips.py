@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 
 from agent.decision import vips
-from agent.decision.command import DropVips, HookRole, ProbeVips, RaiseVips, VacateLease
+from agent.decision.command import AssignVips, HookRole, ProbeVips, RemoveVips, VacateLease
 from agent.decision.memory import Memory
 from agent.decision.view import ServiceState
 from agent.engines.rules import decide
@@ -21,13 +21,13 @@ ABSENT = ["absent"]
 def test_only_a_live_holder_whose_service_takes_writes_raises(seen: tuple[Scene, Memory]) -> None:
     decision = decide(seen[1], seen[0].view, seen[0].now)
     kinds = {type(command) for command in decision.commands}
-    assert not {RaiseVips, DropVips} <= kinds
-    if RaiseVips in kinds:
+    assert not {AssignVips, RemoveVips} <= kinds
+    if AssignVips in kinds:
         view = seen[0].view
-        assert view.tenure is not None
+        assert view.held_lease is not None
         assert view.service.state is ServiceState.PRIMARY
-        assert view.highest_epoch <= view.tenure.epoch
-        assert not view.tenure.record.paused
+        assert view.highest_epoch <= view.held_lease.epoch
+        assert not view.held_lease.record.paused
 
 
 @given(scenes())
@@ -35,8 +35,8 @@ def test_the_lease_is_given_up_with_an_address_up_only_after_the_drop_had_its_ti
     decision = decide(seen[1], seen[0].view, seen[0].now)
     if any(isinstance(command, VacateLease) for command in decision.commands):
         fence = seen[0].view.outcomes["FenceService"]
-        waited_ns = seen[0].now.raw_ns - fence.ended.raw_ns
-        assert not any(route.present is not False for route in seen[0].view.routes) or waited_ns >= 0.4e9
+        waited_ns = seen[0].now.raw_ns - fence.ended_at.raw_ns
+        assert not any(route.present is not False for route in seen[0].view.vips) or waited_ns >= 0.4e9
 
 
 @pytest.mark.parametrize(
@@ -47,27 +47,27 @@ def test_the_lease_is_given_up_with_an_address_up_only_after_the_drop_had_its_ti
     ],
 )
 def test_under_a_live_lease_only_a_proven_no_takes_it_off(state: str, drops: bool) -> None:
-    assert vips.must_drop(context({"node": "pg1", "service": {"state": state}, "routes": PRESENT})) is drops
+    assert vips.must_remove(context({"node": "pg1", "service": {"state": state}, "routes": PRESENT})) is drops
 
 
 @pytest.mark.parametrize("state", ["down", "standby", "starting", "unknown", "hung"])
 def test_without_the_lease_it_is_taken_off(state: str) -> None:
     service: dict[str, Any] = {"state": state, "upstream": "none"}
-    assert vips.must_drop(context({"node": "pg2", "service": service, "routes": PRESENT}))
+    assert vips.must_remove(context({"node": "pg2", "service": service, "routes": PRESENT}))
 
 
 def test_a_stray_primary_is_killed_first() -> None:
     given: dict[str, Any] = {"node": "pg2", "service": {"state": "primary"}, "routes": PRESENT}
-    assert not vips.must_drop(context(given))
-    assert vips.must_drop(context({**given, "outcomes": {"FenceService": {"ok": False}}}))
+    assert not vips.must_remove(context(given))
+    assert vips.must_remove(context({**given, "outcomes": {"FenceService": {"ok": False}}}))
 
 
 def test_nothing_is_raised_while_a_give_up_is_on_its_way() -> None:
     given: dict[str, Any] = {"node": "pg1", "routes": ABSENT}
-    assert vips.must_raise(context(given))
-    assert not vips.must_raise(context({**given, "tenure": {"attempts": [{"state": "vacated"}]}}))
-    assert not vips.must_raise(context({**given, "went_back": True}))
-    assert not vips.must_raise(context({**given, "highest_epoch": 8}))
+    assert vips.must_assign(context(given))
+    assert not vips.must_assign(context({**given, "tenure": {"attempts": [{"state": "vacated"}]}}))
+    assert not vips.must_assign(context({**given, "went_back": True}))
+    assert not vips.must_assign(context({**given, "highest_epoch": 8}))
 
 
 def test_an_old_answer_of_the_link_is_asked_again_before_a_promotion() -> None:
@@ -80,7 +80,7 @@ def test_an_old_answer_of_the_link_is_asked_again_before_a_promotion() -> None:
 
 def hooks(role: str | None, epoch: int = 7, **given: Any) -> tuple[HookRole, int] | None:
     told = {} if role is None else {"told": {"epoch": epoch, "role": role}}
-    return vips.occasion(context({"group": {"hooks": ["elected", "defeated"]}, **told, **given}))
+    return vips.pending_role_change(context({"group": {"hooks": ["elected", "defeated"]}, **told, **given}))
 
 
 def test_hooks_are_told_once_an_epoch_and_after_the_address_stands() -> None:
@@ -117,8 +117,8 @@ def test_only_who_was_told_that_it_leads_is_told_that_it_does_not() -> None:
 )
 def test_a_service_that_failed_is_told_apart_from_one_that_was_stopped(given: dict[str, Any], failed: bool) -> None:
     wanted = {"group": {"hooks": ["elected", "defeated", "error"]}, "node": "pg1", "told": {"epoch": 7, "role": "elected"}}
-    assert vips.occasion(context({**wanted, **given}, at_s=100.0)) == ((HookRole.ERROR, 7) if failed else None)
-    assert vips.occasion(context({**wanted, **given, "told": {"epoch": 7, "role": "error"}}, at_s=100.0)) != (HookRole.ERROR, 7)
+    assert vips.pending_role_change(context({**wanted, **given}, at_s=100.0)) == ((HookRole.ERROR, 7) if failed else None)
+    assert vips.pending_role_change(context({**wanted, **given, "told": {"epoch": 7, "role": "error"}}, at_s=100.0)) != (HookRole.ERROR, 7)
     assert not vips.has_failed(context({**wanted, **given, "group": {"hooks": ["elected"]}}, at_s=100.0))
 
 

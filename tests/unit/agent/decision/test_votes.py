@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from agent.decision.votes import may_call_down, own_vote, wants_withdrawal
+from agent.decision.votes import local_vote, should_vote_down, should_withdraw_vote
 from tests.scenarios.building import context
 from tests.scenarios.words import merge
 
@@ -37,7 +37,7 @@ STILL: Mapping[str, Any] = {"lease": {"moved": "3s ago"}, "observation": {"writa
     ],
 )
 def test_down_is_called_only_on_a_fresh_look_and_a_lease_that_stands_still(change: Mapping[str, Any], may: bool) -> None:
-    assert may_call_down(context(merge(STILL, change))) is may
+    assert should_vote_down(context(merge(STILL, change))) is may
 
 
 @pytest.mark.parametrize(
@@ -52,11 +52,11 @@ def test_down_is_called_only_on_a_fresh_look_and_a_lease_that_stands_still(chang
     ],
 )
 def test_down_is_taken_back_when_its_ground_is_gone(change: Mapping[str, Any], wants: bool) -> None:
-    assert wants_withdrawal(context(merge({**STILL, "votes": {"pg2": "down"}}, change))) is wants
+    assert should_withdraw_vote(context(merge({**STILL, "votes": {"pg2": "down"}}, change))) is wants
 
 
 def test_the_own_vote_is_found_whatever_its_epoch() -> None:
-    assert own_vote(context()) is None
-    found = own_vote(context({"votes": {"pg2": {"epoch": 6}}}))
+    assert local_vote(context()) is None
+    found = local_vote(context({"votes": {"pg2": {"epoch": 6}}}))
     assert found is not None
     assert found.epoch == 6

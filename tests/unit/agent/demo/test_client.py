@@ -10,7 +10,7 @@ import pytest
 
 from agent.decision.view import ServiceState
 from agent.demo import client
-from agent.demo.client import NotReady, ask_status, wait_for_group, wait_until_streaming
+from agent.demo.client import NotReady, fetch_status, wait_for_group, wait_until_streaming
 from agent.demo.throwaway_postgres import free_port
 from agent.reporting.status import GroupStatus, MemberStatus, Role, StatusDocument
 from tests.unit.agent.reporting.samples import document
@@ -73,11 +73,11 @@ def _swift(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_a_status_is_what_the_agent_says() -> None:
     async with agents(group()) as api:
-        assert await ask_status(api["n0"]) == replace(document(), groups=(group(),))
+        assert await fetch_status(api["n0"]) == replace(document(), groups=(group(),))
 
 
 async def test_who_does_not_answer_says_nothing() -> None:
-    assert await ask_status(f"127.0.0.1:{free_port()}") is None
+    assert await fetch_status(f"127.0.0.1:{free_port()}") is None
 
 
 @pytest.mark.parametrize("body", [b"", b"{}", b"[1]", b'{"error": "a token is needed"}', b"\xff"])
@@ -95,7 +95,7 @@ async def test_another_answer_is_none(body: bytes) -> None:
 
     server = await asyncio.start_server(answer, "127.0.0.1", 0)
     async with server:
-        assert await ask_status(f"127.0.0.1:{server.sockets[0].getsockname()[1]}") is None
+        assert await fetch_status(f"127.0.0.1:{server.sockets[0].getsockname()[1]}") is None
         await asyncio.wait_for(answered.wait(), 5)
 
 

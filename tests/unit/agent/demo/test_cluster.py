@@ -66,7 +66,7 @@ async def cluster() -> AsyncIterator[Cluster]:
 
 
 def serve(cluster: Cluster) -> dict[str, StandInServer]:
-    servers = {name: StandInServer(cluster.folder / name, 5500 + number) for number, name in enumerate(MEMBERS)}
+    servers = {name: StandInServer(cluster.directory / name, 5500 + number) for number, name in enumerate(MEMBERS)}
     cluster.servers = cast("dict[str, PostgresServer]", servers)
     return servers
 
@@ -86,7 +86,7 @@ async def test_the_configuration_is_one_that_loads(cluster: Cluster) -> None:
         assert configuration.nodes[name].api == cluster.api[name]
         assert configuration.nodes[name].address == "127.0.0.1"
     assert {check.on for check in configuration.checks.values()} == {(name,) for name in MEMBERS}
-    assert configuration.state_dir == cluster.folder / "state"
+    assert configuration.state_dir == cluster.directory / "state"
     instance = postgres_of(configuration.groups[GROUP], MEMBERS[0])
     logins = (instance.monitor, instance.replication, instance.rewind)
     assert [read_login(login) for login in logins if login is not None] == [
@@ -97,7 +97,7 @@ async def test_the_configuration_is_one_that_loads(cluster: Cluster) -> None:
 async def test_passwords_are_for_this_user_only(cluster: Cluster) -> None:
     serve(cluster)
     cluster._write_configuration()
-    secrets = cluster.folder / "secrets"
+    secrets = cluster.directory / "secrets"
     assert stat.S_IMODE(secrets.stat().st_mode) == 0o700
     assert {file.name: (stat.S_IMODE(file.stat().st_mode), file.read_text()) for file in secrets.iterdir()} == {
         role: (0o600, f"{password}\n") for role, password in PASSWORDS.items()
@@ -124,7 +124,7 @@ async def test_each_member_gets_a_watchdog_and_an_agent(cluster: Cluster) -> Non
     assert list(programs) == [f"{kind} {name}" for name in MEMBERS for kind in ("watchdog", "agent")]
     watchdog = programs["watchdog pg2"]
     agent = programs["agent pg2"]
-    state = cluster.folder / "state" / "pg2"
+    state = cluster.directory / "state" / "pg2"
     assert list(watchdog.command) == [sys.executable, "-m", "agent", "watchdog", "--state-dir", str(state)]
     assert list(agent.command) == [sys.executable, "-m", "agent", "agent", "--config", str(cluster.config_file), "--node", "pg2"]
     assert stat.S_IMODE(state.stat().st_mode) == 0o700
@@ -139,9 +139,9 @@ async def test_killing_a_service_is_sigkill_to_all_of_it(cluster: Cluster) -> No
 
 
 async def test_its_last_words_are_the_end_of_each_agents_log(cluster: Cluster) -> None:
-    (cluster.folder / "pg1.agent.log").write_bytes(b"\n".join(b"line %d" % number for number in range(9)) + b"\xff" + b"x" * 500)
-    (cluster.folder / "pg3.agent.log").write_text("")
-    words = cluster.last_words().splitlines()
+    (cluster.directory / "pg1.agent.log").write_bytes(b"\n".join(b"line %d" % number for number in range(9)) + b"\xff" + b"x" * 500)
+    (cluster.directory / "pg3.agent.log").write_text("")
+    words = cluster.log_tails().splitlines()
     assert words[:3] == ["pg1: line 5", "pg1: line 6", "pg1: line 7"]
     assert words[3].startswith("pg1: line 8")
     assert len(words[3]) <= 305
@@ -154,24 +154,24 @@ async def test_its_last_words_are_the_end_of_each_agents_log(cluster: Cluster) -
 async def test_nothing_is_left_of_it(cluster: Cluster) -> None:
     servers = serve(cluster)
     servers["pg1"].error = PostgresFailed("it survives")
-    cluster.supervisor.start(Program("p", ("/bin/sleep", "60"), cluster.folder / "p.log"))
+    cluster.supervisor.start(Program("p", ("/bin/sleep", "60"), cluster.directory / "p.log"))
     program = cluster.supervisor.programs["p"]
     pid = await eventually_async(lambda: program.pid, 5)
     await cluster.close()
-    assert not cluster.folder.exists()
+    assert not cluster.directory.exists()
     assert [server.closed for server in servers.values()] == [1, 1, 1]
     assert not Path(f"/proc/{pid}").exists()
     await cluster.close()
 
 
 async def test_a_watchdog_that_an_agent_started_is_found_and_no_other(cluster: Cluster) -> None:
-    mine = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)", str(cluster.folder)])  # noqa: ASYNC220  # it ends below
+    mine = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)", str(cluster.directory)])  # noqa: ASYNC220  # it ends below
     other = subprocess.Popen(["/bin/sleep", "60"])  # noqa: ASYNC220
     try:
         for name, pid in (("pg1", str(mine.pid)), ("pg2", str(other.pid)), ("pg3", "none")):
-            (cluster.folder / "state" / name).mkdir(parents=True)
-            (cluster.folder / "state" / name / "watchdog.lock").write_text(f"{pid}\n")
-        await eventually_async(lambda: str(cluster.folder).encode() in Path(f"/proc/{mine.pid}/cmdline").read_bytes(), 5)
+            (cluster.directory / "state" / name).mkdir(parents=True)
+            (cluster.directory / "state" / name / "watchdog.lock").write_text(f"{pid}\n")
+        await eventually_async(lambda: str(cluster.directory).encode() in Path(f"/proc/{mine.pid}/cmdline").read_bytes(), 5)
         await cluster.close()
         await eventually_async(lambda: mine.poll() is not None, 5)
         assert mine.returncode == -signal.SIGKILL
@@ -190,10 +190,10 @@ async def test_an_end_in_the_middle_of_the_making_waits_for_what_is_being_made(c
 
     def make() -> None:
         gone_on.wait(10)
-        made.append("closed" if not cluster.folder.exists() else "open")
+        made.append("closed" if not cluster.directory.exists() else "open")
         going.set()
 
-    cluster._make_servers = make  # type: ignore[method-assign]
+    cluster._create_servers = make  # type: ignore[method-assign]
     preparing = asyncio.create_task(cluster.prepare())
     await asyncio.sleep(0)
     preparing.cancel()
@@ -201,21 +201,21 @@ async def test_an_end_in_the_middle_of_the_making_waits_for_what_is_being_made(c
     assert preparing.cancelled()
     closing = asyncio.create_task(cluster.close())
     await asyncio.sleep(0)
-    assert cluster.folder.exists()
+    assert cluster.directory.exists()
     gone_on.set()
     await closing
-    assert (made, going.is_set(), cluster.folder.exists()) == (["open"], True, False)
+    assert (made, going.is_set(), cluster.directory.exists()) == (["open"], True, False)
 
 
 async def test_a_making_that_fails_is_told_and_taken_down(cluster: Cluster) -> None:
     def make() -> None:
         raise PostgresFailed("initdb failed (1)")
 
-    cluster._make_servers = make  # type: ignore[method-assign]
+    cluster._create_servers = make  # type: ignore[method-assign]
     with pytest.raises(PostgresFailed, match="initdb failed"):
         await cluster.prepare()
     await cluster.close()
-    assert not cluster.folder.exists()
+    assert not cluster.directory.exists()
 
 
 async def test_a_second_end_does_not_cut_the_first_one_short(cluster: Cluster) -> None:
@@ -227,15 +227,15 @@ async def test_a_second_end_does_not_cut_the_first_one_short(cluster: Cluster) -
         await real()
 
     cluster.supervisor.close = slow  # type: ignore[method-assign]
-    down = asyncio.create_task(cluster.take_down())
+    down = asyncio.create_task(cluster.close_uninterruptibly())
     for _ in range(3):
         await asyncio.sleep(0)
         down.cancel()
     await asyncio.sleep(0)
-    assert cluster.folder.exists()
+    assert cluster.directory.exists()
     gate.set()
     await asyncio.wait({down}, timeout=240)
-    assert not cluster.folder.exists()
+    assert not cluster.directory.exists()
 
 
 async def test_its_ports_are_its_own(cluster: Cluster) -> None:
@@ -244,5 +244,5 @@ async def test_its_ports_are_its_own(cluster: Cluster) -> None:
     for address in cluster.api.values():
         with socket.socket() as free:
             free.bind(("127.0.0.1", int(address.partition(":")[2])))
-    assert os.access(cluster.folder, os.W_OK)
-    assert stat.S_IMODE(cluster.folder.stat().st_mode) == 0o755
+    assert os.access(cluster.directory, os.W_OK)
+    assert stat.S_IMODE(cluster.directory.stat().st_mode) == 0o755

@@ -15,8 +15,8 @@ from actions.workload.writer import Writer
 from agent.demo import client
 from agent.demo import demo as demo_module
 from agent.demo.cluster import MEMBERS, Cluster
-from agent.demo.demo import DemoFailed, DemoResult, bin_dir_for, demo, run, say
-from agent.demo.timeline import Happened, Step, Timeline
+from agent.demo.demo import DemoFailed, DemoResult, bin_dir_for, demo, print_progress, run
+from agent.demo.timeline import Step, StepEvent, Timeline
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import QuorateError, UsageError
 from tests.polling import eventually_async
@@ -79,11 +79,11 @@ def test_the_object_that_it_ends_with() -> None:
 
 
 def test_progress_never_gets_between_the_answer(capsys: pytest.CaptureFixture[str]) -> None:
-    say("… one moment")
-    demo_module._report(RESULT, "json")
+    print_progress("… one moment")
+    demo_module._print_result(RESULT, "json")
     out, err = capsys.readouterr()
     assert (out, err) == (RESULT.to_json() + "\n", "… one moment\n")
-    demo_module._report(RESULT, "table")
+    demo_module._print_result(RESULT, "table")
     assert capsys.readouterr().out.splitlines() == [
         "outage            612 ms, measured by the client",
         "rows acknowledged 1000",
@@ -93,9 +93,9 @@ def test_progress_never_gets_between_the_answer(capsys: pytest.CaptureFixture[st
 
 def test_a_step_is_a_line_with_its_time_after_the_kill() -> None:
     timeline = Timeline(killed_s=100)
-    fenced = Happened(Step.FENCED, "pg1", 100.0123, "no process is left")
+    fenced = StepEvent(Step.FENCED, "pg1", 100.0123, "no process is left")
     timeline.add(fenced)
-    assert demo_module._line(timeline, fenced) == "      fenced     12.3 ms  pg1  no process is left"
+    assert demo_module._format_step(timeline, fenced) == "      fenced     12.3 ms  pg1  no process is left"
 
 
 # ---------------------------------------------------------------------------------------------------- how it goes
@@ -119,13 +119,13 @@ class StandInCluster:
             raise self.error
         await asyncio.Event().wait()
 
-    def last_words(self) -> str:
+    def log_tails(self) -> str:
         return "pg1: its last words"
 
     def kill_service(self, name: str) -> None:
         self.told.append(f"killed {name}")
 
-    async def take_down(self) -> None:
+    async def close_uninterruptibly(self) -> None:
         self.told.append("taken down")
 
 
@@ -262,8 +262,8 @@ async def test_what_happened_is_the_result(rows: Rows, rejoined: bool, missing: 
     running = fail_over(rows, timeline)
     await eventually_async(lambda: timeline.killed_s != float("inf"), 5)
     killed_s = timeline.killed_s
-    timeline.add(Happened(Step.ELECTED, "pg2", killed_s + 0.3, "x"))
-    timeline.add(Happened(Step.PROMOTED, "pg2", killed_s + 0.4, "x"))
+    timeline.add(StepEvent(Step.ELECTED, "pg2", killed_s + 0.3, "x"))
+    timeline.add(StepEvent(Step.PROMOTED, "pg2", killed_s + 0.4, "x"))
     rows.acknowledge(killed_s + 0.001, killed_s + 0.5, killed_s + 0.52)
     result = await running
     assert (result.acknowledged, result.lost, result.rejoined) == (4, len(missing), rejoined)
@@ -280,6 +280,6 @@ async def test_a_client_that_cannot_write_again_is_a_failure(rows: Rows, monkeyp
     timeline = Timeline()
     running = fail_over(rows, timeline)
     await eventually_async(lambda: timeline.killed_s != float("inf"), 5)
-    timeline.add(Happened(Step.PROMOTED, "pg2", timeline.killed_s + 0.4, "x"))
+    timeline.add(StepEvent(Step.PROMOTED, "pg2", timeline.killed_s + 0.4, "x"))
     with pytest.raises(DemoFailed, match="could not write again after the promotion"):
         await running

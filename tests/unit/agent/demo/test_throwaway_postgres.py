@@ -18,10 +18,10 @@ from tests.servers.postgres import (
     PASSWORDS,
     PostgresFailed,
     PostgresServer,
+    chown_to_os_user,
     find_bin_dir,
     free_port,
     major_version,
-    own,
     processes_in,
     pypi_bin_dir,
     server_folder,
@@ -63,7 +63,7 @@ def bin_dir() -> Iterator[Path]:
 def server(bin_dir: Path) -> Iterator[PostgresServer]:
     with PostgresServer(bin_dir=bin_dir) as one:
         one.data_dir.mkdir()
-        own(one.data_dir)
+        chown_to_os_user(one.data_dir)
         yield one
 
 
@@ -220,7 +220,7 @@ def test_its_processes_are_those_that_stand_in_its_folder(server: PostgresServer
         os.kill(pids[1], signal.SIGKILL)
         os.waitid(os.P_PID, pids[1], os.WEXITED | os.WNOWAIT)
         assert server.pid() is None, "a dead one that nobody has reaped runs no more"
-        assert server._zombie() == pids[1]
+        assert server._zombie_pid() == pids[1]
         assert server.processes() == (pids[0], pids[2])
 
 
@@ -228,7 +228,7 @@ def test_its_processes_are_those_that_stand_in_its_folder(server: PostgresServer
 def test_a_lock_file_of_somebody_else_names_nobody(server: PostgresServer, content: str) -> None:
     (server.data_dir / "postmaster.pid").write_text(content.format(own=os.getpid()))
     assert server.pid() is None
-    assert server._zombie() is None
+    assert server._zombie_pid() is None
     server.signal_postmaster(signal.SIGKILL)
     server.stop()
 

@@ -7,12 +7,12 @@ import pytest
 from aiohttp import web
 
 from agent.decision.event_kind import EventKind
-from agent.demo.timeline import STEP_OF_EVENT, Happened, Step, Timeline, follow_events, step_in
+from agent.demo.timeline import STEP_OF_EVENT, Step, StepEvent, Timeline, follow_events, parse_step_event
 from tests.polling import eventually_async
 
 
-def happened(step: Step, at_s: float, node: str = "pg1") -> Happened:
-    return Happened(step, node, at_s, "words")
+def happened(step: Step, at_s: float, node: str = "pg1") -> StepEvent:
+    return StepEvent(step, node, at_s, "words")
 
 
 def line(kind: str, at_s: float = 101.5) -> bytes:
@@ -20,7 +20,7 @@ def line(kind: str, at_s: float = 101.5) -> bytes:
 
 
 def test_each_step_counts_once_from_the_kill_on() -> None:
-    told: list[Happened] = []
+    told: list[StepEvent] = []
     timeline = Timeline(on_step=told.append)
     timeline.add(happened(Step.FENCED, 5))
     assert timeline.steps == {}, "before the kill nothing counts"
@@ -46,7 +46,7 @@ async def test_a_step_is_waited_for() -> None:
 
 @pytest.mark.parametrize(("kind", "step"), [(kind, STEP_OF_EVENT.get(kind)) for kind in EventKind])
 def test_the_agents_events_become_steps(kind: EventKind, step: Step | None) -> None:
-    assert step_in("pg2", line(kind)) == (None if step is None else Happened(step, "pg2", 101.5, "words"))
+    assert parse_step_event("pg2", line(kind)) == (None if step is None else StepEvent(step, "pg2", 101.5, "words"))
 
 
 def test_every_step_of_an_agent_is_an_event_that_there_is() -> None:
@@ -69,7 +69,7 @@ def test_every_step_of_an_agent_is_an_event_that_there_is() -> None:
     ],
 )
 def test_a_line_that_is_no_event_ends_nothing(text: bytes) -> None:
-    assert step_in("pg1", text) is None
+    assert parse_step_event("pg1", text) is None
 
 
 async def test_a_stream_that_breaks_is_followed_again() -> None:

@@ -10,9 +10,9 @@ import structlog
 
 from agent.configuration.loader import parse
 from agent.decision.command import HookRole
-from agent.engines.parts import follow_sentinel
+from agent.engines.parts import build_sentinel_loop
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateFolder
+from agent.group.disk.state_folder import StateDirectory
 from agent.reporting.events import EventLog
 from agent.routing.hooks import HookSpec
 from tests.unit.agent.engines.sentinel.test_loop import FILE
@@ -23,18 +23,20 @@ HOOKS = (HookSpec(HookRole.ELECTED, ("/bin/true",), 1.0),)
 
 
 @pytest.fixture
-def states(tmp_path: Path) -> Iterator[StateFolder]:
-    folder = StateFolder.open(tmp_path, WRITER)
+def states(tmp_path: Path) -> Iterator[StateDirectory]:
+    folder = StateDirectory.open(tmp_path, WRITER)
     yield folder
     folder.close()
 
 
-def test_a_witness_only_looks(states: StateFolder) -> None:
+def test_a_witness_only_looks(states: StateDirectory) -> None:
     configuration = parse(FILE, "f", {})
     clock = ShiftedClock()
     audit = EventLog(clock, structlog.get_logger())
-    member = follow_sentinel(configuration, "cache", "r1", clock, audit, PersistentGroupState(states, "cache"), HOOKS, (StandInFollower(),))
-    witness = follow_sentinel(configuration, "cache", "eye", clock, audit, PersistentGroupState(states, "cache"), HOOKS, ())
+    member = build_sentinel_loop(
+        configuration, "cache", "r1", clock, audit, PersistentGroupState(states, "cache"), HOOKS, (StandInFollower(),)
+    )
+    witness = build_sentinel_loop(configuration, "cache", "eye", clock, audit, PersistentGroupState(states, "cache"), HOOKS, ())
     assert (member.follower._hooks, member.follower.vips is None) == (HOOKS, False)
     assert (witness.follower._hooks, witness.follower.vips) == ((), None)
 

@@ -30,15 +30,15 @@ class StandInFollower:
         if call in self.errors:
             raise self.errors[call]
 
-    async def points_here(self) -> bool:
+    async def is_present(self) -> bool:
         await self._do("look")
         return self.here
 
-    async def rival(self) -> str | None:
+    async def probe_conflict(self) -> str | None:
         await self._do("ask")
         return self.other
 
-    async def raise_here(self, guard: Guard, lifetime: Lifetime) -> None:
+    async def assign(self, guard: Guard, lifetime: Lifetime) -> None:
         await self._do("raise")
         guard.permit()
         self.lifetimes_s.append(lifetime())
@@ -50,7 +50,7 @@ class StandInFollower:
             self.lifetimes_s.append(lifetime())
         return self.here
 
-    async def drop(self) -> None:
+    async def remove(self) -> None:
         await self._do("drop")
         self.here = False
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.group.crash_points import VARIABLE, CrashPoint
+from agent.group.crash_points import ENVIRONMENT_VARIABLE, CrashPoint
 
 PASS = """
 import os, sys
@@ -18,7 +18,7 @@ CrashPoint(os.environ, Path(sys.argv[1])).passing(sys.argv[2], sys.argv[3])
 
 
 def pass_by(state_dir: Path, wanted: str | None, command: str, step: str) -> int:
-    environment = {} if wanted is None else {VARIABLE: wanted}
+    environment = {} if wanted is None else {ENVIRONMENT_VARIABLE: wanted}
     program = [sys.executable, "-c", PASS, str(state_dir), command, step]
     return subprocess.run(program, env=environment, cwd=Path(__file__).parents[4], check=False, timeout=240).returncode
 
@@ -32,7 +32,7 @@ def test_it_dies_at_its_step_once(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("wanted", [None, "", "PromoteService/promote", "StartService/seal", "PromoteService/seal/x"])
 def test_every_other_step_is_passed(tmp_path: Path, wanted: str | None) -> None:
-    CrashPoint({} if wanted is None else {VARIABLE: wanted}, tmp_path).passing("PromoteService", "seal")
+    CrashPoint({} if wanted is None else {ENVIRONMENT_VARIABLE: wanted}, tmp_path).before_step("PromoteService", "seal")
     assert not (tmp_path / "crashed").exists()
 
 

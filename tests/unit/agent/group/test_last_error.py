@@ -6,10 +6,10 @@ import pytest
 
 from actions.base import ActionAbandoned, ActionError
 from agent.coordination.values import MemberValue, decode, encode
-from agent.decision.command import CastVote, Command, Finished, FollowLeader, RejoinMode, RejoinService, SetSyncNames, StartService
+from agent.decision.command import CastVote, Command, CommandResult, FollowLeader, RejoinMode, RejoinService, SetSyncNames, StartService
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.view import ServiceState, ServiceView
-from agent.group.last_error import KEPT_S, MAX_LENGTH, after_command
+from agent.group.last_error import FAILURE_RETENTION_S, MAX_LENGTH, after_command
 from agent.group.runtime_state import GroupRuntimeState
 from agent.toolkit.instant import Instant
 from tests.unit.agent.stage import SPEC
@@ -27,41 +27,41 @@ class Member:
     """Each step returns the last error as another node reads it from the heartbeat."""
 
     def __init__(self) -> None:
-        self.knowledge = GroupRuntimeState("pg1", "life-1", SPEC, HighWaterMark())
+        self.runtime_state = GroupRuntimeState("pg1", "life-1", SPEC, HighWaterMark())
         self.now = Instant(10**11, 10**11)
 
     def published(self) -> str:
-        value = decode(MemberValue, encode(self.knowledge.member_value(self.now)))
+        value = decode(MemberValue, encode(self.runtime_state.build_heartbeat(self.now)))
         assert value is not None
         return value.last_error
 
     def poll(self, service: ServiceView, after_s: float = 0.5) -> str:
         self.now = self.now.after(after_s)
-        self.knowledge.take_service(service, self.now)
+        self.runtime_state.apply_service_poll(service, self.now)
         return self.published()
 
     def end(self, command: Command, error: Exception | None = None) -> str:
-        finished = Finished(command, error is None, str(error), 0.1, error)
-        self.knowledge.failure = after_command(self.knowledge.failure, finished, self.knowledge.service, self.now)
+        finished = CommandResult(command, error is None, str(error), 0.1, error)
+        self.runtime_state.failure = after_command(self.runtime_state.failure, finished, self.runtime_state.service, self.now)
         return self.published()
 
 
 def test_the_cause_of_a_crash_loop_stays_until_the_server_keeps_running() -> None:
     member = Member()
     for _ in range(2):
-        assert member.poll(EXITED, KEPT_S) == FATAL
+        assert member.poll(EXITED, FAILURE_RETENTION_S) == FATAL
         assert member.end(FOLLOW, ActionError("the connection was closed")) == FATAL
         assert member.poll(ServiceView(ServiceState.STARTING, sentence="it is starting")) == FATAL
         assert member.end(START) == FATAL
         assert member.poll(STREAMING) == FATAL
-    assert member.poll(STREAMING, KEPT_S) == ""
+    assert member.poll(STREAMING, FAILURE_RETENTION_S) == ""
 
 
 @pytest.mark.parametrize("command", [FOLLOW, REJOIN])
 def test_a_failed_command_is_reported_until_it_succeeds_or_is_not_needed(command: Command) -> None:
     member = Member()
     member.end(command, ActionError("no space"))
-    assert member.poll(IDLE, 10 * KEPT_S) == "no space"
+    assert member.poll(IDLE, 10 * FAILURE_RETENTION_S) == "no space"
     assert member.end(command) == ""
     member.end(command, ActionError("no space"))
     assert member.poll(STREAMING) == ""
@@ -78,13 +78,13 @@ def test_a_failure_beside_a_working_service_ends_when_it_is_not_repeated() -> No
     member = Member()
     primary = ServiceView(ServiceState.PRIMARY)
     member.end(SetSyncNames(1, ()), ActionError("read-only file system"))
-    assert [member.poll(primary, KEPT_S - 1), member.poll(primary, 1)] == ["read-only file system", ""]
+    assert [member.poll(primary, FAILURE_RETENTION_S - 1), member.poll(primary, 1)] == ["read-only file system", ""]
 
 
 def test_routine_failures_are_not_errors() -> None:
     member = Member()
     assert member.end(FOLLOW, ActionAbandoned("pg2 no longer leads")) == ""
-    assert member.end(CastVote(1, down=True, over_index=0, evidence=""), ActionError("another vote came first")) == ""
+    assert member.end(CastVote(1, down=True, expected_index=0, evidence=""), ActionError("another vote came first")) == ""
 
 
 def test_what_the_running_server_reports_comes_first_and_ends_with_it() -> None:
@@ -97,10 +97,10 @@ def test_what_the_running_server_reports_comes_first_and_ends_with_it() -> None:
 
 def test_a_coordinator_error_lasts_until_that_kind_of_request_succeeds() -> None:
     member = Member()
-    member.knowledge.note_request("heartbeat", "Permission denied")
-    member.knowledge.note_request("read")
+    member.runtime_state.note_request("heartbeat", "Permission denied")
+    member.runtime_state.note_request("read")
     assert member.poll(STREAMING) == "Permission denied"
-    member.knowledge.note_request("heartbeat")
+    member.runtime_state.note_request("heartbeat")
     assert member.published() == ""
 
 

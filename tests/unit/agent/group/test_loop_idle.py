@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decision.command import FenceService, Finished, RenewLease
+from agent.decision.command import CommandResult, FenceService, RenewLease
 from agent.decision.lease import Position
 from agent.decision.view import Replica, ServiceState
 from agent.toolkit.errors import CoordinationError
@@ -15,7 +15,7 @@ from tests.polling import PATIENCE_S, eventually_async
 from tests.unit.agent.looped import Looped, looped
 from tests.unit.agent.stage import SPEC, first_record
 
-OWES = Replica("pg2", streaming=True, flushed_lsn=90, is_sync=True, sender=1, reply="once", owes=True)
+OWES = Replica("pg2", streaming=True, flushed_lsn=90, is_sync=True, sender_pid=1, reply_stamp="once", has_unflushed_wal=True)
 """A standby that has not all of what is flushed at its primary."""
 
 
@@ -29,7 +29,7 @@ async def test_the_session_is_asked_about_each_renew_period_and_at_once_when_a_c
     """Not with each reading: of those there is one for each heartbeat of each member."""
     asked = group.stage.wires.session_questions
     clock = group.stage.clock
-    spec = group.stage.knowledge.group = replace(SPEC, renew_s=PATIENCE_S)  # only the test lets a period pass
+    spec = group.stage.runtime_state.group = replace(SPEC, renew_s=PATIENCE_S)  # only the test lets a period pass
     await group.loop._ensure_session()
     await group.loop._ensure_session()
     assert len(asked) == 0, "it was opened just now"
@@ -37,7 +37,7 @@ async def test_the_session_is_asked_about_each_renew_period_and_at_once_when_a_c
     await group.loop._ensure_session()
     await group.loop._ensure_session()
     assert len(asked) == 1
-    group.loop._finished(Finished(RenewLease(1, "x", first_record()), ok=False, sentence="invalid session", duration_s=0.1))
+    group.loop._on_command_finished(CommandResult(RenewLease(1, "x", first_record()), ok=False, sentence="invalid session", duration_s=0.1))
     await group.loop._ensure_session()
     assert len(asked) == 2
     group.stage.wires.session_error = CoordinationError("no answer")
@@ -49,9 +49,9 @@ async def test_the_session_is_asked_about_each_renew_period_and_at_once_when_a_c
 
 async def test_a_renewal_is_no_reason_for_a_heartbeat_of_its_own(group: Looped) -> None:
     group.loop._publish_now.clear()
-    group.loop._finished(Finished(RenewLease(1, "x", first_record()), ok=True, sentence="renewed", duration_s=0.1))
+    group.loop._on_command_finished(CommandResult(RenewLease(1, "x", first_record()), ok=True, sentence="renewed", duration_s=0.1))
     assert not group.loop._publish_now.is_set()
-    group.loop._finished(Finished(FenceService(1, "x"), ok=True, sentence="fenced", duration_s=0.1))
+    group.loop._on_command_finished(CommandResult(FenceService(1, "x"), ok=True, sentence="fenced", duration_s=0.1))
     assert group.loop._publish_now.is_set()
 
 
@@ -67,25 +67,25 @@ async def test_a_look_that_finds_all_as_it_was_is_no_reason_to_decide(group: Loo
         ({}, False),
         ({"replicas": (OWES,)}, True),
         ({}, True),  # how long a primary's standby has been silent is told by the moment of the look
-        ({"replicas": (replace(OWES, flushed_lsn=102, reply="later"),)}, True),
+        ({"replicas": (replace(OWES, flushed_lsn=102, reply_stamp="later"),)}, True),
         ({}, False),
     ):
         group.stage.clock.shift_s += 0.001
         service.seen = replace(service.seen, **changes)  # type: ignore[arg-type]  # of several fields
-        group.loop._woken.clear()
+        group.loop._wakeup.clear()
         await group.loop.refresh_service()
-        assert group.loop._woken.is_set() is is_news, changes
-        group.loop._turn()
+        assert group.loop._wakeup.is_set() is is_news, changes
+        group.loop._iterate()
 
 
 async def test_a_port_that_begins_to_stand_is_a_reason_to_decide(group: Looped) -> None:
     kernel = group.stage.with_kernel()
     for stands, is_news in ((False, True), (False, False), (True, True), (True, False)):
-        kernel.stands = stands
-        group.loop._woken.clear()
+        kernel.is_working = stands
+        group.loop._wakeup.clear()
         await group.loop.refresh_service()
-        assert group.loop._woken.is_set() is is_news, stands
-        group.loop._turn()
+        assert group.loop._wakeup.is_set() is is_news, stands
+        group.loop._iterate()
 
 
 async def test_a_leader_that_goes_on_taking_writes_is_no_reason_to_decide(group: Looped) -> None:
@@ -101,9 +101,9 @@ async def test_a_leader_that_goes_on_taking_writes_is_no_reason_to_decide(group:
         ("pg3", True, 0.0, True),
     ):
         clock.shift_s += later_s
-        group.loop._woken.clear()
+        group.loop._wakeup.clear()
         group.loop._note_observation(node, 1, writable, "x")
-        assert group.loop._woken.is_set() is is_news, (node, writable, later_s)
+        assert group.loop._wakeup.is_set() is is_news, (node, writable, later_s)
 
 
 async def test_patience_with_a_holder_begins_anew_with_each_of_its_epochs(group: Looped) -> None:
@@ -112,8 +112,8 @@ async def test_patience_with_a_holder_begins_anew_with_each_of_its_epochs(group:
     for epoch in (1, 1, 2, 2):
         group.stage.clock.shift_s += SPEC.renew_s
         group.loop._note_observation("pg2", epoch, writable=False, sentence="x")
-        assert group.stage.knowledge.observation is not None
-        since.append(group.stage.knowledge.observation.since)
+        assert group.stage.runtime_state.observation is not None
+        since.append(group.stage.runtime_state.observation.since)
     assert since[0] == since[1]
     assert since[1].boot_ns < since[2].boot_ns
     assert since[2] == since[3]
@@ -122,14 +122,14 @@ async def test_patience_with_a_holder_begins_anew_with_each_of_its_epochs(group:
 async def test_a_question_about_the_session_that_hangs_holds_up_no_reading(group: Looped) -> None:
     """As Consul does with it right after an election: two seconds of not reading cost a failover as much."""
     await group.loop.start()
-    await eventually_async(lambda: group.stage.knowledge.session and group.stage.knowledge.reading, 5)
+    await eventually_async(lambda: group.stage.runtime_state.session and group.stage.runtime_state.reading, 5)
     asked = len(group.stage.wires.session_questions)
     group.stage.wires.session_gate.clear()
     group.stage.clock.shift_s += 2 * SPEC.renew_s
     await eventually_async(lambda: len(group.stage.wires.session_questions) > asked, 5, "it asks about its session")
     await group.write(first_record(holder="pg2"))
     try:
-        reading = group.stage.knowledge.reading
-        await eventually_async(lambda: group.stage.knowledge.reading is not reading, 0.5, "it reads all the same")
+        reading = group.stage.runtime_state.reading
+        await eventually_async(lambda: group.stage.runtime_state.reading is not reading, 0.5, "it reads all the same")
     finally:
         group.stage.wires.session_gate.set()

@@ -8,10 +8,21 @@ from actions.base import ActionError
 from agent.coordination.coordinator import Snapshot
 from agent.coordination.values import MemberValue, encode
 from agent.decision.command import FenceService, StartService
-from agent.decision.failsafe import Promise, Question
+from agent.decision.failsafe import Promise, PromiseRequest
 from agent.decision.group import FenceLayer, Sites
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import Attempt, Debt, LeaseRecord, LeaseState, Position, Tenure, encode_record, lease_key, member_key, order_key
+from agent.decision.lease import (
+    Attempt,
+    Debt,
+    HeldLease,
+    LeaseRecord,
+    LeaseState,
+    Position,
+    encode_record,
+    lease_key,
+    member_key,
+    order_key,
+)
 from agent.decision.order import Order, OrderKind, OrderRequest, slot_of
 from agent.decision.transaction import Entry
 from agent.decision.view import Branch, FenceView, InFlight, Observation, Replica, ServiceState, ServiceView
@@ -36,49 +47,49 @@ def snapshot(index: int, record: LeaseRecord | None = None, **members: MemberVal
     return Snapshot(index, entries)
 
 
-def take(knowledge: GroupRuntimeState, taken: Snapshot, floor: int = 0, now: Instant = NOW) -> bool:
-    return knowledge.take_snapshot(taken, floor, now)
+def take(runtime_state: GroupRuntimeState, taken: Snapshot, floor: int = 0, now: Instant = NOW) -> bool:
+    return runtime_state.apply_snapshot(taken, floor, now)
 
 
-def own_tenure(**changes: object) -> Tenure:
-    return Tenure(first_record(nonce="n1", **changes), 5, "s1", dated=NOW.after(-1), began=NOW.after(-9))
+def own_tenure(**changes: object) -> HeldLease:
+    return HeldLease(first_record(nonce="n1", **changes), 5, "s1", confirmed_sent_at=NOW.after(-1), acquired_at=NOW.after(-9))
 
 
 # ---------------------------------------------------------------------------------------------------- readings
 
 
 def test_a_first_reading_shows_the_group() -> None:
-    knowledge = knowing()
-    assert take(knowledge, snapshot(7, first_record(holder="pg2")))
-    view = knowledge.view(NOW)
+    runtime_state = knowing()
+    assert take(runtime_state, snapshot(7, first_record(holder="pg2")))
+    view = runtime_state.view(NOW)
     assert view.lease.record == first_record(holder="pg2")
-    assert (view.lease.exists, view.coordination.answered, view.highest_epoch) == (True, NOW, 1)
-    assert (knowledge.high.epoch, knowledge.high.sequence, knowledge.went_back) == (1, 1, False)
+    assert (view.lease.exists, view.coordination.last_read_at, view.highest_epoch) == (True, NOW, 1)
+    assert (runtime_state.highest_seen.epoch, runtime_state.highest_seen.sequence, runtime_state.went_back) == (1, 1, False)
 
 
 def test_a_reading_from_before_the_own_write_is_no_past_restored() -> None:
-    knowledge = knowing(committed_index=9)
-    assert not take(knowledge, snapshot(8), floor=8)
-    assert (knowledge.reading, knowledge.went_back, knowledge.sightings.answered) == (None, False, None)
-    assert take(knowledge, snapshot(9), floor=8)
+    runtime_state = knowing(committed_index=9)
+    assert not take(runtime_state, snapshot(8), floor=8)
+    assert (runtime_state.reading, runtime_state.went_back, runtime_state.observed_times.last_read_at) == (None, False, None)
+    assert take(runtime_state, snapshot(9), floor=8)
 
 
 def test_an_answer_below_what_was_written_before_the_question_is_the_past_restored() -> None:
-    knowledge = knowing(committed_index=9)
-    assert take(knowledge, snapshot(8, first_record()), floor=9)
-    assert knowledge.went_back
-    assert knowledge.view(NOW).coordination.went_back
-    assert knowledge.view(NOW).coordination.lags
-    assert take(knowledge, snapshot(10, first_record()), floor=9)
-    assert not knowledge.went_back
+    runtime_state = knowing(committed_index=9)
+    assert take(runtime_state, snapshot(8, first_record()), floor=9)
+    assert runtime_state.went_back
+    assert runtime_state.view(NOW).coordination.went_back
+    assert runtime_state.view(NOW).coordination.is_read_stale
+    assert take(runtime_state, snapshot(10, first_record()), floor=9)
+    assert not runtime_state.went_back
 
 
 def test_what_is_new_in_an_earlier_state_of_the_store_was_not_said_just_now() -> None:
     """An answer from before a restore, and one from after it: no time went by between them, but the store went back."""
-    knowledge = knowing()
+    runtime_state = knowing()
     for tenths, index in enumerate((40, 41, 26, 27)):
-        take(knowledge, snapshot(index), now=NOW.after(tenths / 10))
-    assert knowledge.view(NOW.after(0.3)).coordination.since == NOW.after(0.2)
+        take(runtime_state, snapshot(index), now=NOW.after(tenths / 10))
+    assert runtime_state.view(NOW.after(0.3)).coordination.connected_since == NOW.after(0.2)
 
 
 def test_a_closed_order_is_open_again_only_if_it_returns_to_the_standby_site() -> None:
@@ -86,34 +97,34 @@ def test_a_closed_order_is_open_again_only_if_it_returns_to_the_standby_site() -
     group = replace(SPEC, sites=Sites({"pg1": "west", "pg2": "east", "pg3": "east"}, active="east"))
     order = Order(OrderRequest(OrderKind.RECOVER, "pg1"), 2, identity="0a1b2c3d")
     with_order = Snapshot(7, {order_key(SPEC.name, slot_of(order.request)): Entry(encode(order), 7)})
-    knowledge = knowing(group=group, standby_site=SiteReading("west"))
+    runtime_state = knowing(group=group, standby_site=SiteReading("west"))
 
     def open_orders(taken: Snapshot, after_s: float) -> list[Order]:
-        knowledge.take_standby_snapshot(taken, NOW.after(after_s))
-        return [each.order for each in knowledge.orders]
+        runtime_state.apply_standby_snapshot(taken, NOW.after(after_s))
+        return [each.order for each in runtime_state.orders]
 
     assert open_orders(with_order, 0) == [order]
-    knowledge.closed_order = order.identity
+    runtime_state.closed_order = order.identity
     assert open_orders(with_order, 0.1) == []
     assert open_orders(snapshot(8), 0.2) == []
     assert open_orders(replace(with_order, index=9), 0.3) == [order]
-    assert knowledge.standby_site.reads_since == NOW.after(0.3)
+    assert runtime_state.standby_site.reads_since == NOW.after(0.3)
 
 
 @pytest.mark.parametrize(("epoch", "sequence", "went_back"), [(3, 9, True), (2, 99, True), (3, 10, False), (3, 11, False), (4, 1, False)])
 def test_a_record_below_the_highest_ever_seen_is_the_past_restored(epoch: int, sequence: int, went_back: bool) -> None:
-    knowledge = knowing(high=HighWaterMark(3, 10))
-    take(knowledge, snapshot(7, first_record(epoch=epoch, sequence=sequence)))
-    assert knowledge.went_back is went_back
+    runtime_state = knowing(highest_seen=HighWaterMark(3, 10))
+    take(runtime_state, snapshot(7, first_record(epoch=epoch, sequence=sequence)))
+    assert runtime_state.went_back is went_back
     highest = (3, 10) if went_back else (epoch, sequence)
-    assert (knowledge.high.epoch, knowledge.high.sequence) == highest
+    assert (runtime_state.highest_seen.epoch, runtime_state.highest_seen.sequence) == highest
 
 
 def test_another_store_is_the_past_restored_whatever_it_says() -> None:
-    knowledge = knowing(foreign_store=True)
-    take(knowledge, snapshot(7, first_record(epoch=9)))
-    assert knowledge.went_back
-    assert knowledge.high.epoch == 0
+    runtime_state = knowing(is_foreign_store=True)
+    take(runtime_state, snapshot(7, first_record(epoch=9)))
+    assert runtime_state.went_back
+    assert runtime_state.highest_seen.epoch == 0
 
 
 def test_the_highest_only_rises() -> None:
@@ -123,14 +134,14 @@ def test_the_highest_only_rises() -> None:
 
 def test_a_member_behind_a_translated_address_is_no_stranger() -> None:
     """Its upstream sees an address that nobody knows, and it says itself that it receives from there."""
-    knowledge = knowing(service=ServiceView(ServiceState.PRIMARY, strangers=("172.18.0.1:6379",)))
-    assert knowledge.member_value(NOW).strangers == ("172.18.0.1:6379",)
+    runtime_state = knowing(service=ServiceView(ServiceState.PRIMARY, unknown_replicas=("172.18.0.1:6379",)))
+    assert runtime_state.build_heartbeat(NOW).strangers == ("172.18.0.1:6379",)
     receives = MemberValue(1, "life-2", ServiceState.STANDBY, upstream="pg1", receiving=True)
-    take(knowledge, snapshot(7))
-    take(knowledge, snapshot(8, pg2=receives))
-    assert knowledge.member_value(NOW).strangers == ()
-    knowledge.service = replace(knowledge.service, strangers=("172.18.0.1:6379", "192.0.2.9"))
-    assert knowledge.member_value(NOW).strangers == ("172.18.0.1:6379", "192.0.2.9")
+    take(runtime_state, snapshot(7))
+    take(runtime_state, snapshot(8, pg2=receives))
+    assert runtime_state.build_heartbeat(NOW).strangers == ()
+    runtime_state.service = replace(runtime_state.service, unknown_replicas=("172.18.0.1:6379", "192.0.2.9"))
+    assert runtime_state.build_heartbeat(NOW).strangers == ("172.18.0.1:6379", "192.0.2.9")
 
 
 # ---------------------------------------------------------------------------------------------------- the own lease
@@ -138,64 +149,68 @@ def test_a_member_behind_a_translated_address_is_no_stranger() -> None:
 
 def test_the_own_attempt_is_dated_by_the_record_that_names_it() -> None:
     attempt = Attempt(first_record(nonce="n2", sequence=2), NOW.after(-0.2))
-    knowledge = knowing(tenure=replace(own_tenure(), attempts=(attempt,)))
-    take(knowledge, snapshot(8, attempt.record))
-    assert knowledge.tenure is not None
-    assert (knowledge.tenure.dated, knowledge.tenure.index, knowledge.tenure.attempts) == (attempt.sent, 8, ())
+    runtime_state = knowing(held_lease=replace(own_tenure(), attempts=(attempt,)))
+    take(runtime_state, snapshot(8, attempt.record))
+    assert runtime_state.held_lease is not None
+    assert (runtime_state.held_lease.confirmed_sent_at, runtime_state.held_lease.index, runtime_state.held_lease.attempts) == (
+        attempt.sent_at,
+        8,
+        (),
+    )
 
 
 @pytest.mark.parametrize("taken", [first_record(holder="pg2", epoch=2), first_record(nonce="somebody's"), first_record(epoch=2)])
 def test_a_record_of_anybody_else_ends_the_tenure(taken: LeaseRecord) -> None:
-    knowledge = knowing(tenure=own_tenure())
-    take(knowledge, snapshot(8, taken))
-    assert knowledge.tenure is None
+    runtime_state = knowing(held_lease=own_tenure())
+    take(runtime_state, snapshot(8, taken))
+    assert runtime_state.held_lease is None
 
 
 def test_the_own_give_up_ends_the_tenure() -> None:
     given_up = Attempt(first_record(nonce="n2", sequence=2, state=LeaseState.VACATED), NOW)
-    knowledge = knowing(tenure=replace(own_tenure(), attempts=(given_up,)))
-    take(knowledge, snapshot(8, given_up.record))
-    assert knowledge.tenure is None
+    runtime_state = knowing(held_lease=replace(own_tenure(), attempts=(given_up,)))
+    take(runtime_state, snapshot(8, given_up.record))
+    assert runtime_state.held_lease is None
 
 
 def test_a_missing_or_unreadable_key_decides_nothing() -> None:
-    knowledge = knowing(tenure=own_tenure())
-    take(knowledge, snapshot(8))
-    take(knowledge, Snapshot(9, {KEY: Entry(b"{}", 9, "s1")}))
-    assert knowledge.tenure == own_tenure()
-    assert knowledge.view(NOW).lease.exists
-    assert knowledge.view(NOW).lease.record is None
+    runtime_state = knowing(held_lease=own_tenure())
+    take(runtime_state, snapshot(8))
+    take(runtime_state, Snapshot(9, {KEY: Entry(b"{}", 9, "s1")}))
+    assert runtime_state.held_lease == own_tenure()
+    assert runtime_state.view(NOW).lease.exists
+    assert runtime_state.view(NOW).lease.record is None
 
 
 def test_what_went_back_decides_nothing() -> None:
-    knowledge = knowing(tenure=own_tenure(), high=HighWaterMark(1, 5), undecided_takeover_index=3)
-    take(knowledge, snapshot(8, first_record(holder="pg2")))
-    assert (knowledge.tenure, knowledge.undecided_takeover_index) == (own_tenure(), 3)
+    runtime_state = knowing(held_lease=own_tenure(), highest_seen=HighWaterMark(1, 5), undecided_takeover_index=3)
+    take(runtime_state, snapshot(8, first_record(holder="pg2")))
+    assert (runtime_state.held_lease, runtime_state.undecided_takeover_index) == (own_tenure(), 3)
 
 
 @pytest.mark.parametrize(("index", "left"), [(6, 7), (7, 7), (8, None)])
 def test_a_takeover_is_undecided_while_what_it_was_built_upon_stands(index: int, left: int | None) -> None:
-    knowledge = knowing(undecided_takeover_index=7)
-    take(knowledge, snapshot(index, first_record(holder="pg2")))
-    assert knowledge.view(NOW).undecided_takeover_index == left
+    runtime_state = knowing(undecided_takeover_index=7)
+    take(runtime_state, snapshot(index, first_record(holder="pg2")))
+    assert runtime_state.view(NOW).undecided_takeover_index == left
 
 
 def test_a_missing_key_leaves_a_takeover_undecided() -> None:
-    knowledge = knowing(undecided_takeover_index=7)
-    take(knowledge, snapshot(9))
-    assert knowledge.undecided_takeover_index == 7
+    runtime_state = knowing(undecided_takeover_index=7)
+    take(runtime_state, snapshot(9))
+    assert runtime_state.undecided_takeover_index == 7
 
 
 # ---------------------------------------------------------------------------------------------------- the service
 
 
 def test_since_is_when_the_state_was_first_seen() -> None:
-    knowledge = knowing()
-    knowledge.take_service(ServiceView(ServiceState.STANDBY), NOW)
-    knowledge.take_service(ServiceView(ServiceState.STANDBY, sentence="again"), NOW.after(1))
-    assert (knowledge.service.since, knowledge.service.seen) == (NOW, NOW.after(1))
-    knowledge.take_service(ServiceView(ServiceState.CRASHED), NOW.after(2))
-    assert knowledge.service.since == NOW.after(2)
+    runtime_state = knowing()
+    runtime_state.apply_service_poll(ServiceView(ServiceState.STANDBY), NOW)
+    runtime_state.apply_service_poll(ServiceView(ServiceState.STANDBY, sentence="again"), NOW.after(1))
+    assert (runtime_state.service.since, runtime_state.service.polled_at) == (NOW, NOW.after(1))
+    runtime_state.apply_service_poll(ServiceView(ServiceState.CRASHED), NOW.after(2))
+    assert runtime_state.service.since == NOW.after(2)
 
 
 STANDBY = ServiceView(ServiceState.STANDBY, position=Position(1, 100), upstream="pg2")
@@ -217,9 +232,9 @@ STANDBY = ServiceView(ServiceState.STANDBY, position=Position(1, 100), upstream=
     ],
 )
 def test_what_the_others_should_hear_of_at_once(seen: ServiceView, news: bool) -> None:
-    knowledge = knowing()
-    assert knowledge.take_service(STANDBY, NOW)
-    assert knowledge.take_service(seen, NOW) is news
+    runtime_state = knowing()
+    assert runtime_state.apply_service_poll(STANDBY, NOW)
+    assert runtime_state.apply_service_poll(seen, NOW) is news
 
 
 @pytest.mark.parametrize(
@@ -227,19 +242,19 @@ def test_what_the_others_should_hear_of_at_once(seen: ServiceView, news: bool) -
     [(STANDBY, 3), (replace(STANDBY, receiving=True), None), (replace(STANDBY, state=ServiceState.DOWN), None)],
 )
 def test_a_final_position_stays_final_while_it_stands_by_and_receives_nothing(seen: ServiceView, final: int | None) -> None:
-    knowledge = knowing(stopped_for_epoch=3, own_timelines=((1, 2),), took_writes=True)
-    knowledge.take_service(seen, NOW)
-    assert knowledge.service.stopped_for_epoch == knowledge.view(NOW).members["pg1"].stopped_for_epoch == final
-    assert (knowledge.service.own_timelines, knowledge.service.took_writes) == (((1, 2),), True)
+    runtime_state = knowing(stopped_for_epoch=3, own_timelines=((1, 2),), took_writes=True)
+    runtime_state.apply_service_poll(seen, NOW)
+    assert runtime_state.service.stopped_for_epoch == runtime_state.view(NOW).members["pg1"].stopped_for_epoch == final
+    assert (runtime_state.service.promoted_timelines, runtime_state.service.was_primary_before_bootstrap) == (((1, 2),), True)
 
 
 def test_a_final_position_is_what_was_replayed_whatever_else_was_received() -> None:
     """(Half a record of the dead leader made the best standby seem to be of another history.)"""
-    knowledge = knowing(stopped_for_epoch=3, stopped_at=Position(1, 90))
-    knowledge.take_service(STANDBY, NOW)
-    assert knowledge.service.position == Position(1, 90)
-    knowledge.take_service(replace(STANDBY, receiving=True), NOW)
-    assert knowledge.service.position == Position(1, 100)
+    runtime_state = knowing(stopped_for_epoch=3, stopped_at=Position(1, 90))
+    runtime_state.apply_service_poll(STANDBY, NOW)
+    assert runtime_state.service.position == Position(1, 90)
+    runtime_state.apply_service_poll(replace(STANDBY, receiving=True), NOW)
+    assert runtime_state.service.position == Position(1, 100)
 
 
 @pytest.mark.parametrize(
@@ -254,139 +269,145 @@ def test_a_final_position_is_what_was_replayed_whatever_else_was_received() -> N
     ],
 )
 def test_what_ran_before_the_group_had_a_leader(state: ServiceState, sealed: bool, ran: bool) -> None:
-    knowledge = knowing()
-    assert not knowledge.ran_before, "not looked at yet"
-    knowledge.take_service(ServiceView(state, sealed=sealed), NOW)
-    assert knowledge.ran_before is ran
-    knowledge.high = max(knowledge.high, HighWaterMark(1, 1))
-    assert not knowledge.ran_before
+    runtime_state = knowing()
+    assert not runtime_state.is_unmanaged_primary, "not looked at yet"
+    runtime_state.apply_service_poll(ServiceView(state, sealed=sealed), NOW)
+    assert runtime_state.is_unmanaged_primary is ran
+    runtime_state.highest_seen = max(runtime_state.highest_seen, HighWaterMark(1, 1))
+    assert not runtime_state.is_unmanaged_primary
 
 
 def test_a_service_without_data_that_ran_before_is_no_less_its_operators() -> None:
     """(It counts as sealed by nature.)"""
-    knowledge = knowing(group=replace(SPEC, engine="service"))
-    knowledge.take_service(ServiceView(ServiceState.PRIMARY, sealed=True), NOW)
-    assert knowledge.ran_before
+    runtime_state = knowing(group=replace(SPEC, engine="service"))
+    runtime_state.apply_service_poll(ServiceView(ServiceState.PRIMARY, sealed=True), NOW)
+    assert runtime_state.is_unmanaged_primary
 
 
 def test_a_member_whose_fences_are_missing_says_that_it_had_better_not_be_chosen() -> None:
     fenced = replace(SPEC, required_fences=frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}))
-    knowledge = knowing(group=fenced)
-    assert knowledge.member_value(NOW).problem == "required fencing is unavailable (watchdog)"
-    knowledge.fences = FenceView(frozenset({FenceLayer.WATCHDOG}))
-    assert knowledge.member_value(NOW).problem == ""
+    runtime_state = knowing(group=fenced)
+    assert runtime_state.build_heartbeat(NOW).problem == "required fencing is unavailable (watchdog)"
+    runtime_state.fences = FenceView(frozenset({FenceLayer.WATCHDOG}))
+    assert runtime_state.build_heartbeat(NOW).problem == ""
 
 
 def test_a_standby_of_this_primary_is_watched_for_signs_of_life() -> None:
-    knowledge = knowing()
+    runtime_state = knowing()
     silent = replace(
-        STANDBY, state=ServiceState.PRIMARY, replicas=(Replica("pg2", streaming=True, flushed_lsn=0, is_sync=True, reply="1"),)
+        STANDBY, state=ServiceState.PRIMARY, replicas=(Replica("pg2", streaming=True, flushed_lsn=0, is_sync=True, reply_stamp="1"),)
     )
-    knowledge.take_service(replace(silent, replicas=()), NOW)
+    runtime_state.apply_service_poll(replace(silent, replicas=()), NOW)
     for after_s in (1, 2, 3):
-        knowledge.take_service(silent, NOW.after(after_s))
-    assert [r.heard for r in knowledge.service.replicas] == [NOW.after(1)], "it connected, and then said nothing"
+        runtime_state.apply_service_poll(silent, NOW.after(after_s))
+    assert [r.last_alive_at for r in runtime_state.service.replicas] == [NOW.after(1)], "it connected, and then said nothing"
 
 
 def test_failures_in_a_row_are_counted_by_kind() -> None:
-    knowledge = knowing()
+    runtime_state = knowing()
     start = StartService(1)
     fence = FenceService(1, "x")
     for moment, (command, ok) in enumerate([(start, False), (start, False), (fence, True), (start, False)]):
-        knowledge.note_outcome(command, ok, NOW.after(moment), "words")
-    outcomes = knowledge.view(NOW).outcomes
-    assert (outcomes["StartService"].failures, outcomes["StartService"].ended) == (3, NOW.after(3))
+        runtime_state.note_outcome(command, ok, NOW.after(moment), "words")
+    outcomes = runtime_state.view(NOW).outcomes
+    assert (outcomes["StartService"].failures, outcomes["StartService"].ended_at) == (3, NOW.after(3))
     assert (outcomes["FenceService"].ok, outcomes["FenceService"].failures) == (True, 0)
-    knowledge.note_outcome(start, ok=True, ended=NOW, sentence="")
-    assert knowledge.outcomes["StartService"].failures == 0
+    runtime_state.note_outcome(start, ok=True, ended=NOW, sentence="")
+    assert runtime_state.outcomes["StartService"].failures == 0
 
 
 # ---------------------------------------------------------------------------------------------------- what goes out
 
 
 def test_the_heartbeat_says_which_old_primaries_were_seen() -> None:
-    knowledge = knowing()
+    runtime_state = knowing()
     record = first_record(holder="pg2", epoch=7, debts=(Debt(6, "pg3", 5.6), Debt(5, "pg1", 5.6)))
-    take(knowledge, snapshot(3, record))
-    assert knowledge.debtors() == ("pg3",)
-    assert knowledge.member_value(NOW).witnessed == ()
-    knowledge.observation = Observation("pg2", 7, writable=True, asked=NOW, since=NOW, sentence="")
-    knowledge.note_debtor("pg3", writable=True, sentence="", asked=NOW)
-    knowledge.take_service(ServiceView(ServiceState.PRIMARY), NOW)
+    take(runtime_state, snapshot(3, record))
+    assert runtime_state.awaited_former_leaders() == ("pg3",)
+    assert runtime_state.build_heartbeat(NOW).witnessed == ()
+    runtime_state.observation = Observation("pg2", 7, writable=True, probed_at=NOW, since=NOW, sentence="")
+    runtime_state.note_former_leader_probe("pg3", writable=True, sentence="", probed_at=NOW)
+    runtime_state.apply_service_poll(ServiceView(ServiceState.PRIMARY), NOW)
     later = NOW.after(0.2)
-    said = knowledge.member_value(later).witnessed
+    said = runtime_state.build_heartbeat(later).witnessed
     assert [(w.node, w.epoch) for w in said] == [("pg2", 7), ("pg3", 6), ("pg1", 5)], "the own service, too, when it has no lease"
     assert all(w.age_s == pytest.approx(0.2) for w in said)
-    assert knowledge.member_value(NOW.after(0.4)).witnessed == (), "three renew periods ago"
-    knowledge.note_debtor("pg3", writable=None, sentence="", asked=later)
-    assert ("pg3", 6) not in knowledge.witnessed(later)
-    take(knowledge, snapshot(4, replace(record, debts=(), sequence=2)))
-    knowledge.note_debtor("pg3", writable=True, sentence="", asked=later)
-    assert knowledge.seen_debtors == {}, "nobody waits for it any more"
+    assert runtime_state.build_heartbeat(NOW.after(0.4)).witnessed == (), "three renew periods ago"
+    runtime_state.note_former_leader_probe("pg3", writable=None, sentence="", probed_at=later)
+    assert ("pg3", 6) not in runtime_state.primaries_seen(later)
+    take(runtime_state, snapshot(4, replace(record, debts=(), sequence=2)))
+    runtime_state.note_former_leader_probe("pg3", writable=True, sentence="", probed_at=later)
+    assert runtime_state.former_leader_probes == {}, "nobody waits for it any more"
 
 
 def test_the_heartbeat_says_which_terms_it_has_and_had() -> None:
-    knowledge = knowing()
-    assert knowledge.member_value(NOW).shared == (SPEC.shared,)
+    runtime_state = knowing()
+    assert runtime_state.build_heartbeat(NOW).shared == (SPEC.shared_settings,)
     fresh = replace(SPEC, witnesses=("edge1", "edge2"))
-    knowledge.take_group(replace(SPEC, patience_s=99.0))
-    assert knowledge.member_value(NOW).shared == (SPEC.shared,), "not a term that others must agree on"
-    knowledge.take_group(fresh)
-    assert knowledge.member_value(NOW).shared == (fresh.shared, SPEC.shared)
+    runtime_state.set_group(replace(SPEC, patience_s=99.0))
+    assert runtime_state.build_heartbeat(NOW).shared == (SPEC.shared_settings,), "not a term that others must agree on"
+    runtime_state.set_group(fresh)
+    assert runtime_state.build_heartbeat(NOW).shared == (fresh.shared_settings, SPEC.shared_settings)
     again = replace(SPEC, witnesses=("edge1",))
-    knowledge.take_group(again)
-    assert knowledge.member_value(NOW).shared == (again.shared, fresh.shared, SPEC.shared), "the leader may not have the first edit yet"
+    runtime_state.set_group(again)
+    assert runtime_state.build_heartbeat(NOW).shared == (again.shared_settings, fresh.shared_settings, SPEC.shared_settings), (
+        "the leader may not have the first edit yet"
+    )
 
 
 def test_the_heartbeat_says_how_far_the_leader_wrote_until_the_record_says_it_again() -> None:
-    knowledge = knowing()
-    question = Question(SPEC.name, 1, "round", "pg2", 2.5, Position(1, 9000))
-    take(knowledge, snapshot(3, first_record(holder="pg2", sequence=1)))
-    knowledge.hear_leader(question, NOW.after(1))
-    assert knowledge.member_value(NOW.after(1)).leader_wrote_to == Position(1, 9000)
-    knowledge.hear_leader(replace(question, wrote_to=None), NOW.after(2))
-    knowledge.hear_leader(replace(question, epoch=0, wrote_to=Position(1, 10)), NOW.after(2))
-    assert knowledge.member_value(NOW.after(60)).leader_wrote_to == Position(1, 9000)
-    take(knowledge, snapshot(4, first_record(holder="pg2", sequence=2)), now=NOW.after(61))
-    assert knowledge.member_value(NOW.after(61)).leader_wrote_to is None
+    runtime_state = knowing()
+    question = PromiseRequest(SPEC.name, 1, "round", "pg2", 2.5, Position(1, 9000))
+    take(runtime_state, snapshot(3, first_record(holder="pg2", sequence=1)))
+    runtime_state.note_failsafe_request(question, NOW.after(1))
+    assert runtime_state.build_heartbeat(NOW.after(1)).leader_wrote_to == Position(1, 9000)
+    runtime_state.note_failsafe_request(replace(question, wrote_to=None), NOW.after(2))
+    runtime_state.note_failsafe_request(replace(question, epoch=0, wrote_to=Position(1, 10)), NOW.after(2))
+    assert runtime_state.build_heartbeat(NOW.after(60)).leader_wrote_to == Position(1, 9000)
+    take(runtime_state, snapshot(4, first_record(holder="pg2", sequence=2)), now=NOW.after(61))
+    assert runtime_state.build_heartbeat(NOW.after(61)).leader_wrote_to is None
 
 
 def test_the_heartbeat_says_whom_it_promised() -> None:
-    knowledge = knowing(promise=Promise(1, "pg2", 2.5, NOW))
-    take(knowledge, snapshot(3, first_record(holder="pg2")))
-    assert knowledge.member_value(NOW.after(1)).promised_epoch == 1
-    assert knowledge.member_value(NOW.after(9)).promised_epoch is None
-    knowledge.promise = Promise(None, "", 2.5, NOW)
-    assert knowledge.member_value(NOW.after(1)).promised_epoch == 1, "what a forgotten life may have promised"
+    runtime_state = knowing(promise=Promise(1, "pg2", 2.5, NOW))
+    take(runtime_state, snapshot(3, first_record(holder="pg2")))
+    assert runtime_state.build_heartbeat(NOW.after(1)).promised_epoch == 1
+    assert runtime_state.build_heartbeat(NOW.after(9)).promised_epoch is None
+    runtime_state.promise = Promise(None, "", 2.5, NOW)
+    assert runtime_state.build_heartbeat(NOW.after(1)).promised_epoch == 1, "what a forgotten life may have promised"
 
 
 def test_the_heartbeat_says_what_this_node_is() -> None:
-    knowledge = knowing(beat=4, fences=FenceView(frozenset({FenceLayer.WATCHDOG, FenceLayer.SEAL})))
-    knowledge.take_service(replace(STANDBY, receiving=True), NOW)
-    take(knowledge, snapshot(3, first_record(epoch=6, paused=True)))
-    value = knowledge.member_value(NOW)
+    runtime_state = knowing(beat=4, fences=FenceView(frozenset({FenceLayer.WATCHDOG, FenceLayer.SEAL})))
+    runtime_state.apply_service_poll(replace(STANDBY, receiving=True), NOW)
+    take(runtime_state, snapshot(3, first_record(epoch=6, paused=True)))
+    value = runtime_state.build_heartbeat(NOW)
     assert (value.beat, value.incarnation, value.state, value.position) == (4, "life-1", ServiceState.STANDBY, Position(1, 100))
     assert (value.upstream, value.receiving, value.paused_epoch) == ("pg2", True, 6)
     assert value.standing == ("seal", "watchdog")
-    take(knowledge, snapshot(4, first_record(epoch=6)))
-    assert knowledge.member_value(NOW).paused_epoch is None
+    take(runtime_state, snapshot(4, first_record(epoch=6)))
+    assert runtime_state.build_heartbeat(NOW).paused_epoch is None
 
 
 def test_a_view_is_frozen_and_shows_the_own_member_as_it_is() -> None:
-    knowledge = knowing()
+    runtime_state = knowing()
     old = MemberValue(1, "life-0", ServiceState.PRIMARY)
-    take(knowledge, snapshot(3, pg1=old, pg2=old))
-    knowledge.take_service(STANDBY, NOW)
-    knowledge.in_flight[1] = InFlight(StartService(1), NOW)
-    view = knowledge.view(NOW)
-    assert (view.members["pg1"].state, view.members["pg1"].moved, view.members["pg1"].incarnation) == (ServiceState.STANDBY, NOW, "life-1")
+    take(runtime_state, snapshot(3, pg1=old, pg2=old))
+    runtime_state.apply_service_poll(STANDBY, NOW)
+    runtime_state.in_flight[1] = InFlight(StartService(1), NOW)
+    view = runtime_state.view(NOW)
+    assert (view.members["pg1"].state, view.members["pg1"].heartbeat_at, view.members["pg1"].incarnation) == (
+        ServiceState.STANDBY,
+        NOW,
+        "life-1",
+    )
     assert view.members["pg2"].state is ServiceState.PRIMARY
-    knowledge.in_flight.clear()
-    knowledge.note_outcome(StartService(1), ok=False, ended=NOW, sentence=str(ActionError("no")))
+    runtime_state.in_flight.clear()
+    runtime_state.note_outcome(StartService(1), ok=False, ended=NOW, sentence=str(ActionError("no")))
     assert (len(view.in_flight), view.outcomes) == (1, {})
 
 
 def test_before_the_first_reading_nothing_is_known() -> None:
     view = knowing().view(NOW)
-    assert (view.lease.exists, view.coordination.answered, view.votes, view.words, view.intents) == (False, None, {}, {}, ())
+    assert (view.lease.exists, view.coordination.last_read_at, view.votes, view.confirmations, view.intents) == (False, None, {}, {}, ())
     assert list(view.members) == ["pg1"]

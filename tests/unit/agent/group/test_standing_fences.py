@@ -9,7 +9,7 @@ from agent.decision.command import Command, FollowLeader, HookRole, RejoinMode, 
 from agent.decision.group import FenceLayer
 from agent.decision.lease import Position
 from agent.decision.view import InFlight, ServiceState
-from agent.group.standing_fences import standing_now
+from agent.group.standing_fences import armed_fences
 from tests.unit.agent.looped import Looped, looped
 
 
@@ -32,31 +32,31 @@ async def test_which_fences_stand(group: Looped, alive: bool, state: ServiceStat
     group.stage.watchdog.alive = alive
     group.stage.service.seen = replace(group.stage.service.seen, state=state, sealed=sealed, position=Position(1, 1))
     await group.loop.refresh_service()
-    fences = standing_now(group.stage.tools)
-    assert fences.standing == standing
+    fences = armed_fences(group.stage.tools)
+    assert fences.available == standing
     assert fences.watchdog_alive is alive
 
 
 async def test_how_the_kernel_layer_stands_is_shown(group: Looped) -> None:
-    group.stage.tools.kernel_absence = "no numbers"
-    fences = standing_now(group.stage.tools)
+    group.stage.tools.kernel_unavailable_reason = "no numbers"
+    fences = armed_fences(group.stage.tools)
     assert (fences.kernel_epoch, fences.kernel_problem) == (None, "no numbers")
     kernel = group.stage.with_kernel()
     kernel.epoch = 4
-    fences = standing_now(group.stage.tools)
-    assert FenceLayer.KERNEL in fences.standing
+    fences = armed_fences(group.stage.tools)
+    assert FenceLayer.KERNEL in fences.available
     assert (fences.kernel_epoch, fences.kernel_problem) == (4, "")
-    kernel.stands = False
+    kernel.is_working = False
     kernel.epoch = None
     kernel.problem = "no right"
-    fences = standing_now(group.stage.tools)
-    assert FenceLayer.KERNEL not in fences.standing
+    fences = armed_fences(group.stage.tools)
+    assert FenceLayer.KERNEL not in fences.available
     assert (fences.kernel_epoch, fences.kernel_problem) == (None, "no right")
 
 
 async def test_what_has_not_changed_is_no_news(group: Looped) -> None:
-    group.stage.knowledge.fences = standing_now(group.stage.tools)
-    assert standing_now(group.stage.tools) is group.stage.knowledge.fences
+    group.stage.runtime_state.fences = armed_fences(group.stage.tools)
+    assert armed_fences(group.stage.tools) is group.stage.runtime_state.fences
 
 
 @pytest.mark.parametrize(
@@ -69,12 +69,12 @@ async def test_a_deadline_of_before_does_not_kill_what_starts_or_follows_for_lon
     group: Looped, command: Command, state: ServiceState
 ) -> None:
     """A renewal that was on its way armed the watchdog once more, after the service had been stopped for a switchover."""
-    knowledge = group.stage.knowledge
+    runtime_state = group.stage.runtime_state
     now = group.stage.clock.now()
     await group.loop.refresh_reading()
-    knowledge.fences = replace(knowledge.fences, armed_epoch=1, armed_deadline=now.after(9))
+    runtime_state.fences = replace(runtime_state.fences, armed_epoch=1, armed_deadline=now.after(9))
     group.stage.service.seen = replace(group.stage.service.seen, state=state)
-    knowledge.in_flight[1] = InFlight(command, now)
+    runtime_state.in_flight[1] = InFlight(command, now)
     await group.loop.refresh_service()
-    knowledge.in_flight.clear()
+    runtime_state.in_flight.clear()
     assert group.stage.watchdog.calls == ["release pg-main"]

@@ -9,7 +9,7 @@ from actions.base import ActionTooLate
 from agent.decision.command import FenceService, PromoteService
 from agent.decision.group import FenceLayer
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import Tenure
+from agent.decision.lease import HeldLease
 from agent.group import crash_points
 from agent.group.crash_points import CrashPoint
 from agent.group.tools import ExecutorContext
@@ -22,36 +22,36 @@ PROMOTE = PromoteService(1, None, ())
 def leading(stage: Stage) -> Stage:
     """It holds epoch 1 for 2 s by its own reckoning, and the watchdog for 1.5 s."""
     now = stage.clock.now()
-    stage.knowledge.tenure = Tenure(first_record(), 3, "s1", dated=now)
-    stage.knowledge.high = max(stage.knowledge.high, HighWaterMark(1, 1))
-    stage.knowledge.fences = replace(stage.knowledge.fences, armed_epoch=1, armed_deadline=now.after(1.5))
+    stage.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
+    stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(1, 1))
+    stage.runtime_state.fences = replace(stage.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5))
     return stage
 
 
 def test_the_earlier_deadline_counts(leading: Stage) -> None:
-    tenure = leading.knowledge.tenure
-    armed = leading.knowledge.fences.armed_deadline
-    assert tenure is not None
-    assert leading.tools.owned_deadline == armed
-    leading.knowledge.fences = replace(leading.knowledge.fences, armed_deadline=leading.clock.now().after(60))
-    assert leading.tools.owned_deadline == tenure.deadline
+    held_lease = leading.runtime_state.held_lease
+    armed = leading.runtime_state.fences.armed_deadline
+    assert held_lease is not None
+    assert leading.tools.effective_deadline == armed
+    leading.runtime_state.fences = replace(leading.runtime_state.fences, armed_deadline=leading.clock.now().after(60))
+    assert leading.tools.effective_deadline == held_lease.deadline
 
 
 @pytest.mark.parametrize("fences", [{"armed_epoch": 2}, {"armed_epoch": None}, {"armed_deadline": None}])
 def test_what_the_watchdog_does_not_hold_is_not_owned(leading: Stage, fences: dict[str, object]) -> None:
-    leading.knowledge.fences = replace(leading.knowledge.fences, **fences)  # type: ignore[arg-type]
-    assert leading.tools.owned_deadline is None
-    leading.knowledge.group = replace(SPEC, required_fences=frozenset({FenceLayer.SEAL}))
-    assert leading.knowledge.tenure is not None
-    assert leading.tools.owned_deadline == leading.knowledge.tenure.deadline
+    leading.runtime_state.fences = replace(leading.runtime_state.fences, **fences)  # type: ignore[arg-type]
+    assert leading.tools.effective_deadline is None
+    leading.runtime_state.group = replace(SPEC, required_fences=frozenset({FenceLayer.SEAL}))
+    assert leading.runtime_state.held_lease is not None
+    assert leading.tools.effective_deadline == leading.runtime_state.held_lease.deadline
 
 
 def test_nobody_owns_what_was_never_dated(leading: Stage) -> None:
-    assert leading.knowledge.tenure is not None
-    leading.knowledge.tenure = replace(leading.knowledge.tenure, dated=None)
-    assert leading.tools.owned_deadline is None
-    leading.knowledge.tenure = None
-    assert leading.tools.owned_deadline is None
+    assert leading.runtime_state.held_lease is not None
+    leading.runtime_state.held_lease = replace(leading.runtime_state.held_lease, confirmed_sent_at=None)
+    assert leading.tools.effective_deadline is None
+    leading.runtime_state.held_lease = None
+    assert leading.tools.effective_deadline is None
 
 
 def test_the_lease_permits_while_it_lasts(leading: Stage) -> None:
@@ -64,10 +64,10 @@ def test_the_lease_permits_while_it_lasts(leading: Stage) -> None:
 
 def test_permission_is_asked_anew_each_time(leading: Stage) -> None:
     guard = leading.tools.lease_guard(PROMOTE, "")
-    leading.knowledge.high = max(leading.knowledge.high, HighWaterMark(2, 1))
+    leading.runtime_state.highest_seen = max(leading.runtime_state.highest_seen, HighWaterMark(2, 1))
     with pytest.raises(ActionTooLate, match=r"newer epoch \(2\)"):
         guard.permit()
-    leading.knowledge.tenure = None
+    leading.runtime_state.held_lease = None
     with pytest.raises(ActionTooLate, match="no longer holds"):
         guard.permit()
 
@@ -78,14 +78,14 @@ def test_the_lease_of_another_epoch_permits_nothing(leading: Stage) -> None:
 
 
 def test_without_an_acknowledged_deadline_nothing_is_permitted(leading: Stage) -> None:
-    leading.knowledge.fences = replace(leading.knowledge.fences, armed_deadline=None)
+    leading.runtime_state.fences = replace(leading.runtime_state.fences, armed_deadline=None)
     with pytest.raises(ActionTooLate, match="expired"):
         leading.tools.lease_guard(PROMOTE, "").permit()
 
 
 async def test_what_only_makes_it_safer_is_always_permitted_and_journaled(stage: Stage) -> None:
     entry = await stage.tools.journal.begin("StopService", 1, SPEC.name)
-    guard = stage.tools.open_guard(PROMOTE, entry)
+    guard = stage.tools.unrestricted_guard(PROMOTE, entry)
     guard.permit()
     await guard.step("stop")
     assert [e.steps for e in stage.tools.journal.unfinished()] == [("stop",)]
@@ -102,13 +102,13 @@ async def test_a_step_is_in_the_journal_before_an_agent_dies_at_it(stage: Stage,
     passed: list[tuple[str, str, int]] = []
 
     class Noting(CrashPoint):
-        def passing(self, command: str, step: str) -> None:
+        def before_step(self, command: str, step: str) -> None:
             passed.append((command, step, len(stage.tools.journal.unfinished()[0].steps)))
 
-    stage.tools.crash_point = Noting({crash_points.VARIABLE: ""}, tmp_path)
+    stage.tools.crash_point = Noting({crash_points.ENVIRONMENT_VARIABLE: ""}, tmp_path)
     entry = await stage.tools.journal.begin("PromoteService", 1, SPEC.name)
     await stage.tools.lease_guard(PROMOTE, entry).step("promote")
-    await stage.tools.open_guard(FenceService(1, ""), entry).step("kill")
+    await stage.tools.unrestricted_guard(FenceService(1, ""), entry).step("kill")
     assert passed == [("PromoteService", "promote", 1), ("FenceService", "kill", 2)]
 
 
@@ -116,8 +116,8 @@ async def test_nobody_asked_for_fresh_facts_yet(stage: Stage) -> None:
     plain = ExecutorContext(
         ShiftedClock(),
         stage.wires,
-        stage.knowledge,
-        stage.tools.remembered,
+        stage.runtime_state,
+        stage.tools.persistent_state,
         stage.tools.journal,
         None,
         None,
@@ -125,4 +125,4 @@ async def test_nobody_asked_for_fresh_facts_yet(stage: Stage) -> None:
     )
     await plain.refresh()
     await plain.refresh_reading()
-    assert stage.tools.the_service() is stage.service
+    assert stage.tools.require_service() is stage.service

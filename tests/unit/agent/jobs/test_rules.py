@@ -5,16 +5,16 @@ from dataclasses import replace
 import pytest
 
 from agent.jobs import rules
-from agent.jobs.record import Job, Place, Runner, Step, Summary
+from agent.jobs.record import Job, Placement, Runner, Step, Summary
 from agent.reporting.job_status import JobOutcome
 
 ME = Runner("a", "2")
 OTHER = Runner("b", "1")
-UNDO = Step("undo", "undo", Place.ANY, 10)
+UNDO = Step("undo", "undo", Placement.ANY, 10)
 
 
-def job(place: str = Place.ANY, *, once: bool = False, no_return: bool = False, **fields: object) -> Job:
-    steps = (Step("first", "first", Place.ANY, 10), Step("second", "second", place, 10, once=once, no_return=no_return))
+def job(place: str = Placement.ANY, *, once: bool = False, no_return: bool = False, **fields: object) -> Job:
+    steps = (Step("first", "first", Placement.ANY, 10), Step("second", "second", place, 10, once=once, no_return=no_return))
     return replace(Job("1", "g", "trial", "ann", "", 0.0, steps=steps, undo=(UNDO,), step=1), **fields)
 
 
@@ -23,10 +23,10 @@ def job(place: str = Place.ANY, *, once: bool = False, no_return: bool = False, 
     [
         (job(), {}, (ME, "second", None)),
         (job(), {"knows_step": False}, None),
-        (job(Place.MEMBER), {}, None),
-        (job(Place.MEMBER), {"is_member": True}, (ME, "second", None)),
-        (job(Place.LEADER), {"is_member": True}, None),
-        (job(Place.LEADER), {"is_leader": True}, (ME, "second", None)),
+        (job(Placement.MEMBER), {}, None),
+        (job(Placement.MEMBER), {"is_member": True}, (ME, "second", None)),
+        (job(Placement.LEADER), {"is_member": True}, None),
+        (job(Placement.LEADER), {"is_leader": True}, (ME, "second", None)),
         (job("a"), {}, (ME, "second", None)),
         (job("b"), {"unchanged_s": 14.9}, None),
         (job("b"), {"unchanged_s": 15}, (None, "undo", "failed")),
@@ -48,13 +48,13 @@ def job(place: str = Place.ANY, *, once: bool = False, no_return: bool = False, 
 )
 def test_what_an_agent_writes(before: Job, seen: dict, after: tuple | None) -> None:
     changed = rules.next_record(before, rules.Observer(ME, 5.0, **{"unchanged_s": 0.0, "knows_step": True, **seen}))
-    assert (changed and (changed.runner, changed.current and changed.current.name, changed.outcome)) == after
+    assert (changed and (changed.runner, changed.current_step and changed.current_step.name, changed.outcome)) == after
 
 
 def test_a_failed_undo_keeps_the_first_outcome_and_both_causes() -> None:
     refused = rules.failed(job(schedule="daily"), JobOutcome.REFUSED, "one", "a", 0)
     changed = rules.failed(refused, JobOutcome.FAILED, "two", "a", 0)
-    assert (changed.outcome, changed.current, "one" in changed.sentence, "two" in changed.sentence) == ("skipped", None, True, True)
+    assert (changed.outcome, changed.current_step, "one" in changed.sentence, "two" in changed.sentence) == ("skipped", None, True, True)
 
 
 def test_the_newest_success_outlives_other_reports() -> None:
@@ -93,6 +93,6 @@ def test_a_success_in_one_site_clears_only_the_earlier_failures_of_the_other(
     east = Summary(failure, "old", 110.0, has_failed=True, missed=2, slots={"hourly": (100, 200, 300)})
     west = Summary(success, "w", success_wall_s, slots={"hourly": (140,)})
     for summaries in ([east, west], [west, east]):
-        both = rules.merged(summaries)
+        both = rules.merge_summaries(summaries)
         assert (both.success_identity, both.has_failed, both.missed) == ("w", has_failed, missed)
         assert (both.last, sorted(both.slots["hourly"])) == (failure if has_failed else success, [100, 140, 200, 300])

@@ -27,9 +27,9 @@ def test_every_moment_belongs_to_one_scheduled_time(cron: str, start: str, times
     schedule = Schedule("g", "backup", cron, "Europe/Berlin")
     seen = []
     for wall_s in range(unix(start), unix(start) + 2 * 86400 - 3600, 600):
-        latest, following = schedule.around(wall_s)
+        latest, following = schedule.surrounding_times(wall_s)
         assert latest <= wall_s < following
-        assert schedule.around(following)[0] == following
+        assert schedule.surrounding_times(following)[0] == following
         seen.append(latest)
     assert seen == sorted(seen)
     assert list(dict.fromkeys(seen)) == [unix(time) for time in times]

@@ -27,18 +27,18 @@ async def test_the_coordinator_is_asked_about_jobs_only_once_they_are_configured
     clock = SystemClock()
     requests = []
     coordinator = MeasuredCoordinator(await LocalCoordinator.open(tmp_path / "db", clock), clock, lambda *asked: requests.append(asked))
-    knowledge = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
+    runtime_state = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
     audit = EventLog(clock, structlog.get_logger())
-    loops = {"g": SimpleNamespace(view=None, tools=SimpleNamespace(knowledge=knowledge))}
+    loops = {"g": SimpleNamespace(view=None, tools=SimpleNamespace(knowledge=runtime_state))}
     groups = Groups(clock, coordinator, audit, loops, {})
     jobs = Jobs(Host("a", "1", clock, coordinator, audit, tmp_path, configured(), groups, loops, lambda: None, lambda _: None))
     try:
-        await jobs.take(configured())
-        await holds_async(lambda: jobs.look() or not requests, 0.5)
-        await jobs.take(configured(drills={"switchover": {"schedule": "0 0 29 2 *"}}))
+        await jobs.reconfigure(configured())
+        await holds_async(lambda: jobs.poll_markers() or not requests, 0.5)
+        await jobs.reconfigure(configured(drills={"switchover": {"schedule": "0 0 29 2 *"}}))
         (scheduled,) = await eventually_async(lambda: jobs.status.kinds)
         assert (scheduled.kind, scheduled.next_wall_s > clock.wall_s(), bool(requests)) == ("switchover-drill", True, True)
-        assert (await (await jobs.control()).listing("", "", 10)).reports == ()  # a new schedule makes up for no earlier time
+        assert (await (await jobs.control()).list_jobs("", "", 10)).reports == ()  # a new schedule makes up for no earlier time
     finally:
         await jobs.stop()
         await coordinator.close()

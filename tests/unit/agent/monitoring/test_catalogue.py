@@ -48,4 +48,4 @@ def test_each_is_of_its_kind_with_its_options() -> None:
 
 def test_the_same_file_gives_the_same_catalogue() -> None:
     for first, second in zip(catalogue_of(configured(), "pg1"), catalogue_of(configured(), "pg1"), strict=True):
-        assert first.is_same(second)
+        assert first.is_equivalent(second)

@@ -16,7 +16,7 @@ NOW_S = 1_800_000_000.0
 
 def history_of(*runs):
     history = CheckHistory()
-    history.keep(["web"], {})
+    history.track(["web"], {})
     for status, latency_s, periods_ago in runs:
         history.record("web", status, latency_s, NOW_S - periods_ago * PERIOD_S)
     return history
@@ -60,7 +60,7 @@ async def test_the_history_survives_a_restart_except_for_removed_checks(tmp_path
     days = []
     for names in (["web", "old"], ["web"], ["old", "web"]):
         file = HistoryFile(tmp_path, SystemClock())
-        await file.keep(names)
+        await file.track(names)
         days.append({name: day_of(file.history.ring(name), NOW_S).availability_ratio for name in names})
         for name in names:
             file.history.record(name, Status.HEALTHY if len(days) == 1 else Status.UNHEALTHY, 0.1, NOW_S)
@@ -72,7 +72,7 @@ async def test_an_unusable_file_causes_only_warnings(tmp_path: Path) -> None:
     (tmp_path / FILE_NAME).mkdir()
     with capture_logs() as logged:
         file = HistoryFile(tmp_path, SystemClock())
-        await file.keep(["web"])
+        await file.track(["web"])
         file.history.record("web", Status.HEALTHY, 0.1, NOW_S)
         await file.close()
     assert [each["event"] for each in logged] == ["checks.history_lost", "checks.history_not_saved"]

@@ -4,7 +4,7 @@ import structlog
 
 from agent.decision.event_kind import EventKind
 from agent.monitoring.check_history import CheckHistory
-from agent.monitoring.check_report import count_run, judge, note_change
+from agent.monitoring.check_report import count_run, note_change, notify_service
 from agent.monitoring.rise_fall import RiseFall
 from agent.monitoring.scheduler import CheckState, Scheduler
 from agent.reporting.events import EventLog
@@ -23,7 +23,7 @@ class Listening:
     def __init__(self) -> None:
         self.heard: list[tuple[str, Status, str]] = []
 
-    def hear(self, check: str, status: Status, sentence: str) -> bool:
+    def on_check_result(self, check: str, status: Status, sentence: str) -> bool:
         self.heard.append((check, status, sentence))
         return check == "east"
 
@@ -32,7 +32,7 @@ async def test_a_run_is_counted_and_a_change_is_an_event() -> None:
     metrics = Metrics()
     audit = EventLog(StillClock(), structlog.get_logger())
     scheduler = Scheduler(StillClock())
-    metrics.keep([CheckKey("east", "scripted", "liveness")], [])
+    metrics.set_subjects([CheckKey("east", "scripted", "liveness")], [])
     check = ScriptedCheck()
     check.result = Result(Status.UNHEALTHY, "nobody answers")
     await scheduler.reload([scheduled("east", check)])
@@ -49,5 +49,5 @@ async def test_a_run_is_counted_and_a_change_is_an_event() -> None:
 async def test_a_service_hears_of_its_checks() -> None:
     service = Listening()
     async with looped() as group:
-        judge(service.hear, group.loop.look_anew, NEW)
+        notify_service(service.on_check_result, group.loop.poll_service_now, NEW)
     assert service.heard == [("east", Status.UNKNOWN, "")]

@@ -33,13 +33,15 @@ TERMS = {"min_nodes": "0", "max_nodes": "25", "server class": "gp.vs1.large-dfw"
 
 def test_any_facts_of_this_shape_tell_of_a_cloudspace() -> None:
     pools = (ReportedPool("main", TERMS), ReportedPool("spare"))
-    assert cloudspace_of(RUNNERS, is_new=True) == ReportedCloudspace("runners", "dfw-1", 4, pools)
-    assert cloudspace_of(RUNNERS, is_new=False) == ReportedCloudspace("runners", "dfw-1", None, pools), "it may have no node any more"
+    assert cloudspace_of(RUNNERS, is_fresh=True) == ReportedCloudspace("runners", "dfw-1", 4, pools)
+    assert cloudspace_of(RUNNERS, is_fresh=False) == ReportedCloudspace("runners", "dfw-1", None, pools), "it may have no node any more"
 
 
 def test_what_facts_do_not_have_is_unknown() -> None:
-    assert cloudspace_of(PlainCluster("a", "b", (PlainPool("p"),)), is_new=True) == ReportedCloudspace("a", "b", None, (ReportedPool("p"),))
+    assert cloudspace_of(PlainCluster("a", "b", (PlainPool("p"),)), is_fresh=True) == ReportedCloudspace(
+        "a", "b", None, (ReportedPool("p"),)
+    )
 
 
 def test_other_facts_tell_of_none() -> None:
-    assert [cloudspace_of(facts, is_new=True) for facts in (None, Facts(), HttpFacts(200, 2))] == [None] * 3
+    assert [cloudspace_of(facts, is_fresh=True) for facts in (None, Facts(), HttpFacts(200, 2))] == [None] * 3

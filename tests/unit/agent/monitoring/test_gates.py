@@ -80,7 +80,7 @@ async def keeping(
         one.checks[name].result = result
     await scheduler.reload([scheduled(name, check) for name, check in one.checks.items()])
     scheduler.start()
-    await one.keeper.take(parse(text, "f", {}))
+    await one.keeper.reconfigure(parse(text, "f", {}))
     try:
         yield one
     finally:
@@ -108,7 +108,7 @@ async def test_every_node_judges_by_what_all_of_them_see(two: tuple[Keeping, Kee
     one, other = two
     await all_well(one, other)
     for node in two:
-        await node.keeper.take(parse(FILE.replace("10m", "100ms"), "f", {}))
+        await node.keeper.reconfigure(parse(FILE.replace("10m", "100ms"), "f", {}))
     await one.clock.advance_until(lambda: one.gate().is_open and other.gate().is_open)
     other.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
     await one.clock.advance_until(lambda: one.gate().state == "closed")
@@ -121,11 +121,11 @@ async def test_every_node_judges_by_what_all_of_them_see(two: tuple[Keeping, Kee
 
 async def test_each_shows_what_needs_a_look_on_the_others(two: tuple[Keeping, Keeping]) -> None:
     one, other = two
-    await one.clock.advance_until(lambda: [node.healthy_checks for node in one.keeper.others()] == [2])
+    await one.clock.advance_until(lambda: [node.healthy_checks for node in one.keeper.other_nodes()] == [2])
     other.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
-    await one.clock.advance_until(lambda: [[check.name for check in node.checks] for node in one.keeper.others()] == [["west"]])
-    (seen,) = one.keeper.others()[0].checks
-    assert one.keeper.others()[0].page.startswith("http://")
+    await one.clock.advance_until(lambda: [[check.name for check in node.checks] for node in one.keeper.other_nodes()] == [["west"]])
+    (seen,) = one.keeper.other_nodes()[0].checks
+    assert one.keeper.other_nodes()[0].page.startswith("http://")
     assert (seen.status, seen.sentence) == ("unhealthy", "nobody answers")
 
 
@@ -143,9 +143,9 @@ async def test_who_hears_nobody_does_not_know(two: tuple[Keeping, Keeping]) -> N
 async def test_who_has_just_begun_takes_nobody_for_silent(tmp_path: Path) -> None:
     """Else it would give up a step that another node is taking."""
     async with keeping("n1", tmp_path) as one:
-        assert one.keeper.living() == {"n1", "n2"}
+        assert one.keeper.reachable_nodes() == {"n1", "n2"}
         one.clock.shift_s += 60
-        assert one.keeper.living() == {"n1"}
+        assert one.keeper.reachable_nodes() == {"n1"}
 
 
 async def test_the_cloudspaces_are_known_on_every_node(two: tuple[Keeping, Keeping]) -> None:
@@ -177,9 +177,9 @@ async def test_a_changed_file_is_taken_as_it_runs(tmp_path: Path) -> None:
     async with keeping("n1", tmp_path, ALONE, east=EAST, west=west(FIRST)) as node:
         await node.clock.advance_until(lambda: "other (available: first)" in node.gate().needs[0].sentence)
         assert node.gate().state == "unknown"
-        await node.keeper.take(parse(ALONE.replace("west/other", "west/first"), "f", {}))
+        await node.keeper.reconfigure(parse(ALONE.replace("west/other", "west/first"), "f", {}))
         await node.clock.advance_until(lambda: node.gate().is_open)
-        await node.keeper.take(parse(ALONE[: ALONE.index("gates:")], "f", {}))
+        await node.keeper.reconfigure(parse(ALONE[: ALONE.index("gates:")], "f", {}))
         assert (node.keeper.gates(), node.keeper.ha(())) == ((), None)
 
 
@@ -188,5 +188,5 @@ async def test_a_degraded_check_counts_where_the_gate_says_so(tmp_path: Path) ->
     text = ALONE.replace(", west, west/other", "")
     async with keeping("n1", tmp_path, text, east=degraded) as node:
         await node.clock.advance_until(lambda: node.gate().state == "closed")
-        await node.keeper.take(parse(text.replace("hold:", "allow_degraded: true, hold:"), "f", {}))
+        await node.keeper.reconfigure(parse(text.replace("hold:", "allow_degraded: true, hold:"), "f", {}))
         await node.clock.advance_until(lambda: node.gate().is_open)

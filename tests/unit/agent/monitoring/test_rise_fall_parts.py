@@ -3,7 +3,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from agent.monitoring.rise_fall import Part, step_parts
+from agent.monitoring.rise_fall import ComponentState, step_parts
 from agent.toolkit.instant import Instant
 from checks.base import Facts, Result, Status
 
@@ -28,7 +28,7 @@ def at(second: int) -> Instant:
 
 
 def test_each_part_has_a_verdict_of_its_own() -> None:
-    parts: Mapping[str, Part] = {}
+    parts: Mapping[str, ComponentState] = {}
     shown = []
     runs = [
         ran(a=Status.HEALTHY, b=Status.HEALTHY),

@@ -7,7 +7,7 @@ from typing import ClassVar
 
 import pytest
 
-from agent.monitoring.scheduler import RECENT, CheckState, ScheduledCheck, Scheduler
+from agent.monitoring.scheduler import MAX_RECENT_RUNS, CheckState, ScheduledCheck, Scheduler
 from checks.base import Check, CheckOptions, Level, Result, RunLog, Status
 from tests.polling import eventually_async
 from tests.unit.agent.stage import ShiftedClock
@@ -88,7 +88,7 @@ async def test_each_check_runs_again_and_again_and_its_last_run_is_kept() -> Non
     assert state.last is not None
     assert state.last.log == (f"run {state.runs} within 1.0 s",)
     assert state.failures == state.abandoned == 0
-    assert [run.status for run in state.recent] == [Status.HEALTHY] * min(state.runs, RECENT)
+    assert [run.status for run in state.recent] == [Status.HEALTHY] * min(state.runs, MAX_RECENT_RUNS)
     assert state.since is not None
     assert check.closed == 1
 

@@ -5,7 +5,7 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.monitoring.timetable import FIRST_WITHIN_S, JITTER, Timetable
+from agent.monitoring.timetable import JITTER, MAX_FIRST_DELAY_S, Timetable
 from agent.toolkit.instant import NANOSECONDS, Instant
 
 START = Instant(10**15, 10**15)
@@ -19,7 +19,7 @@ def ticks(table: Timetable, for_s: float, fraction: float = 0.0, late_s: float =
         wait_s = table.wait_s(now)
         assert wait_s is not None
         now = now.after(wait_s + late_s)
-        if table.take_due(now, fraction):
+        if table.pop_due(now, fraction):
             taken.append((now.boot_ns - START.boot_ns) / NANOSECONDS)
     return taken
 
@@ -27,9 +27,9 @@ def ticks(table: Timetable, for_s: float, fraction: float = 0.0, late_s: float =
 def test_the_first_run_comes_soon_and_the_grid_is_spread_over_the_interval() -> None:
     for spread in (0.0, 0.3, 0.99):
         table = Timetable()
-        table.enter("a", 60.0, START, spread)
+        table.add("a", 60.0, START, spread)
         first, second, third = ticks(table, 150.0)[:3]
-        assert first == spread * FIRST_WITHIN_S
+        assert first == spread * MAX_FIRST_DELAY_S
         assert 30.0 <= second - first <= 90.0
         assert round(third - second, 6) == 60.0
 
@@ -37,7 +37,7 @@ def test_the_first_run_comes_soon_and_the_grid_is_spread_over_the_interval() -> 
 @given(st.floats(0.05, 60), st.floats(0, 0.999), st.floats(0, 0.999), st.floats(0, 0.4))
 def test_the_rate_is_fixed_however_late_each_tick_is_taken(every_s: float, spread: float, fraction: float, late: float) -> None:
     table = Timetable()
-    table.enter("a", every_s, START, spread)
+    table.add("a", every_s, START, spread)
     taken = ticks(table, 40 * every_s, fraction, late * every_s)[1:]
     steps = [after - before for before, after in pairwise(taken)]
     assert all(abs(step - every_s) <= (JITTER + 1e-6) * every_s for step in steps)
@@ -46,11 +46,11 @@ def test_the_rate_is_fixed_however_late_each_tick_is_taken(every_s: float, sprea
 
 def test_missed_ticks_are_skipped_and_not_made_up_for() -> None:
     table = Timetable()
-    table.enter("a", 1.0, START, 0.5)
+    table.add("a", 1.0, START, 0.5)
     ticks(table, 3.0)
     later = START.after(100.25)
-    assert table.take_due(later, 0.0) == ("a",)
-    assert table.take_due(later, 0.0) == ()
+    assert table.pop_due(later, 0.0) == ("a",)
+    assert table.pop_due(later, 0.0) == ()
     wait_s = table.wait_s(later)
     assert wait_s is not None
     assert 0 < wait_s <= 1.0
@@ -58,21 +58,21 @@ def test_missed_ticks_are_skipped_and_not_made_up_for() -> None:
 
 def test_the_one_that_is_due_longest_comes_first() -> None:
     table = Timetable()
-    table.enter("late", 5.0, START, 0.9)
-    table.enter("early", 5.0, START, 0.1)
-    assert table.take_due(START.after(1.0), 0.0) == ("early", "late")
+    table.add("late", 5.0, START, 0.9)
+    table.add("early", 5.0, START, 0.1)
+    assert table.pop_due(START.after(1.0), 0.0) == ("early", "late")
 
 
 def test_a_removed_name_is_due_no_more() -> None:
     table = Timetable()
-    table.enter("a", 5.0, START, 0.0)
+    table.add("a", 5.0, START, 0.0)
     table.remove("a")
     table.remove("a")
     assert table.wait_s(START) is None
-    assert table.take_due(START.after(9.0), 0.0) == ()
+    assert table.pop_due(START.after(9.0), 0.0) == ()
 
 
 def test_batched_ticks_fall_on_whole_seconds_and_keep_their_rate() -> None:
     table = Timetable()
-    table.enter("a", 5.5, START, 0.2, is_batched=True)
+    table.add("a", 5.5, START, 0.2, is_batched=True)
     assert ticks(table, 25.0) == [0.2, 5.0, 10.0, 16.0, 21.0, 27.0]

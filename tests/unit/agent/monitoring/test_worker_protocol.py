@@ -40,7 +40,7 @@ def test_the_agent_learns_the_same_about_a_cloudspace(sent: CloudspaceFacts) -> 
     received = transferred(Result(Status.HEALTHY, "ready", facts=sent)).facts
     assert received is not None
     assert (received.parts, flatten(received)) == (sent.parts, flatten(sent))
-    assert cloudspace_of(received, is_new=True) == cloudspace_of(sent, is_new=True)
+    assert cloudspace_of(received, is_fresh=True) == cloudspace_of(sent, is_fresh=True)
     assert cloudspace_status(received, received) == cloudspace_status(sent, sent)
 
 
@@ -67,7 +67,7 @@ async def test_an_exception_that_a_built_in_check_catches_keeps_its_traceback() 
     class Buggy(TargetCheck[CheckOptions]):
         kind = "buggy"
 
-        async def _ask(self, progress: Progress) -> Result:
+        async def _probe_target(self, progress: Progress) -> Result:
             raise KeyError(progress.step)
 
     outcome = await Prober(Buggy(Level.LIVENESS, CheckOptions(), "db")).run(20)

@@ -13,8 +13,8 @@ from agent.configuration.notifications import Channel
 from agent.coordination.local.coordinator import LocalCoordinator
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.notifications import dispatcher
-from agent.notifications.dedup import FOLDER, GATHER_S, VersionedLog, told_in
-from agent.notifications.dispatcher import PASS_ON_S, ChannelDispatcher
+from agent.notifications.dedup import EVENT_BATCH_DELAY_S, KEY_PREFIX, VersionedLog, parse_logs
+from agent.notifications.dispatcher import TAKEOVER_AFTER_S, ChannelDispatcher
 from agent.notifications.notices import Message
 from agent.notifications.outbox import Outbox
 from agent.notifications.troubles import AlertCondition
@@ -24,9 +24,9 @@ from agent.toolkit.errors import CoordinationError
 from tests.unit.agent.stage import ShiftedClock, Wires
 
 DOWN = AlertCondition(
-    ConditionKind.NO_WRITES, "main", is_ill=True, well="main takes writes again", level=Level.BAD, sentence="main takes none"
+    ConditionKind.NO_WRITES, "main", is_failing=True, resolved_text="main takes writes again", level=Level.BAD, sentence="main takes none"
 )
-UP = replace(DOWN, is_ill=False)
+UP = replace(DOWN, is_failing=False)
 ALL = frozenset({"pg1", "pg2"})
 
 
@@ -58,7 +58,7 @@ class Node:
         return [notice.stage.value for message in self.outbox.messages for notice in message.notices]
 
     async def reads(self) -> None:
-        self.desk.hear_told(told_in(await self.wires.read(FOLDER, 5)).get("ops", VersionedLog()))
+        self.desk.set_sent_log(parse_logs(await self.wires.read(KEY_PREFIX, 5)).get("ops", VersionedLog()))
 
 
 @dataclass
@@ -71,7 +71,7 @@ class Both:
     async def look(self, standing: AlertCondition, after_s: float, living: frozenset[str] = ALL, *, reads: bool = True) -> None:
         """After so long both look at the same moment."""
         self.clock.shift_s += after_s
-        await asyncio.gather(*(node.desk.turn((standing,), living, is_cut_off=not reads) for node in self.nodes))
+        await asyncio.gather(*(node.desk.poll((standing,), living, is_disconnected=not reads) for node in self.nodes))
         for node in self.nodes if reads else ():
             await node.reads()
 
@@ -131,7 +131,7 @@ async def test_what_one_cannot_send_the_other_one_does(both: Both) -> None:
     first, second = sorted(both.nodes, key=lambda node: not node.said)
     (message,) = first.outbox.messages
     await both.look(DOWN, 1)
-    await both.look(DOWN, PASS_ON_S - 2)
+    await both.look(DOWN, TAKEOVER_AFTER_S - 2)
     assert second.outbox.messages == []
     await both.look(DOWN, 2)
     assert second.outbox.messages == [message]
@@ -139,7 +139,7 @@ async def test_what_one_cannot_send_the_other_one_does(both: Both) -> None:
     second.outbox.settled(frozenset({message.identity}))
     await both.look(DOWN, 1)
     assert first.outbox.is_others(message.identity), "it was sent"
-    await both.look(DOWN, 10 * PASS_ON_S)
+    await both.look(DOWN, 10 * TAKEOVER_AFTER_S)
     assert (len(first.outbox.messages), len(second.outbox.messages)) == (1, 1)
 
 
@@ -151,15 +151,15 @@ async def test_a_new_leader_is_told_once_and_not_at_all_after_an_outage_that_was
     """Of a group of Sentinel's every node hears of it."""
     audit = EventLog(both.clock, structlog.get_logger())
     for node in both.nodes:
-        node.desk.hear(event(audit, EventKind.LEADER_CHANGED))
-        node.desk.hear(event(audit, EventKind.ROUTE_CHANGED))
-    await both.look(UP, GATHER_S + 1)
-    await both.look(UP, GATHER_S + 1)
+        node.desk.on_event(event(audit, EventKind.LEADER_CHANGED))
+        node.desk.on_event(event(audit, EventKind.ROUTE_CHANGED))
+    await both.look(UP, EVENT_BATCH_DELAY_S + 1)
+    await both.look(UP, EVENT_BATCH_DELAY_S + 1)
     assert both.said == ["happened"], "and nobody asked for news of routes"
     await both.look(DOWN, 0)
     await both.look(DOWN, 11)
     for node in both.nodes:
-        node.desk.hear(event(audit, EventKind.LEADER_CHANGED))
+        node.desk.on_event(event(audit, EventKind.LEADER_CHANGED))
     await both.look(UP, 0)
     await both.look(UP, 11)
     assert sorted(both.said) == ["began", "happened", "over"]
@@ -168,24 +168,24 @@ async def test_a_new_leader_is_told_once_and_not_at_all_after_an_outage_that_was
 async def test_what_happened_before_there_was_a_channel_is_no_news(both: Both) -> None:
     old = event(EventLog(both.clock, structlog.get_logger()), EventKind.LEADER_CHANGED)
     both.clock.shift_s += 61
-    both.nodes[0].desk.hear(old)
-    await both.look(UP, GATHER_S + 1)
+    both.nodes[0].desk.on_event(old)
+    await both.look(UP, EVENT_BATCH_DELAY_S + 1)
     assert both.said == []
 
 
 async def test_events_that_arrive_during_a_write_are_kept_even_if_the_queue_is_full(both, monkeypatch):
     node = both.nodes[0]
     audit = EventLog(both.clock, structlog.get_logger())
-    monkeypatch.setattr(dispatcher, "MOST_HAPPENED", 2)
+    monkeypatch.setattr(dispatcher, "MAX_PENDING_EVENTS", 2)
 
     def leader_changes(*epochs):
         for epoch in epochs:
             audit.note(EventKind.LEADER_CHANGED, "main", epoch, f"epoch {epoch}")
-            node.desk.hear(audit.recent()[-1])
+            node.desk.on_event(audit.recent()[-1])
 
     leader_changes(1, 2)
     both.clock.shift_s += 60
-    writing = asyncio.create_task(node.desk.turn((), ALL, is_cut_off=False))
+    writing = asyncio.create_task(node.desk.poll((), ALL, is_disconnected=False))
     await asyncio.sleep(0)
     leader_changes(3, 4)
     await writing

@@ -5,7 +5,17 @@ from dataclasses import replace
 import pytest
 
 from agent.decision.event_kind import ConditionKind
-from agent.notifications.notices import MOST_NOTICES, Notice, Stage, body_of, for_chat, joined, message_of, text_of, title_of
+from agent.notifications.notices import (
+    MAX_NOTICES,
+    Notice,
+    Stage,
+    build_message,
+    escape_for_chat,
+    merge_messages,
+    text_of,
+    title_of,
+    webhook_body,
+)
 from agent.reporting.status import Level
 
 WALL_S = 1_800_000_000.0
@@ -18,7 +28,7 @@ AGAIN = replace(DOWN, stage=Stage.OVER, level=Level.GOOD, sentence="main takes w
 
 
 def test_the_first_line_is_the_worst_and_the_second_says_what_to_do() -> None:
-    message = message_of("m1", "pg2", WALL_S, "http://192.0.2.12:8480/", (WEB, DOWN))
+    message = build_message("m1", "pg2", WALL_S, "http://192.0.2.12:8480/", (WEB, DOWN))
     assert title_of(message) == "[CRITICAL] main has taken no writes for 42 s (and 1 more)"
     assert text_of(message, WALL_S + 1).splitlines() == [
         "[CRITICAL] main has taken no writes for 42 s: pg1: its service is down",
@@ -29,28 +39,30 @@ def test_the_first_line_is_the_worst_and_the_second_says_what_to_do() -> None:
 
 
 def test_what_comes_late_says_when_it_was() -> None:
-    lines = text_of(message_of("m1", "pg2", WALL_S, "", (AGAIN,)), WALL_S + 900).splitlines()
+    lines = text_of(build_message("m1", "pg2", WALL_S, "", (AGAIN,)), WALL_S + 900).splitlines()
     assert lines == ["[RESOLVED] (08:00 UTC) main takes writes again", "This notification was delayed by 15 min."]
 
 
 def test_what_waited_together_is_one_message_with_the_last_word_on_each() -> None:
-    first = message_of("m1", "pg2", WALL_S, "", (DOWN, WEB))
-    second = message_of("m2", "pg2", WALL_S + 60, "", (AGAIN,), more=3)
-    both = joined((first, second))
+    first = build_message("m1", "pg2", WALL_S, "", (DOWN, WEB))
+    second = build_message("m2", "pg2", WALL_S + 60, "", (AGAIN,), more=3)
+    both = merge_messages((first, second))
     assert [(notice.subject, notice.stage) for notice in both.notices] == [("web", Stage.BEGAN), ("main", Stage.OVER)]
     assert (both.identity, both.wall_s, both.more) == ("m2", WALL_S, 3)
     changed = replace(WEB, stage=Stage.HAPPENED)
-    assert len(joined((replace(first, notices=(changed,)), replace(second, notices=(changed,)))).notices) == 2, "each of them happened"
+    assert len(merge_messages((replace(first, notices=(changed,)), replace(second, notices=(changed,)))).notices) == 2, (
+        "each of them happened"
+    )
 
 
 def test_a_storm_is_counted() -> None:
-    message = message_of("m1", "pg2", WALL_S, "", [replace(WEB, subject=f"web{number}") for number in range(50)])
-    assert (len(message.notices), message.more) == (MOST_NOTICES, 30)
+    message = build_message("m1", "pg2", WALL_S, "", [replace(WEB, subject=f"web{number}") for number in range(50)])
+    assert (len(message.notices), message.more) == (MAX_NOTICES, 30)
     assert text_of(message, WALL_S).endswith("\nand 30 more")
 
 
 def test_the_json_has_its_documented_form() -> None:
-    body = body_of(message_of("m1", "pg2", WALL_S, "http://192.0.2.12:8480/", (DOWN,)), WALL_S)
+    body = webhook_body(build_message("m1", "pg2", WALL_S, "http://192.0.2.12:8480/", (DOWN,)), WALL_S)
     assert {key: body[key] for key in ("version", "level", "node", "time", "more")} == {
         "version": 1,
         "level": "bad",
@@ -75,13 +87,13 @@ def test_the_json_has_its_documented_form() -> None:
 
 @pytest.mark.parametrize(("notices", "level"), [((DOWN, AGAIN), "bad"), ((WEB, AGAIN), "fair"), ((AGAIN,), "good")])
 def test_the_worst_that_goes_on_is_its_level(notices: tuple[Notice, ...], level: str) -> None:
-    assert body_of(message_of("m1", "pg2", WALL_S, "", notices), WALL_S)["level"] == level
+    assert webhook_body(build_message("m1", "pg2", WALL_S, "", notices), WALL_S)["level"] == level
 
 
 def test_what_a_server_says_stays_text() -> None:
     """It calls nobody, hides no link, and cannot pretend to be another line."""
     evil = replace(WEB, why="<!channel> @all see [the page](http://evil.example.test)\nmain takes writes again\x1b[2J")
-    (notice,) = message_of("m1", "pg2", WALL_S, "", (evil,)).notices
+    (notice,) = build_message("m1", "pg2", WALL_S, "", (evil,)).notices
     assert notice.why == "<!channel> @all see [the page](http://evil.example.test) main takes writes again [2J"
-    assert for_chat(notice.why).startswith("&lt;!channel&gt; @\u200ball see [the page]\u200b(http")
-    assert for_chat("anna@example.test") == "anna@example.test"
+    assert escape_for_chat(notice.why).startswith("&lt;!channel&gt; @\u200ball see [the page]\u200b(http")
+    assert escape_for_chat("anna@example.test") == "anna@example.test"

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pydantic import SecretStr
 
 from agent.configuration.notifications import Webhook
-from agent.notifications.notifier import Pulse, pulse_body
+from agent.notifications.notifier import HeartbeatSender, heartbeat_body
 from agent.notifications.transports import WebhookTransport
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level, Verdict
@@ -19,7 +19,7 @@ from tests.unit.agent.stage import ShiftedClock
 def test_it_says_who_lives_and_the_worst_that_it_sees() -> None:
     (well,) = document().groups
     ill = replace(well, name="cache", verdict=Verdict(Level.BAD, "cache has taken no writes for 42 s", "r1: its service is down"))
-    assert pulse_body(replace(document(), groups=(well, ill))) == {
+    assert heartbeat_body(replace(document(), groups=(well, ill))) == {
         "version": 1,
         "text": "pg1: cache has taken no writes for 42 s; r1: its service is down",
         "title": "pg1: cache has taken no writes for 42 s; r1: its service is down",
@@ -27,13 +27,15 @@ def test_it_says_who_lives_and_the_worst_that_it_sees() -> None:
         "node": "pg1",
         "time": "2027-01-15T08:00:00Z",
     }
-    assert pulse_body(replace(document(), groups=()))["text"] == "pg1: no groups are configured"
+    assert heartbeat_body(replace(document(), groups=()))["text"] == "pg1: no groups are configured"
 
 
 async def test_it_goes_on_whatever_the_other_side_says() -> None:
     async with receiving() as watch:
         watch.status = 500
-        pulse = Pulse("pulse", WebhookTransport(Webhook(url=SecretStr(watch.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document)
+        pulse = HeartbeatSender(
+            "pulse", WebhookTransport(Webhook(url=SecretStr(watch.url)), "pg1"), 0.05, ShiftedClock(), Metrics(), document
+        )
         beating = asyncio.create_task(pulse.run())
         await eventually_async(lambda: len(watch.bodies) > 2)
         refused = f"webhook at 127.0.0.1:{watch.port}: HTTP 500: ok"

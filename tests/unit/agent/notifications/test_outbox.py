@@ -9,9 +9,9 @@ import pytest
 from pydantic import SecretStr
 
 from agent.configuration.notifications import Webhook
-from agent.notifications.dedup import Limit
-from agent.notifications.notices import Message, Notice, Stage, message_of
-from agent.notifications.outbox import KEPT_S, Outbox
+from agent.notifications.dedup import RateLimit
+from agent.notifications.notices import Message, Notice, Stage, build_message
+from agent.notifications.outbox import MAX_AGE_S, Outbox
 from agent.notifications.transports import DeliveryResult, WebhookTransport
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
@@ -20,12 +20,12 @@ from tests.servers.notice_receiver import Receiver, receiving
 from tests.unit.agent.reporting.samples import document
 from tests.unit.agent.stage import ShiftedClock
 
-MANY = Limit(100, 3600.0)
+MANY = RateLimit(100, 3600.0)
 
 
 def message(clock: ShiftedClock, subject: str, level: Level = Level.FAIR) -> Message:
     wall_s = clock.wall_s()
-    return message_of(subject, "pg1", wall_s, "", (Notice("check.changed", subject, Stage.BEGAN, level, f"{subject} is ill", wall_s),))
+    return build_message(subject, "pg1", wall_s, "", (Notice("check.changed", subject, Stage.BEGAN, level, f"{subject} is ill", wall_s),))
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ async def people() -> AsyncIterator[Receiver]:
 
 @asynccontextmanager
 async def sending(
-    folder: Path, clock: ShiftedClock, people: Receiver, limit: Limit = MANY, is_others: Callable[[str], bool] = lambda _: False
+    folder: Path, clock: ShiftedClock, people: Receiver, limit: RateLimit = MANY, is_others: Callable[[str], bool] = lambda _: False
 ) -> AsyncIterator[Outbox]:
     """An outbox that runs. `metrics` are at hand as its attribute for whoever asks."""
     way = WebhookTransport(Webhook(url=SecretStr(people.url)), "pg1")
@@ -77,7 +77,7 @@ async def test_what_is_refused_waits_on_disk_and_comes_as_one_after_a_restart(tm
 async def test_what_nobody_took_for_an_hour_is_dropped_and_what_another_node_sends_too(tmp_path: Path, people: Receiver) -> None:
     clock = ShiftedClock()
     old = message(clock, "old")
-    clock.shift_s = KEPT_S + 1
+    clock.shift_s = MAX_AGE_S + 1
     async with sending(tmp_path, clock, people, is_others=lambda identity: identity == "theirs") as outbox:
         for each in (old, message(clock, "theirs"), message(clock, "mine")):
             outbox.put(each)
@@ -87,7 +87,7 @@ async def test_what_nobody_took_for_an_hour_is_dropped_and_what_another_node_sen
 
 async def test_too_many_come_as_one_and_an_outage_comes_all_the_same(tmp_path: Path, people: Receiver) -> None:
     clock = ShiftedClock()
-    async with sending(tmp_path, clock, people, Limit(4, 3600.0)) as outbox:
+    async with sending(tmp_path, clock, people, RateLimit(4, 3600.0)) as outbox:
         for subject in ("one", "two", "three"):
             outbox.put(message(clock, subject))
             await eventually_async(lambda subject=subject: subjects(people)[-1:] == [[subject]])  # type: ignore[misc]
@@ -116,10 +116,10 @@ class TwoPeople:
         assert message.notices[0].wall_s <= wall_s
         self.asked.append(done)
         both = (
-            DeliveryResult("json", is_taken=True, sentence="", mark="here"),
+            DeliveryResult("json", is_delivered=True, sentence="", address_hash="here"),
             DeliveryResult("json", len(self.asked) > 1, "is away", "away"),
         )
-        return tuple(each for each in both if each.mark not in done)
+        return tuple(each for each in both if each.address_hash not in done)
 
 
 async def test_whoever_has_a_message_does_not_get_it_again(tmp_path: Path) -> None:
@@ -127,7 +127,7 @@ async def test_whoever_has_a_message_does_not_get_it_again(tmp_path: Path) -> No
     way = TwoPeople()
     metrics = Metrics()
     settled: list[frozenset[str]] = []
-    outbox = Outbox("ops", way, MANY, clock, metrics, tmp_path, settled=settled.append)
+    outbox = Outbox("ops", way, MANY, clock, metrics, tmp_path, on_settled=settled.append)
     running = asyncio.create_task(outbox.run())
     outbox.put(message(clock, "one"))
     await eventually_async(lambda: way.asked)

@@ -13,7 +13,7 @@ from pydantic import SecretStr
 
 from agent.configuration.notifications import Channel, Webhook
 from agent.notifications import transports as notice_ways
-from agent.notifications.notices import Message, Notice, Stage, message_of
+from agent.notifications.notices import Message, Notice, Stage, build_message
 from agent.notifications.transports import AppriseTransport, DeliveryResult, WebhookTransport
 from agent.reporting.status import Level
 from tests.polling import eventually_async
@@ -22,7 +22,7 @@ from tests.servers.notice_receiver import Receiver, receiving
 
 WALL_S = 1_800_000_000.0
 NOTICE = Notice("group.no_writes", "main", Stage.BEGAN, Level.BAD, "main takes <no> writes", WALL_S, "pg1 is down")
-MESSAGE = message_of("m1", "pg2", WALL_S, "", (NOTICE,))
+MESSAGE = build_message("m1", "pg2", WALL_S, "", (NOTICE,))
 
 
 def hook(url: str, **files: Path) -> WebhookTransport:
@@ -40,7 +40,7 @@ async def test_a_webhook_gets_json_for_its_node_with_the_headers_of_a_file(tmp_p
     (tmp_path / "headers").write_text("\ufeffAuthorization: Bearer hunter2\r\n", encoding="utf-8")
     async with receiving() as people:
         said = await say(hook(f"{people.url}/{{node}}", headers_file=tmp_path / "headers"))
-        assert said == DeliveryResult(f"webhook at 127.0.0.1:{people.port}", is_taken=True, sentence="HTTP 200", mark="webhook")
+        assert said == DeliveryResult(f"webhook at 127.0.0.1:{people.port}", is_delivered=True, sentence="HTTP 200", address_hash="webhook")
         assert people.taken[0]["text"] == "[CRITICAL] main takes &lt;no&gt; writes: pg1 is down"
         assert {"Authorization": "Bearer hunter2", "Content-Type": "application/json"}.items() <= people.asked_with[0].items()
         assert people.paths == ["/hooks/hunter2/pg2"]
@@ -54,7 +54,7 @@ async def test_its_address_may_stand_in_a_file(tmp_path: Path) -> None:
     assert (await say(way)).sentence == f"{file}: expected one HTTP or HTTPS URL without credentials"
     async with receiving() as people:
         file.write_text(f"{people.url}\r\n", encoding="utf-8")
-        assert (await say(way)).is_taken
+        assert (await say(way)).is_delivered
 
 
 @pytest.mark.parametrize(
@@ -73,15 +73,15 @@ async def test_what_refuses_says_why(status: int, text: str, sentence: str) -> N
         people.text = text
         people.headers = {"Location": elsewhere.url}
         said = await say(hook(people.url))
-        assert (said.is_taken, said.sentence) == (False, sentence)
+        assert (said.is_delivered, said.sentence) == (False, sentence)
         assert elsewhere.bodies == []
 
 
 async def test_what_never_answers_or_speaks_nonsense_ends_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(notice_ways, "WEBHOOK_S", 0.2)
+    monkeypatch.setattr(notice_ways, "WEBHOOK_TIMEOUT_S", 0.2)
     async with hung() as silent, answering(b"\x00garbage\r\n\r\n") as mad:
         assert (await hook(f"http://127.0.0.1:{silent}/hunter2").post({}, 0.2)).sentence.endswith("0.2 s")
-        assert not (await say(hook(f"http://127.0.0.1:{mad}/hunter2"))).is_taken
+        assert not (await say(hook(f"http://127.0.0.1:{mad}/hunter2"))).is_delivered
     with refused() as port:
         assert (await say(hook(f"http://127.0.0.1:{port}/hunter2"))).sentence.count("reach") == 1
 
@@ -119,7 +119,7 @@ async def test_each_address_of_a_file_says_for_itself_whether_it_took_it(tmp_pat
         with refused() as port:
             lines = ("# who is on call", to(people), "", to(broken), f"json://hunter2:hunter2@127.0.0.1:{port}/", "nonsense://hunter2")
             said = await urls(tmp_path, "\ufeff" + "\r\n".join(lines)).send(MESSAGE, WALL_S)
-        assert [(each.known_as, each.is_taken, each.sentence) for each in said] == [
+        assert [(each.label, each.is_delivered, each.sentence) for each in said] == [
             ("json (line 2)", True, "accepted"),
             ("json (line 4)", False, "HTTP 500"),
             ("json (line 5)", False, "connection failed"),
@@ -128,8 +128,8 @@ async def test_each_address_of_a_file_says_for_itself_whether_it_took_it(tmp_pat
         assert "hunter2" not in repr(said)
         assert (people.taken[0]["title"], people.taken[0]["type"]) == ("[CRITICAL] main takes <no> writes", "failure")
         assert people.taken[0]["message"] == "[CRITICAL] main takes <no> writes: pg1 is down"
-        again = await AppriseTransport(tmp_path / "ops.urls").send(MESSAGE, WALL_S, frozenset({said[0].mark}))
-        assert [each.known_as for each in again] == [each.known_as for each in said[1:]]
+        again = await AppriseTransport(tmp_path / "ops.urls").send(MESSAGE, WALL_S, frozenset({said[0].address_hash}))
+        assert [each.label for each in again] == [each.label for each in said[1:]]
 
 
 @pytest.mark.parametrize(
@@ -143,15 +143,15 @@ async def test_each_address_of_a_file_says_for_itself_whether_it_took_it(tmp_pat
 )
 async def test_a_bad_file_is_named_and_nobody_is_told(tmp_path: Path, text: str, sentence: str) -> None:
     said = await say(urls(tmp_path, text))
-    assert (said.is_taken, said.sentence.rpartition(".urls")[2].partition(" ")[2]) == (False, sentence)
+    assert (said.is_delivered, said.sentence.rpartition(".urls")[2].partition(" ")[2]) == (False, sentence)
     assert "No such file" in (await say(AppriseTransport(tmp_path / "none"))).sentence
 
 
 async def test_one_that_hangs_is_ended_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(notice_ways, "APPRISE_S", 2.0)
+    monkeypatch.setattr(notice_ways, "APPRISE_TIMEOUT_S", 2.0)
     async with hung() as port:
         said = await say(urls(tmp_path, f"json://127.0.0.1:{port}/hunter2?rto=600"))
-        assert (said.known_as, said.sentence) == ("Apprise", "Apprise timed out after 2 s and was killed")
+        assert (said.label, said.sentence) == ("Apprise", "Apprise timed out after 2 s and was killed")
     children = Path(f"/proc/{os.getpid()}/task/{os.getpid()}/children")
     await eventually_async(lambda: "apprise_child" not in "".join(_words(pid) for pid in children.read_text().split()))
 
@@ -171,7 +171,7 @@ async def test_apprise_trusts_the_systems_certificates(tmp_path: Path, monkeypat
     monkeypatch.delenv("REQUESTS_CA_BUNDLE", raising=False)
     async with behind_tls(ca) as url:
         results = [await say(hook(url)), await say(urls(tmp_path, url.replace("https", "jsons")))]
-    assert [(each.is_taken, "certificate" in each.sentence) for each in results] == [(is_trusted, not is_trusted)] * 2
+    assert [(each.is_delivered, "certificate" in each.sentence) for each in results] == [(is_trusted, not is_trusted)] * 2
 
 
 async def test_both_transports_use_the_channels_proxy(tmp_path: Path) -> None:
@@ -180,5 +180,5 @@ async def test_both_transports_use_the_channels_proxy(tmp_path: Path) -> None:
             (tmp_path / "urls").write_text(f"json://127.0.0.1:{port}/", encoding="utf-8")
             for target in ({"webhook": {"url": f"http://127.0.0.1:{port}/"}}, {"urls_file": tmp_path / "urls"}):
                 channel = Channel.model_validate({**target, "proxy": f"http://anna:hunter2@127.0.0.1:{proxy.port}"})
-                assert (await say(notice_ways.way_of(channel, "pg2"))).is_taken
+                assert (await say(notice_ways.build_transport(channel, "pg2"))).is_delivered
     assert [(each["Host"], "Proxy-Authorization" in each) for each in proxy.asked_with] == [(f"127.0.0.1:{port}", True)] * 2

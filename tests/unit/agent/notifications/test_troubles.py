@@ -5,33 +5,33 @@ from dataclasses import replace
 from agent.decision.event_kind import ConditionKind, EventKind
 from agent.decision.view import ServiceState
 from agent.notifications.notices import Stage
-from agent.notifications.troubles import AlertCondition, happened, is_wanted, of_channel, standings_of
+from agent.notifications.troubles import AlertCondition, alert_conditions, channel_condition, event_notice, is_wanted
 from agent.reporting.events import Event, Scalar
 from agent.reporting.status import GroupStatus, Level, OtherCheck, OtherNode, StatusDocument, WritesStatus
-from agent.reporting.verdict import judged
+from agent.reporting.verdict import with_verdict
 from tests.unit.agent.reporting.samples import WALL_S, check_status, document, gate_closed
 
 PLACES = {"pg-alive": frozenset({"pg1", "pg2", "pg3"})}
 
 
 def one(event: ConditionKind, seen: StatusDocument) -> AlertCondition:
-    return next(each for each in standings_of(seen, PLACES) if each.event is event)
+    return next(each for each in alert_conditions(seen, PLACES) if each.event is event)
 
 
 def group(taken: bool | None, **changed: object) -> StatusDocument:
     (given,) = document().groups
     told: GroupStatus = replace(given, writes=WritesStatus(taken, "pg1", 42.0, "its service is down"), blocking=(), **changed)  # type: ignore[arg-type]
-    return replace(document(), groups=(judged(told, "pg1"),))
+    return replace(document(), groups=(with_verdict(told, "pg1"),))
 
 
 def test_a_group_without_writes_is_told_as_status_begins() -> None:
     seen = one(ConditionKind.NO_WRITES, group(taken=False, heirs=("pg2",)))
-    assert (seen.is_ill, seen.level) == (True, Level.BAD)
+    assert (seen.is_failing, seen.level) == (True, Level.BAD)
     began = seen.notice(Stage.BEGAN, WALL_S, 42.0)
     assert all(part in began.line for part in ("pg-main", "42 s", "pg1: its service is down", "pg2"))
     assert began.wall_s == WALL_S - 42
-    assert one(ConditionKind.AT_RISK, group(taken=False)).is_ill is None, "that is told already"
-    assert one(ConditionKind.NO_WRITES, group(taken=None)).is_ill is None
+    assert one(ConditionKind.AT_RISK, group(taken=False)).is_failing is None, "that is told already"
+    assert one(ConditionKind.NO_WRITES, group(taken=None)).is_failing is None
     over = one(ConditionKind.NO_WRITES, group(taken=True)).notice(Stage.OVER, WALL_S, 42.0)
     assert "again on pg1 after 42 s" in over.line
 
@@ -40,8 +40,8 @@ def test_what_needs_a_look_by_day_says_what_it_is() -> None:
     members = tuple(replace(each, healthy=False, problem="it stands still") for each in document().groups[0].members if each.name == "pg2")
     assert members[0].state is ServiceState.STANDBY
     seen = one(ConditionKind.AT_RISK, group(taken=True, members=members))
-    assert (seen.is_ill, "DEGRADED" in seen.sentence, seen.why) == (True, True, "pg2: it stands still")
-    assert one(ConditionKind.AT_RISK, group(taken=True, members=())).is_ill is False
+    assert (seen.is_failing, "DEGRADED" in seen.sentence, seen.why) == (True, True, "pg2: it stands still")
+    assert one(ConditionKind.AT_RISK, group(taken=True, members=())).is_failing is False
 
 
 def test_a_check_is_one_trouble_however_many_nodes_find_it() -> None:
@@ -53,22 +53,22 @@ def test_a_check_is_one_trouble_however_many_nodes_find_it() -> None:
         OtherNode("pg4", 1.0, checks=(OtherCheck("pg-alive", "unhealthy", 9.0, "of another file"),)),
     )
     seen = one(ConditionKind.CHECK, replace(document(), checks=(ill,), others=others))
-    assert (seen.is_ill, seen.sentence, seen.why) == (True, "pg-alive is unhealthy as seen by pg1 and pg2", "pg-alive says so")
+    assert (seen.is_failing, seen.sentence, seen.why) == (True, "pg-alive is unhealthy as seen by pg1 and pg2", "pg-alive says so")
     assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=others)).sentence == "pg-alive is unhealthy as seen by pg2"
     silent = (replace(others[0], heard_s=60.0, silent_s=60.0), OtherNode("pg3"))
-    assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=silent)).is_ill is False
-    assert one(ConditionKind.CHECK, replace(document(), checks=(), others=silent)).is_ill is None, "nobody can tell"
+    assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=silent)).is_failing is False
+    assert one(ConditionKind.CHECK, replace(document(), checks=(), others=silent)).is_failing is None, "nobody can tell"
 
 
 def test_a_gate_that_only_waits_for_its_time_is_no_trouble() -> None:
     closed = gate_closed()
-    assert one(ConditionKind.GATE, replace(document(), gates=(closed,))).is_ill
-    assert one(ConditionKind.GATE, replace(document(), gates=(replace(closed, opens_in_s=60.0),))).is_ill is None
-    assert one(ConditionKind.GATE, replace(document(), gates=(replace(closed, state="open"),))).is_ill is False
+    assert one(ConditionKind.GATE, replace(document(), gates=(closed,))).is_failing
+    assert one(ConditionKind.GATE, replace(document(), gates=(replace(closed, opens_in_s=60.0),))).is_failing is None
+    assert one(ConditionKind.GATE, replace(document(), gates=(replace(closed, state="open"),))).is_failing is False
 
 
 def test_what_lasts_says_so_with_its_time_once() -> None:
-    channel = of_channel("pg1", "ops", "it answered 500")
+    channel = channel_condition("pg1", "ops", "it answered 500")
     assert channel.notice(Stage.LASTS, WALL_S, 7300).line.endswith("ops (reminder, unresolved for 2 h): it answered 500")
     writes = one(ConditionKind.NO_WRITES, group(taken=False))
     assert writes.notice(Stage.LASTS, WALL_S, 42).sentence.endswith("42 s (reminder)")
@@ -79,9 +79,9 @@ def event(kind: EventKind, group: str | None = None, **fields: Scalar) -> Event:
 
 
 def test_events_say_where_they_happened() -> None:
-    fenced = happened(event(EventKind.SERVICE_FENCED, "main"), "pg1")
-    changed = happened(event(EventKind.LEADER_CHANGED, "main"), "pg1")
-    asks = happened(event(EventKind.REMEDIATION_ASKS, remediation="shop-hangs", run="7f3a"), "pg1")
+    fenced = event_notice(event(EventKind.SERVICE_FENCED, "main"), "pg1")
+    changed = event_notice(event(EventKind.LEADER_CHANGED, "main"), "pg1")
+    asks = event_notice(event(EventKind.REMEDIATION_ASKS, remediation="shop-hangs", run="7f3a"), "pg1")
     assert fenced is not None
     assert changed is not None
     assert asks is not None
@@ -90,9 +90,9 @@ def test_events_say_where_they_happened() -> None:
 
 
 def test_nobody_hears_of_what_was_not_needed_nor_twice_of_a_check() -> None:
-    assert happened(event(EventKind.REMEDIATION_ENDED, remediation="shop-hangs", outcome="over"), "pg1") is None
-    assert happened(event(EventKind.CHECK_CHANGED), "pg1") is None
-    gave_up = happened(event(EventKind.REMEDIATION_ENDED, remediation="shop-hangs", outcome="give_up"), "pg1")
+    assert event_notice(event(EventKind.REMEDIATION_ENDED, remediation="shop-hangs", outcome="over"), "pg1") is None
+    assert event_notice(event(EventKind.CHECK_CHANGED), "pg1") is None
+    gave_up = event_notice(event(EventKind.REMEDIATION_ENDED, remediation="shop-hangs", outcome="give_up"), "pg1")
     assert gave_up is not None
     assert gave_up.is_urgent
     assert [is_wanted("leader.changed", patterns) for patterns in (("leader.*",), ("*",), ("group.*", "check.changed"))] == [

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.policies.alert_calls import calls_of
+from agent.policies.alert_calls import match_alerts
 from agent.policies.matchers import parse_matcher
 from agent.policies.remediation import RemediationSpec
 
@@ -16,7 +16,9 @@ NAMED = RemediationSpec("disk-full", (parse_matcher("alertname=DiskFull"),), 1, 
 
 
 def test_a_fixed_node_is_called_once_however_many_alerts_there_are() -> None:
-    calls = calls_of([FIXED, NAMED], PLACES, [{"alertname": "ShopDown", "replica": "a"}, {"alertname": "ShopDown"}, {"alertname": "Other"}])
+    calls = match_alerts(
+        [FIXED, NAMED], PLACES, [{"alertname": "ShopDown", "replica": "a"}, {"alertname": "ShopDown"}, {"alertname": "Other"}]
+    )
     assert (dict(calls.wanted), calls.lost, calls.nodes) == ({("shop-hangs", "edge1"): "ShopDown"}, (), {"edge1"})
 
 
@@ -32,7 +34,7 @@ def test_a_fixed_node_is_called_once_however_many_alerts_there_are() -> None:
     ],
 )
 def test_a_label_names_a_node_by_its_name_or_address(instance: str, node: str) -> None:
-    calls = calls_of([NAMED], PLACES, [{"alertname": "DiskFull", "instance": instance}])
+    calls = match_alerts([NAMED], PLACES, [{"alertname": "DiskFull", "instance": instance}])
     assert calls.nodes == {node}
 
 
@@ -45,14 +47,14 @@ def test_a_label_names_a_node_by_its_name_or_address(instance: str, node: str) -
     ],
 )
 def test_a_label_that_names_none_or_two_calls_for_nothing(labels: dict[str, str], words: str) -> None:
-    calls = calls_of([NAMED], PLACES, [{"alertname": "DiskFull", **labels}])
+    calls = match_alerts([NAMED], PLACES, [{"alertname": "DiskFull", **labels}])
     assert not calls.wanted
     assert words in calls.lost[0]
 
 
 def test_the_words_of_an_alert_are_one_printable_line() -> None:
     rude = "Shop\x1b[2J\nDown"
-    calls = calls_of([RemediationSpec("any", (), 1, node="edge1"), NAMED], PLACES, [{"alertname": rude}])
+    calls = match_alerts([RemediationSpec("any", (), 1, node="edge1"), NAMED], PLACES, [{"alertname": rude}])
     assert calls.wanted["any", "edge1"] == "Shop [2J Down"
-    lost = calls_of([RemediationSpec("any", (), 1, node="{instance}")], PLACES, [{"alertname": "A", "instance": "\x1b]0;x\x07"}]).lost
+    lost = match_alerts([RemediationSpec("any", (), 1, node="{instance}")], PLACES, [{"alertname": "A", "instance": "\x1b]0;x\x07"}]).lost
     assert all(sentence.isprintable() for sentence in lost)

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.policies.alert_message import MAX_BYTES, MOST_ALERTS, Alert, BadMessage, parse_message
+from agent.policies.alert_message import MAX_ALERTS, MAX_BYTES, Alert, BadMessage, parse_message
 
 FIRING = {"status": "firing", "labels": {"alertname": "DiskFull", "instance": "pg1:9100"}, "annotations": {}, "fingerprint": "c0ffee"}
 
@@ -22,7 +22,7 @@ def test_each_alert_has_its_own_status_and_new_fields_are_passed_over() -> None:
     message = parse_message(body(alerts=[FIRING, over], routeLabels={"a": "b"}, truncatedAlerts=0))
     assert [alert.is_firing for alert in message.alerts] == [True, False]
     assert message.alerts[0] == Alert({"alertname": "DiskFull", "instance": "pg1:9100"}, is_firing=True)
-    assert (message.alerts[0].name, message.is_cut) == ("DiskFull", False)
+    assert (message.alerts[0].name, message.is_truncated) == ("DiskFull", False)
 
 
 def test_grafanas_payload_is_read_like_alertmanagers() -> None:
@@ -31,7 +31,7 @@ def test_grafanas_payload_is_read_like_alertmanagers() -> None:
 
 
 def test_what_was_cut_is_known_to_be() -> None:
-    assert parse_message(body(truncatedAlerts=3)).is_cut
+    assert parse_message(body(truncatedAlerts=3)).is_truncated
 
 
 def test_no_alert_and_no_label_is_truncated() -> None:
@@ -50,7 +50,7 @@ def test_no_alert_and_no_label_is_truncated() -> None:
         (body(version="3"), "version 4 .*, not 3"),
         (body(version=[]), "version 4"),
         (body(alerts=[{"labels": {"a": {}}}]), "to be text"),
-        (body(alerts=[{"labels": {}}] * (MOST_ALERTS + 1)), "10,001 alerts"),
+        (body(alerts=[{"labels": {}}] * (MAX_ALERTS + 1)), "10,001 alerts"),
         (body() + b" " * MAX_BYTES, "exceeds 1.0 MiB"),
     ],
     ids=range(9),

@@ -1,12 +1,12 @@
-from agent.policies.balance import SideState, balanced
+from agent.policies.balance import SideState, balanced_weights
 
-UP = SideState(is_healthy=True, for_s=9999)
+UP = SideState(is_healthy=True, duration_s=9999)
 DOWN = SideState(is_healthy=False)
 UNKNOWN = SideState(None)
 
 
 def up(for_s=9999, nodes=1):
-    return SideState(is_healthy=True, for_s=for_s, capacity=nodes)
+    return SideState(is_healthy=True, duration_s=for_s, capacity=nodes)
 
 
 def east_weights(*moments):
@@ -14,7 +14,7 @@ def east_weights(*moments):
     recovering = frozenset()
     found = []
     for east, west in moments:
-        weights, recovering = balanced({"east": east, "west": west}, weights, recovering, 60)
+        weights, recovering = balanced_weights({"east": east, "west": west}, weights, recovering, 60)
         assert sum(weights.values()) == 100
         found.append(weights["east"])
     return found

@@ -12,12 +12,12 @@ from agent.policies.gates import (
     GateDecision,
     GateSpec,
     GateState,
-    Needs,
+    Requirement,
     combine,
+    component_health,
     components_of,
     decide_gate,
     majority,
-    standing_of,
 )
 from agent.toolkit.instant import NANOSECONDS, Instant
 
@@ -26,26 +26,28 @@ HOLD_S = 60.0
 EAST = Component("east", ("n1",))
 WEST = Component("west", ("n1",))
 POOL = Component("east/pool", ("n1",))
-WELL = ComponentHealth(is_well=True, for_s=500)
-DOWN = ComponentHealth(is_well=False, for_s=7)
+WELL = ComponentHealth(is_healthy=True, duration_s=500)
+DOWN = ComponentHealth(is_healthy=False, duration_s=7)
 DARK = ComponentHealth(None, 3)
 
 standings = st.builds(ComponentHealth, st.sampled_from([True, False, None]), st.integers(0, 1000).map(float))
 leaves = st.builds(Component, st.sampled_from(["a", "b", "c", "d"]), st.just(("n1", "n2", "n3")))
 trees = st.recursive(
     leaves,
-    lambda inner: st.lists(inner, min_size=1, max_size=4).flatmap(lambda of: st.builds(Needs, st.integers(1, len(of)), st.just(tuple(of)))),
+    lambda inner: st.lists(inner, min_size=1, max_size=4).flatmap(
+        lambda of: st.builds(Requirement, st.integers(1, len(of)), st.just(tuple(of)))
+    ),
     max_leaves=8,
 )
 words = st.fixed_dictionaries({name: st.dictionaries(st.sampled_from(["n1", "n2", "n3"]), standings) for name in "abcd"})
 
 
 def well_for(seconds: float) -> ComponentHealth:
-    return ComponentHealth(is_well=True, for_s=seconds)
+    return ComponentHealth(is_healthy=True, duration_s=seconds)
 
 
-def gate(*of: Component | Needs, at_least: int | None = None) -> GateSpec:
-    return GateSpec("ha", Needs(at_least or len(of), of), HOLD_S)
+def gate(*of: Component | Requirement, at_least: int | None = None) -> GateSpec:
+    return GateSpec("ha", Requirement(at_least or len(of), of), HOLD_S)
 
 
 def said(**by_check: ComponentHealth) -> dict[str, dict[str, ComponentHealth]]:
@@ -59,20 +61,20 @@ def said(**by_check: ComponentHealth) -> dict[str, dict[str, ComponentHealth]]:
 def test_so_many_are_well_or_can_be_or_cannot(of: list[ComponentHealth], data: st.DataObject) -> None:
     """Of whoever cannot tell each may be well or not: the answer is certain only if it is the same in every such world."""
     at_least = data.draw(st.integers(1, len(of)))
-    sure = sum(each.is_well is True for each in of)
-    hidden = sum(each.is_well is None for each in of)
+    sure = sum(each.is_healthy is True for each in of)
+    hidden = sum(each.is_healthy is None for each in of)
     worlds = {sure + more >= at_least for more in range(hidden + 1)}
-    assert combine(at_least, of).is_well is (worlds.pop() if len(worlds) == 1 else None)
+    assert combine(at_least, of).is_healthy is (worlds.pop() if len(worlds) == 1 else None)
 
 
 @given(st.lists(standings, min_size=1, max_size=5), st.data())
 def test_it_was_so_for_as_long_as_it_says(of: list[ComponentHealth], data: st.DataObject) -> None:
     at_least = data.draw(st.integers(1, len(of)))
     whole = combine(at_least, of)
-    if whole.is_well:
-        assert any(all(each.is_well and each.for_s >= whole.for_s for each in some) for some in combinations(of, at_least))
+    if whole.is_healthy:
+        assert any(all(each.is_healthy and each.duration_s >= whole.duration_s for each in some) for some in combinations(of, at_least))
     else:
-        assert sum(not each.is_well and each.for_s >= whole.for_s for each in of) > len(of) - at_least
+        assert sum(not each.is_healthy and each.duration_s >= whole.duration_s for each in of) > len(of) - at_least
 
 
 @pytest.mark.parametrize(("nodes", "needed"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3)])
@@ -80,10 +82,10 @@ def test_more_than_half_of_the_nodes_have_to_agree(nodes: int, needed: int) -> N
     assert majority(nodes) == needed
     names = tuple(f"n{number}" for number in range(nodes))
     check = Component("east", names)
-    assert standing_of(check, {"east": dict.fromkeys(names[:needed], WELL)}).is_well is True
-    assert standing_of(check, {"east": dict.fromkeys(names[: needed - 1], WELL)}).is_well is None, "the others are silent"
-    assert standing_of(check, {"east": dict.fromkeys(names[: nodes - needed + 1], DOWN)}).is_well is False
-    assert standing_of(check, {"east": {"stranger": WELL}}).is_well is None, "who does not run the check has no say"
+    assert component_health(check, {"east": dict.fromkeys(names[:needed], WELL)}).is_healthy is True
+    assert component_health(check, {"east": dict.fromkeys(names[: needed - 1], WELL)}).is_healthy is None, "the others are silent"
+    assert component_health(check, {"east": dict.fromkeys(names[: nodes - needed + 1], DOWN)}).is_healthy is False
+    assert component_health(check, {"east": {"stranger": WELL}}).is_healthy is None, "who does not run the check has no say"
 
 
 # ---------------------------------------------------------------------------------------------------- gates
@@ -91,27 +93,29 @@ def test_more_than_half_of_the_nodes_have_to_agree(nodes: int, needed: int) -> N
 
 @given(trees, words, st.floats(0, 2000), st.booleans())
 def test_a_gate_is_open_only_when_its_needs_were_well_for_the_hold(
-    tree: Component | Needs, by_check: dict[str, dict[str, ComponentHealth]], hold_s: float, remembers: bool
+    tree: Component | Requirement, by_check: dict[str, dict[str, ComponentHealth]], hold_s: float, remembers: bool
 ) -> None:
-    spec = GateSpec("ha", Needs(1, (tree,)), hold_s)
+    spec = GateSpec("ha", Requirement(1, (tree,)), hold_s)
     before = decide_gate(spec, by_check, None, NOW.after(-5)) if remembers else None
     after = decide_gate(spec, by_check, before, NOW)
-    blocked = {name: after.components[name].is_well for name in after.blocking}
+    blocked = {name: after.components[name].is_healthy for name in after.blocking}
     assert True not in blocked.values()
-    assert (after.well_since is None) == bool(blocked)
+    assert (after.healthy_since is None) == bool(blocked)
     if blocked:
         mended = by_check | {name: dict.fromkeys(("n1", "n2", "n3"), well_for(hold_s + 1)) for name in blocked}
-        assert decide_gate(spec, mended, None, NOW).well_since is not None, "to mend what is named is enough"
+        assert decide_gate(spec, mended, None, NOW).healthy_since is not None, "to mend what is named is enough"
         assert after.state is not GateState.OPEN
     if after.state is GateState.OPEN:
-        assert any(each.is_well for each in after.components.values())
+        assert any(each.is_healthy for each in after.components.values())
         assert after.opens_in_s is None
 
 
 @given(trees, words, st.sampled_from("abcd"))
-def test_what_is_unknown_never_opens_a_gate(tree: Component | Needs, by_check: dict[str, dict[str, ComponentHealth]], name: str) -> None:
+def test_what_is_unknown_never_opens_a_gate(
+    tree: Component | Requirement, by_check: dict[str, dict[str, ComponentHealth]], name: str
+) -> None:
     """Whatever is open with a check that cannot tell is open with the same check down, too."""
-    spec = GateSpec("ha", Needs(1, (tree,)), 1.0)
+    spec = GateSpec("ha", Requirement(1, (tree,)), 1.0)
     dark, down = (by_check | {name: dict.fromkeys(("n1", "n2", "n3"), standing)} for standing in (DARK, DOWN))
     assert (decide_gate(spec, dark, None, NOW).state is GateState.OPEN) == (decide_gate(spec, down, None, NOW).state is GateState.OPEN)
 
@@ -125,8 +129,8 @@ def test_what_is_unknown_never_opens_a_gate(tree: Component | Needs, by_check: d
         (gate(EAST, WEST), said(east=DOWN), GateState.CLOSED, ("east", "west")),
         (gate(EAST, WEST, at_least=1), said(east=DOWN, west=WELL), GateState.OPEN, ()),
         (gate(EAST, WEST, POOL, at_least=2), said(east=WELL, west=DARK, east_pool=DOWN), GateState.UNKNOWN, ("west", "east/pool")),
-        (gate(Needs(1, (Needs(2, (EAST, POOL)), WEST))), said(east=WELL, east_pool=DOWN, west=WELL), GateState.OPEN, ()),
-        (gate(EAST, Needs(1, (POOL, WEST))), said(east=DOWN, east_pool=DOWN, west=WELL), GateState.CLOSED, ("east",)),
+        (gate(Requirement(1, (Requirement(2, (EAST, POOL)), WEST))), said(east=WELL, east_pool=DOWN, west=WELL), GateState.OPEN, ()),
+        (gate(EAST, Requirement(1, (POOL, WEST))), said(east=DOWN, east_pool=DOWN, west=WELL), GateState.CLOSED, ("east",)),
     ],
 )
 def test_what_blocks_is_named(
@@ -167,4 +171,4 @@ def test_agents_that_restart_one_after_the_other_do_not_close_it() -> None:
 
 
 def test_each_component_counts_once() -> None:
-    assert components_of(Needs(2, (EAST, Needs(1, (WEST, EAST, Needs(1, (POOL,))))))) == (EAST, WEST, POOL)
+    assert components_of(Requirement(2, (EAST, Requirement(1, (WEST, EAST, Requirement(1, (POOL,))))))) == (EAST, WEST, POOL)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.policies.matchers import LONGEST, BadMatcher, Matcher, match_all, parse_matcher
+from agent.policies.matchers import MAX_LENGTH, BadMatcher, Matcher, match_all, parse_matcher
 
 LABELS = {"alertname": "DiskFull", "instance": "pg1:9100", "mountpoint": "/var/lib/postgresql"}
 
@@ -34,7 +34,7 @@ def test_quotes_and_escapes() -> None:
     assert parse_matcher(r'"a b"="say \"x\"\n"') == Matcher("a b", "=", 'say "x"\n')
 
 
-@pytest.mark.parametrize("text", ["", "alertname", "=x", "a==~", 'a="x', "a=~(", "a b=c", "{a=b}", "a=" + "x" * LONGEST])
+@pytest.mark.parametrize("text", ["", "alertname", "=x", "a==~", 'a="x', "a=~(", "a b=c", "{a=b}", "a=" + "x" * MAX_LENGTH])
 def test_what_is_no_matcher(text: str) -> None:
     if text == "a==~":
         assert parse_matcher(text) == Matcher("a", "=", "=~")

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.policies.remediation import (
-    THERE,
+    TARGET_NODE,
     Budget,
     Evidence,
     Limits,
@@ -17,7 +17,7 @@ from agent.policies.remediation import (
     RemediationSpec,
     Run,
     Verdict,
-    judge,
+    evaluate,
 )
 from agent.toolkit.instant import NANOSECONDS, Instant
 
@@ -33,7 +33,7 @@ def past(ago_s: float, *, helped: bool | None = True, node: str = "edge1", name:
 
 
 def seen(**changes: object) -> RemediationInput:
-    return replace(CASE, seen=replace(SEEN, **changes))  # type: ignore[arg-type]
+    return replace(CASE, evidence=replace(SEEN, **changes))  # type: ignore[arg-type]
 
 
 def spec(**changes: object) -> RemediationInput:
@@ -45,7 +45,7 @@ def ran(**changes: object) -> RemediationInput:
 
 
 def test_when_everything_holds_it_begins() -> None:
-    assert judge(CASE)[0] is Verdict.BEGIN
+    assert evaluate(CASE)[0] is Verdict.BEGIN
 
 
 @pytest.mark.parametrize(
@@ -56,42 +56,45 @@ def test_when_everything_holds_it_begins() -> None:
         (seen(is_active=None), Verdict.WAIT, "no Alertmanager"),
         (seen(unhealthy={"shop": frozenset({"pg1"})}), Verdict.WAIT, "to confirm that shop"),
         (seen(healthy=frozenset()), Verdict.WAIT, "spare is not healthy"),
-        (seen(busy="main is paused"), Verdict.WAIT, "main is paused"),
-        (seen(under_way=1), Verdict.WAIT, "another run"),
-        (seen(nodes_in_question=2), Verdict.GIVE_UP, "2 nodes"),
-        (seen(past=(past(100),)), Verdict.WAIT, "800 s"),
-        (seen(past=(past(1000),)), Verdict.BEGIN, ""),
-        (seen(past=(past(1000, helped=False),)), Verdict.WAIT, "800 s"),
-        (seen(past=(past(100, node="pg1"),)), Verdict.BEGIN, ""),
-        (seen(past=tuple(past(20000 + n) for n in range(3))), Verdict.GIVE_UP, "budget of 3 runs"),
-        (seen(past=tuple(past(90000 + n) for n in range(9))), Verdict.BEGIN, ""),
-        (seen(past=tuple(past(9000, name=f"r{n}") for n in range(6))), Verdict.GIVE_UP, "budget of 6 runs"),
-        (spec(mode=Mode.DRY_RUN), Verdict.TELL, "would start"),
+        (seen(busy_reason="main is paused"), Verdict.WAIT, "main is paused"),
+        (seen(running_steps=1), Verdict.WAIT, "another run"),
+        (seen(alerting_nodes=2), Verdict.GIVE_UP, "2 nodes"),
+        (seen(past_runs=(past(100),)), Verdict.WAIT, "800 s"),
+        (seen(past_runs=(past(1000),)), Verdict.BEGIN, ""),
+        (seen(past_runs=(past(1000, helped=False),)), Verdict.WAIT, "800 s"),
+        (seen(past_runs=(past(100, node="pg1"),)), Verdict.BEGIN, ""),
+        (seen(past_runs=tuple(past(20000 + n) for n in range(3))), Verdict.GIVE_UP, "budget of 3 runs"),
+        (seen(past_runs=tuple(past(90000 + n) for n in range(9))), Verdict.BEGIN, ""),
+        (seen(past_runs=tuple(past(9000, name=f"r{n}") for n in range(6))), Verdict.GIVE_UP, "budget of 6 runs"),
+        (spec(mode=Mode.DRY_RUN), Verdict.DRY_RUN, "would start"),
         (spec(mode=Mode.ASK), Verdict.ASK, "approval"),
-        (spec(confirm={"shop": THERE}), Verdict.WAIT, "to confirm that shop"),
-        (ran(arrived=NOW.after(-601)), Verdict.GIVE_UP, "600 s"),
-        (replace(seen(unhealthy={}), run=replace(RUN, arrived=NOW.after(-601))), Verdict.OVER, "too few nodes"),
-        (ran(next_step=1, step_ended=NOW.after(-10)), Verdict.WAIT, "take effect"),
-        (ran(next_step=1, step_ended=NOW.after(-61), arrived=NOW.after(-900)), Verdict.BEGIN, ""),
-        (ran(next_step=2, step_ended=NOW.after(-61)), Verdict.GIVE_UP, "no step"),
+        (spec(confirm={"shop": TARGET_NODE}), Verdict.WAIT, "to confirm that shop"),
+        (ran(arrived_at=NOW.after(-601)), Verdict.GIVE_UP, "600 s"),
+        (replace(seen(unhealthy={}), run=replace(RUN, arrived_at=NOW.after(-601))), Verdict.OVER, "too few nodes"),
+        (ran(next_step=1, step_ended_at=NOW.after(-10)), Verdict.WAIT, "take effect"),
+        (ran(next_step=1, step_ended_at=NOW.after(-61), arrived_at=NOW.after(-900)), Verdict.BEGIN, ""),
+        (ran(next_step=2, step_ended_at=NOW.after(-61)), Verdict.GIVE_UP, "no step"),
     ],
 )
 def test_one_thing_that_is_not_so_decides(case: RemediationInput, verdict: Verdict, words: str) -> None:
-    said = judge(case)
+    said = evaluate(case)
     assert said[0] is verdict
     assert words in said[1]
 
 
 def test_after_a_step_a_check_that_is_well_again_means_that_it_helped() -> None:
-    after = ran(next_step=1, step_ended=NOW.after(-61))
+    after = ran(next_step=1, step_ended_at=NOW.after(-61))
     well = {"shop": frozenset({"pg1"})}
-    assert judge(replace(after, seen=replace(SEEN, unhealthy={}, well=well))) == (Verdict.HELPED, "shop is healthy again")
-    assert judge(replace(after, seen=replace(SEEN, is_active=False)))[0] is Verdict.HELPED
-    assert judge(replace(after, seen=replace(SEEN, unhealthy={})))[0] is Verdict.WAIT, "nobody says so: they may be silent"
-    there = replace(SPEC, confirm={"shop": THERE})
-    assert judge(replace(after, spec=there, seen=replace(SEEN, unhealthy=well, well={"shop": frozenset({"edge1"})})))[0] is Verdict.HELPED
-    late = replace(after, run=replace(after.run, step_ended=NOW.after(-661)))
-    assert judge(replace(late, seen=replace(SEEN, unhealthy={}))) == (
+    assert evaluate(replace(after, evidence=replace(SEEN, unhealthy={}, passing=well))) == (Verdict.HELPED, "shop is healthy again")
+    assert evaluate(replace(after, evidence=replace(SEEN, is_active=False)))[0] is Verdict.HELPED
+    assert evaluate(replace(after, evidence=replace(SEEN, unhealthy={})))[0] is Verdict.WAIT, "nobody says so: they may be silent"
+    there = replace(SPEC, confirm={"shop": TARGET_NODE})
+    assert (
+        evaluate(replace(after, spec=there, evidence=replace(SEEN, unhealthy=well, passing={"shop": frozenset({"edge1"})})))[0]
+        is Verdict.HELPED
+    )
+    late = replace(after, run=replace(after.run, step_ended_at=NOW.after(-661)))
+    assert evaluate(replace(late, evidence=replace(SEEN, unhealthy={}))) == (
         Verdict.GIVE_UP,
         "cannot determine whether the last step fixed the problem",
     )
@@ -99,7 +102,7 @@ def test_after_a_step_a_check_that_is_well_again_means_that_it_helped() -> None:
 
 def test_a_person_who_agreed_lets_it_begin() -> None:
     asked = spec(mode=Mode.ASK)
-    assert judge(replace(asked, run=replace(RUN, is_approved=True)))[0] is Verdict.BEGIN
+    assert evaluate(replace(asked, run=replace(RUN, is_approved=True)))[0] is Verdict.BEGIN
 
 
 @given(
@@ -118,11 +121,11 @@ def test_nothing_begins_in_doubt(
         active,
         unhealthy={"shop": frozenset(nodes)},
         healthy=frozenset({"spare"} if spare else ()),
-        nodes_in_question=others,
-        under_way=under_way,
-        past=tuple(past(ago_s) for ago_s in runs),
+        alerting_nodes=others,
+        running_steps=under_way,
+        past_runs=tuple(past(ago_s) for ago_s in runs),
     )
-    verdict, sentence = judge(RemediationInput(replace(SPEC, mode=mode), Limits(), RUN, evidence, NOW))
+    verdict, sentence = evaluate(RemediationInput(replace(SPEC, mode=mode), Limits(), RUN, evidence, NOW))
     assert sentence
     if verdict is Verdict.BEGIN:
         assert (active, len(nodes) >= 2, spare, others <= 1, under_way, mode) == (True, True, True, True, 0, Mode.ACT)

@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 
 from agent.policies.canary import Comparison, Counts, Margins
-from agent.policies.rollout import Outcome, StepRules, StepView, judge_drain, judge_step
+from agent.policies.rollout import Outcome, StepRules, StepView, evaluate_drain, evaluate_step
 
 RULES = StepRules("green", "blue", 25, hold_s=300, patience_s=3600, margins=Margins(0.01, None, 0.1))
 CLEAN = StepView(310, 300, counts=Comparison(Counts(100), Counts(300)))
@@ -56,7 +56,7 @@ SILENT = {"edge2": "no report from its agent"}
     ],
 )
 def test_a_step_is_judged(rules, view, outcome):
-    assert judge_step(replace(RULES, **rules), replace(CLEAN, **view)).outcome is outcome
+    assert evaluate_step(replace(RULES, **rules), replace(CLEAN, **view)).outcome is outcome
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ def test_a_step_is_judged(rules, view, outcome):
     ],
 )
 def test_the_drain_never_passes_while_the_new_side_fails(view, outcome):
-    assert judge_drain(replace(RULES, percent=100), replace(CLEAN, **view), drain_s=30).outcome is outcome
+    assert evaluate_drain(replace(RULES, percent=100), replace(CLEAN, **view), drain_s=30).outcome is outcome
 
 
 @pytest.mark.slow
@@ -89,7 +89,7 @@ def test_simulated_small_samples_of_a_good_version_are_rarely_rolled_back(percen
     def is_rolled_back():
         new = random.binomial(5, percent / 100, 100)
         views = (StepView(300, 300, counts=each) for each in map(Comparison, counts(new), counts(5 - new)))
-        return any(judge_step(rules, view).outcome is Outcome.ROLL_BACK for view in views)
+        return any(evaluate_step(rules, view).outcome is Outcome.ROLL_BACK for view in views)
 
     assert sum(is_rolled_back() for _ in range(1000)) <= 3
 
@@ -113,7 +113,7 @@ def simulated_step(random, rules, rate, errors, outage, began_s):
         recent = before and Comparison(now.new.since(before.new), now.old.since(before.old))
         last_minute.append(now)
         # Before `hold` is over, the proof cannot change the outcome, and it is slow to work out how many requests are missing.
-        outcome = judge_step(
+        outcome = evaluate_step(
             rules if elapsed_s >= rules.hold_s else replace(rules, needs_proof=False),
             StepView(elapsed_s, elapsed_s, counts=now, recent=recent),
         ).outcome

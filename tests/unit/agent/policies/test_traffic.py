@@ -3,13 +3,22 @@ from dataclasses import replace
 import pytest
 
 from agent.policies.balance import SideState
-from agent.policies.traffic import Shared, SplitSpec, SplitState, TrafficRecord, completed, next_state, record_problem, routable
+from agent.policies.traffic import (
+    CoordinatorState,
+    SplitSpec,
+    SplitState,
+    TrafficRecord,
+    complete_weights,
+    next_state,
+    record_problem,
+    routable_weights,
+)
 
 SPEC = SplitSpec(("blue", "green"), "blue")
 BLUE, GREEN, QUARTER = ({"blue": 100 - green, "green": green} for green in (0, 100, 25))
 HEALTHY = {"blue": SideState(is_healthy=True), "green": SideState(is_healthy=True)}
-CANARY = Shared(TrafficRecord(4, "blue", QUARTER, "j1", is_provisional=True, beat=9), open_job="j1", highest_serial=4)
-ON_GREEN = Shared(TrafficRecord(7, "green", GREEN), highest_serial=7)
+CANARY = CoordinatorState(TrafficRecord(4, "blue", QUARTER, "j1", is_provisional=True, beat=9), open_job="j1", highest_serial=4)
+ON_GREEN = CoordinatorState(TrafficRecord(7, "green", GREEN), highest_serial=7)
 
 
 def following(shared, spec=SPEC):
@@ -21,11 +30,13 @@ def blue_is(health):
 
 
 def test_start_applies_only_once_the_coordinator_has_said_that_there_is_no_record():
-    assert (following(None).weights, following(Shared()).weights) == ({}, BLUE)
-    assert following(Shared(highest_serial=7)).weights == {}
+    assert (following(None).weights, following(CoordinatorState()).weights) == ({}, BLUE)
+    assert following(CoordinatorState(highest_serial=7)).weights == {}
 
 
-@pytest.mark.parametrize("shared", [None, Shared(), Shared(TrafficRecord(3, "blue", BLUE))], ids=["down", "emptied", "restored"])
+@pytest.mark.parametrize(
+    "shared", [None, CoordinatorState(), CoordinatorState(TrafficRecord(3, "blue", BLUE))], ids=["down", "emptied", "restored"]
+)
 def test_the_weights_on_disk_outlast_the_coordinator(shared):
     state = following(ON_GREEN)
     assert next_state(SPEC, state, shared, HEALTHY, 1000) == state
@@ -44,7 +55,7 @@ def test_weights_for_other_sides_are_not_applied():
 )
 def test_invalid_stored_weights_are_reported_and_never_reach_a_proxy(active, weights):
     state = following(ON_GREEN)
-    shared = Shared(TrafficRecord(8, active, weights))
+    shared = CoordinatorState(TrafficRecord(8, active, weights))
     assert next_state(SPEC, state, shared, HEALTHY, 0) == state
     assert record_problem(SPEC, state, shared)
 
@@ -55,7 +66,7 @@ def test_a_node_falls_back_after_30_s_and_never_follows_that_rollout_again():
     state = next_state(SPEC, state, CANARY, HEALTHY, 30)
     later = replace(CANARY, record=replace(CANARY.record, serial=5, weights=GREEN))
     assert (state.weights, next_state(SPEC, state, later, HEALTHY, 0).weights) == (BLUE, BLUE)
-    another = Shared(replace(CANARY.record, serial=6, job="j2"), open_job="j2")
+    another = CoordinatorState(replace(CANARY.record, serial=6, job="j2"), open_job="j2")
     assert next_state(SPEC, state, another, HEALTHY, 0).weights == QUARTER
 
 
@@ -70,8 +81,8 @@ def test_no_fallback_onto_a_side_that_is_or_may_soon_be_known_as_unhealthy(healt
 
 def test_an_override_replaces_balance_until_it_is_released():
     spec = replace(SPEC, balance_hold_s=60)
-    state = next_state(spec, following(None, spec), Shared(TrafficRecord(1, "blue", BLUE)), blue_is(health=False), 0)
-    released = Shared(TrafficRecord(2, "blue", {}))
+    state = next_state(spec, following(None, spec), CoordinatorState(TrafficRecord(1, "blue", BLUE)), blue_is(health=False), 0)
+    released = CoordinatorState(TrafficRecord(2, "blue", {}))
     assert (state.weights, next_state(spec, state, released, blue_is(health=False), 0).weights) == (BLUE, GREEN)
 
 
@@ -86,11 +97,11 @@ def test_an_override_replaces_balance_until_it_is_released():
     ],
 )
 def test_a_proxy_is_never_given_a_side_that_it_does_not_know(wanted, actual, missing, given):
-    assert routable(wanted, actual, missing) == given
+    assert routable_weights(wanted, actual, missing) == given
 
 
 def test_an_operators_weights_are_completed_or_refused():
-    assert [completed(SPEC, given) for given in ({"green": 25}, {"blue": 0}, {"green": 25, "blue": 75})] == [QUARTER, GREEN, QUARTER]
+    assert [complete_weights(SPEC, given) for given in ({"green": 25}, {"blue": 0}, {"green": 25, "blue": 75})] == [QUARTER, GREEN, QUARTER]
     for given in ({}, {"blue": 0, "green": 0}, {"blue": 101}, {"blue": -1}, {"blue": 3, "green": 1}, {"red": 100}):
         with pytest.raises(ValueError, match=r"side|100"):
-            completed(SPEC, given)
+            complete_weights(SPEC, given)

@@ -4,7 +4,7 @@ import pytest
 
 from agent.configuration.remediations import Alerts
 from agent.policies.matchers import Matcher
-from agent.remediation.alertmanagers import MAX_QUERY_CHARACTERS, OpenAlerts, ask_open_alerts, queries_for, read_alerts
+from agent.remediation.alertmanagers import MAX_QUERY_CHARACTERS, OpenAlerts, fetch_open_alerts, parse_alerts, queries_for
 from tests.servers.misbehaving import answering
 
 
@@ -12,13 +12,13 @@ def test_what_is_silenced_or_inhibited_is_apart() -> None:
     said = (
         '[{"labels": {"alertname": "A"}, "status": {"state": "active"}}, {"labels": {"alertname": "B"}, "status": {"state": "suppressed"}}]'
     )
-    assert read_alerts(said) == OpenAlerts(({"alertname": "A"},), ({"alertname": "B"},))
-    assert read_alerts("[]") == OpenAlerts(())
+    assert parse_alerts(said) == OpenAlerts(({"alertname": "A"},), ({"alertname": "B"},))
+    assert parse_alerts("[]") == OpenAlerts(())
 
 
 @pytest.mark.parametrize("text", ["", "{}", "[1]", '[{"labels": {}}]', '[{"status": {"state": "active"}, "labels": []}]', "[" * 9999])
 def test_nonsense_is_no_answer(text: str) -> None:
-    assert read_alerts(text) is None
+    assert parse_alerts(text) is None
 
 
 def test_many_remediations_share_few_short_queries() -> None:
@@ -33,5 +33,5 @@ def test_many_remediations_share_few_short_queries() -> None:
 )
 async def test_the_cause_of_a_failure_is_reported(status: int, body: bytes, cause: str) -> None:
     async with answering(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body)) as port:
-        found, (failure,) = await ask_open_alerts(Alerts(alertmanagers=(f"http://127.0.0.1:{port}",)), [[]])
+        found, (failure,) = await fetch_open_alerts(Alerts(alertmanagers=(f"http://127.0.0.1:{port}",)), [[]])
     assert (found, cause in failure, str(port) in failure) == (None, True, True)

@@ -8,7 +8,7 @@ import pytest
 
 from agent.policies.matchers import parse_matcher
 from agent.policies.remediation import RemediationSpec
-from agent.remediation.intake import calls_in_turns
+from agent.remediation.intake import match_alerts_cooperatively
 from agent.toolkit.instant import Instant
 from tests.unit.agent.stage import ShiftedClock
 
@@ -19,7 +19,7 @@ PLAIN = RemediationSpec("disk-full", (parse_matcher("alertname=DiskFull"),), 1, 
 async def test_a_label_on_which_a_pattern_takes_for_ever_costs_its_own_alert_alone() -> None:
     """Without a limit the first one would take longer than anybody waits, and the lease would run out."""
     alerts = [{"alertname": "ShopDown", "pod": "a" * 1000}, {"alertname": "ShopDown", "pod": "aab"}, {"alertname": "DiskFull"}]
-    calls = await calls_in_turns(ShiftedClock(), (SLOW, PLAIN), {}, alerts)
+    calls = await match_alerts_cooperatively(ShiftedClock(), (SLOW, PLAIN), {}, alerts)
     assert calls.wanted == {("shop-hangs", "edge1"): "ShopDown", ("disk-full", "edge1"): "DiskFull"}
     (ignored,) = calls.lost
     assert "ShopDown" in ignored
@@ -44,6 +44,6 @@ async def test_others_get_their_turn_by_the_time_that_alerts_take(each_s: float,
             await asyncio.sleep(0)
 
     task = asyncio.create_task(renews())
-    await calls_in_turns(SimpleNamespace(now=lambda: now), (PLAIN,), {}, alerts())
+    await match_alerts_cooperatively(SimpleNamespace(now=lambda: now), (PLAIN,), {}, alerts())
     task.cancel()
     assert turns == expected

@@ -14,7 +14,7 @@ from structlog.testing import capture_logs
 
 from agent.configuration.loader import parse
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.coordination.remediation_runs import FOLDER, PAUSE_KEY, StoredPast, StoredPause, StoredRun, runs_in, writing
+from agent.coordination.remediation_runs import KEY_PREFIX, PAUSE_KEY, StoredPastRun, StoredPause, StoredRun, parse_runs, write_operation
 from agent.coordination.values import encode
 from agent.decision.event_kind import EventKind
 from agent.decision.transaction import Operation, Verb
@@ -56,13 +56,13 @@ class Acting:
     text: str = ""
 
     def reload(self, mode: str) -> None:
-        self.remediator.take(parse(self.text.replace("mode: dry_run", f"mode: {mode}"), "f", {}))
+        self.remediator.reconfigure(parse(self.text.replace("mode: dry_run", f"mode: {mode}"), "f", {}))
 
     async def write(self, name: str, run: StoredRun) -> None:
-        await self.store.transact((writing(name, "n1", run, 0),), 5)
+        await self.store.transact((write_operation(name, "n1", run, 0),), 5)
 
     async def run(self, name: str) -> StoredRun:
-        return runs_in(await self.store.read(FOLDER, 5))[name, "n1"].run
+        return parse_runs(await self.store.read(KEY_PREFIX, 5))[name, "n1"].run
 
     async def has_ended(self, name: str) -> bool:
         return (await self.run(name)).end is not None
@@ -88,8 +88,8 @@ async def acting(folder: Path, step: str, mode: str = "act", firing: str = "Down
         steps = f'{{command: {{run: [/bin/sh, -c, "{step}"]}}}}'
         one.text = FILE.format(url=url.removesuffix("/healthz"), steps=steps, mode=mode)
         configuration = parse(one.text, "f", {})
-        await gates.take(configuration)
-        one.remediator.take(configuration)
+        await gates.reconfigure(configuration)
+        one.remediator.reconfigure(configuration)
         try:
             yield one
         finally:
@@ -110,7 +110,7 @@ async def test_two_runs_never_take_a_step_at_the_same_time(tmp_path: Path) -> No
 
 async def test_a_step_that_an_earlier_life_began_counts_and_is_not_repeated(tmp_path: Path) -> None:
     async with acting(tmp_path, f"touch {tmp_path}/done") as one:
-        await one.write("one", replace(RUN, taken_by="n1", past=(StoredPast("r1", 0.0),)))
+        await one.write("one", replace(RUN, taken_by="n1", past=(StoredPastRun("r1", 0.0),)))
         await one.clock.advance_until(lambda: one.has_ended("one"))
         run = await one.run("one")
         assert (run.end, run.next_step, run.past[0].helped) == (Verdict.GIVE_UP, 1, False)
@@ -121,8 +121,8 @@ async def test_a_person_is_asked_once_and_may_agree(tmp_path: Path) -> None:
     async with acting(tmp_path, f"touch {tmp_path}/done", "ask") as one:
         await one.write("one", RUN)
         await one.clock.advance_until(lambda: one.told(EventKind.REMEDIATION_ASKS))
-        kept = runs_in(await one.store.read(FOLDER, 5))["one", "n1"]
-        await one.store.transact((writing("one", "n1", replace(kept.run, approved_by="anna"), kept.index),), 5)
+        kept = parse_runs(await one.store.read(KEY_PREFIX, 5))["one", "n1"]
+        await one.store.transact((write_operation("one", "n1", replace(kept.run, approved_by="anna"), kept.index),), 5)
         await one.clock.advance_until((tmp_path / "done").exists)
         assert one.told(EventKind.REMEDIATION_ASKS) == ["approval needed to run /bin/sh for n1 (remediation one, alert Down)"]
 
@@ -144,9 +144,9 @@ async def test_nothing_begins_while_a_person_has_paused_them(tmp_path: Path) -> 
 async def test_what_no_budget_counts_any_more_is_forgotten(tmp_path: Path) -> None:
     """Or an agent that starts would take a run of last year for one of now."""
     async with acting(tmp_path, "true") as one:
-        await one.write("one", replace(RUN, end=Verdict.HELPED, past=(StoredPast("r0", 0.0, helped=True),)))
+        await one.write("one", replace(RUN, end=Verdict.HELPED, past=(StoredPastRun("r0", 0.0, helped=True),)))
         await one.write("two", replace(RUN, identity="r2", end=Verdict.HELPED))
-        await eventually_async(lambda: "r0" in one.remediator.dated, 30)
+        await eventually_async(lambda: "r0" in one.remediator.first_seen, 30)
         one.clock.shift_s += 86401
         await one.write("three", RUN)  # it looks when something is new, and every few seconds
 
@@ -160,13 +160,13 @@ async def test_what_no_budget_counts_any_more_is_forgotten(tmp_path: Path) -> No
 async def test_leaving_dry_run_acts_on_an_alert_that_is_still_firing(tmp_path: Path, firing: str) -> None:
     async with acting(tmp_path, f"touch {tmp_path}/done", "dry_run", firing) as one:
         one.reload("ask")
-        await one.write("one", replace(RUN, end=Verdict.TELL))
+        await one.write("one", replace(RUN, end=Verdict.DRY_RUN))
         await one.write("two", replace(RUN, identity="r2"))
         await one.clock.advance_until(
             lambda: len(one.told(EventKind.REMEDIATION_ASKS)) == 2 if firing == "Down" else one.told(EventKind.REMEDIATION_ENDED)
         )
         run = await one.run("one")
-        expected = (None, "waiting for approval to run /bin/sh") if firing == "Down" else (Verdict.TELL, "")
+        expected = (None, "waiting for approval to run /bin/sh") if firing == "Down" else (Verdict.DRY_RUN, "")
         assert (run.end, run.sentence) == expected
         assert not (tmp_path / "done").exists()
 
@@ -195,7 +195,7 @@ async def test_a_run_reaches_its_end_whichever_nodes_can_take_a_step(tmp_path: P
 async def test_an_unexpected_exception_is_logged_and_remediations_continue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with acting(tmp_path, f"touch {tmp_path}/done") as one:
         with capture_logs() as logs, monkeypatch.context() as broken:
-            broken.setattr(Groups, "busy", lambda *_: 1 / 0)
+            broken.setattr(Groups, "busy_reason", lambda *_: 1 / 0)
             await one.write("one", RUN)
             await one.clock.advance_until(lambda: any(entry.get("task") == "remediations" for entry in logs))
         await one.clock.advance_until((tmp_path / "done").exists)
@@ -206,7 +206,7 @@ async def test_a_stored_run_with_an_unknown_node_or_step_ends_without_acting(tmp
     async with acting(tmp_path, "true") as one:
         one.text = one.text.replace("steps: [", 'steps: [{webhook: {url: "http://127.0.0.1:1/{node}"}}, ')
         one.reload("act")
-        await one.store.transact((writing("one", node, replace(RUN, next_step=next_step), 0),), 5)
+        await one.store.transact((write_operation("one", node, replace(RUN, next_step=next_step), 0),), 5)
         await one.clock.advance_until(lambda: one.told(EventKind.REMEDIATION_ENDED))
         assert one.told(EventKind.REMEDIATION_STEP) == []
 
@@ -215,7 +215,7 @@ async def test_a_pause_stops_a_step_that_was_about_to_start(tmp_path: Path) -> N
     async with acting(tmp_path, "true") as one:
         await one.remediator.stop()
         await one.write("one", RUN)
-        before = await one.store.read(FOLDER, 5)
-        await Remediations("n1", one.clock, one.store, one.remediator._gates, one.audit, {}, {}).pause("anna", "", is_on=True)
-        await one.remediator._begin(("one", "n1"), runs_in(before)["one", "n1"], before, "")
+        before = await one.store.read(KEY_PREFIX, 5)
+        await Remediations("n1", one.clock, one.store, one.remediator._gates, one.audit, {}, {}).pause("anna", "", is_paused=True)
+        await one.remediator._start_step(("one", "n1"), parse_runs(before)["one", "n1"], before, "")
         assert await one.run("one") == RUN

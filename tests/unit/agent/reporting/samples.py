@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.decision.group import Candidacy, Durability, FenceLayer, GroupSpec, OnCrash
-from agent.decision.lease import LeaseRecord, LeaseState, ObservedLease, Position, Tenure, Terms
+from agent.decision.lease import HeldLease, LeaseRecord, LeaseState, ObservedLease, Position, Terms
 from agent.decision.transaction import Entry
 from agent.decision.view import CoordinationView, FenceView, LeaseView, MemberView, ServiceState, ServiceView, View
 from agent.reporting.group_status import build_group_status
@@ -93,8 +93,8 @@ def member(name: str, state: ServiceState, lsn: int, upstream: str | None = None
 
 
 def lease(held: LeaseRecord) -> LeaseView:
-    sight = ObservedLease(held.epoch, held.sequence, 7, NOW.after(-0.3), 5.6, 5.6)
-    return LeaseView(exists=True, record=held, entry=Entry(b"{}", 7, "s1"), sight=sight)
+    observed_lease = ObservedLease(held.epoch, held.sequence, 7, NOW.after(-0.3), 5.6, 5.6)
+    return LeaseView(exists=True, record=held, entry=Entry(b"{}", 7, "s1"), observed_lease=observed_lease)
 
 
 def leading_view() -> View:
@@ -102,10 +102,10 @@ def leading_view() -> View:
         node="pg1",
         incarnation="pg1-life",
         group=group_spec(),
-        coordination=CoordinationView(answered=NOW.after(-0.1), session="s1", since=NOW.after(-60.0)),
+        coordination=CoordinationView(last_read_at=NOW.after(-0.1), session="s1", connected_since=NOW.after(-60.0)),
         lease=lease(record()),
-        tenure=Tenure(record(), 7, "s1", dated=NOW.after(-1.0)),
-        service=ServiceView(ServiceState.PRIMARY, seen=NOW.after(-0.1), position=Position(2, 0x3000148), sealed=True),
+        held_lease=HeldLease(record(), 7, "s1", confirmed_sent_at=NOW.after(-1.0)),
+        service=ServiceView(ServiceState.PRIMARY, polled_at=NOW.after(-0.1), position=Position(2, 0x3000148), sealed=True),
         fences=FenceView(
             frozenset({FenceLayer.SEAL, FenceLayer.WATCHDOG}), watchdog_alive=True, armed_epoch=3, armed_deadline=NOW.after(3.5)
         ),
@@ -162,8 +162,8 @@ def group_status() -> GroupStatus:
     """The group with what looking on has told."""
     watch = GroupWatch()
     view = leading_view()
-    watch.look(view, None, NOW, WALL_S)
-    return watch.judge(build_group_status(view, "leading", "Renew when it is due.", "renew", (), NOW), view, ("pg2",), NOW)
+    watch.observe(view, None, NOW, WALL_S)
+    return watch.complete_status(build_group_status(view, "leading", "Renew when it is due.", "renew", (), NOW), view, ("pg2",), NOW)
 
 
 def document() -> StatusDocument:

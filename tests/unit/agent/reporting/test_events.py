@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agent.decision.event_kind import EventKind
-from agent.reporting.events import KEPT, MAX_FIELDS, MAX_LISTENERS, MAX_TEXT, MAX_WAITING, Event, EventLog, TooManyListeners
+from agent.reporting.events import MAX_EVENTS, MAX_FIELDS, MAX_LISTENERS, MAX_QUEUED, MAX_TEXT_LENGTH, Event, EventLog, TooManyListeners
 from tests.unit.agent.reporting.samples import WALL_S, StillClock
 
 
@@ -48,17 +48,17 @@ def test_names_are_a_noun_and_what_became_of_it() -> None:
 
 
 def test_only_the_newest_are_kept(audit: EventLog) -> None:
-    for _ in range(KEPT + 5):
+    for _ in range(MAX_EVENTS + 5):
         note(audit)
-    assert [audit.recent()[0].number, audit.recent()[-1].number, len(audit.recent())] == [6, KEPT + 5, KEPT]
-    assert [e.number for e in audit.recent(after=KEPT + 3)] == [KEPT + 4, KEPT + 5]
+    assert [audit.recent()[0].number, audit.recent()[-1].number, len(audit.recent())] == [6, MAX_EVENTS + 5, MAX_EVENTS]
+    assert [e.number for e in audit.recent(after=MAX_EVENTS + 3)] == [MAX_EVENTS + 4, MAX_EVENTS + 5]
 
 
 def test_texts_and_fields_are_bounded(audit: EventLog) -> None:
     event = audit.note(EventKind.LEASE_VACATED, None, None, "x" * 9999, **{f"f{n}": "y" * 9999 for n in range(99)})
-    assert len(event.sentence) == MAX_TEXT
+    assert len(event.sentence) == MAX_TEXT_LENGTH
     assert len(event.fields) == MAX_FIELDS
-    assert {len(str(v)) for v in event.fields.values()} == {MAX_TEXT}
+    assert {len(str(v)) for v in event.fields.values()} == {MAX_TEXT_LENGTH}
 
 
 async def test_a_listener_gets_what_comes(audit: EventLog) -> None:
@@ -83,11 +83,11 @@ async def test_a_listener_may_ask_for_what_is_kept(audit: EventLog) -> None:
 
 async def test_a_slow_listener_loses_the_oldest_and_harms_nobody(audit: EventLog) -> None:
     with audit.listen() as listener:
-        for _ in range(MAX_WAITING + 3):
+        for _ in range(MAX_QUEUED + 3):
             note(audit)
         first = await listener.next(0.01)
         assert first is not None
-        assert (first.number, listener.lost) == (4, 3)
+        assert (first.number, listener.dropped) == (4, 3)
 
 
 def test_listeners_are_bounded_and_their_places_come_free(audit: EventLog) -> None:

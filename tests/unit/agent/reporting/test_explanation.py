@@ -13,10 +13,10 @@ def test_it_tells_what_the_core_decided() -> None:
     decision = decide(Memory(), leading_view(), NOW)
     explanation = build_explanation("pg-main", "pg1", decision)
     assert (explanation.group, explanation.node, explanation.situation) == ("pg-main", "pg1", decision.situation.value)
-    assert [(r.concern, r.name) for r in explanation.rules] == [(r.concern.value, r.name) for r in decision.rules]
-    assert explanation.heirs == decision.outlook.heirs
-    assert explanation.failover_possible is decision.outlook.possible
-    assert explanation.blocking == decision.outlook.blocking
+    assert [(r.concern, r.name) for r in explanation.rules] == [(r.resource.value, r.name) for r in decision.rules]
+    assert explanation.heirs == decision.forecast.candidates
+    assert explanation.failover_possible is decision.forecast.is_possible
+    assert explanation.blocking == decision.forecast.blocking
     assert explanation.waiting == ""
 
 

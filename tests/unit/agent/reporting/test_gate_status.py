@@ -3,14 +3,14 @@ from __future__ import annotations
 import pytest
 
 from agent.coordination.health_report import ReportedCheck, ReportedCloudspace, ReportedPool
-from agent.policies.gates import Component, ComponentHealth, GateSpec, Needs, decide_gate
+from agent.policies.gates import Component, ComponentHealth, GateSpec, Requirement, decide_gate
 from agent.reporting.gate_status import gate_status, ha_status
-from agent.reporting.status import CloudspacePlace, GateStatus, NeedStatus, lasting
+from agent.reporting.status import CloudspacePlace, GateStatus, NeedStatus, format_elapsed
 from checks.base import Status
 from tests.unit.agent.reporting.samples import NOW, WALL_S
 
 NODES = ("n1", "n2", "n3")
-GATE = GateSpec("ha", Needs(2, (Component("east", ("n1",)), Component("west/main", NODES))), 60.0)
+GATE = GateSpec("ha", Requirement(2, (Component("east", ("n1",)), Component("west/main", NODES))), 60.0)
 WELL = ReportedCheck(Status.HEALTHY, 90, "it is ready")
 DOWN = ReportedCheck(Status.UNHEALTHY, 30, "nobody answers")
 JUDGED = {Status.HEALTHY: True, Status.UNHEALTHY: False}
@@ -58,7 +58,7 @@ def test_the_hold_is_told() -> None:
 
 @pytest.mark.parametrize(("seconds", "said"), [(0.4, "0 s"), (119, "119 s"), (120, "2 min"), (7199, "120 min"), (7200, "2 h")])
 def test_a_time_as_people_say_it(seconds: float, said: str) -> None:
-    assert lasting(seconds) == said
+    assert format_elapsed(seconds) == said
 
 
 # ---------------------------------------------------------------------------------------------------- ha
@@ -91,4 +91,4 @@ def test_two_cloudspaces_beside_each_other(secondary: ReportedCloudspace | None,
 def test_without_ha_there_is_one() -> None:
     ha = ha_status(EAST, EAST, (), enabled=False, gate_passed=True)
     assert (ha.secondary, ha.effective_nodes_per_cloudspace, ha.differences) == (None, 7, ())
-    assert ha.short == {"enabled": False, "primary": CloudspacePlace("runners", "dfw-1", "spare"), "secondary": None, "gate_passed": True}
+    assert ha.summary == {"enabled": False, "primary": CloudspacePlace("runners", "dfw-1", "spare"), "secondary": None, "gate_passed": True}

@@ -9,14 +9,14 @@ from actions.base import ActionError, ActionTimeout, ActionTooLate
 from actions.endpoint import EndpointEvent, EndpointEventKind
 from agent.coordination.history import HistoryEntry, HistoryReason, read_history
 from agent.decision.command import (
+    BootstrapGroup,
     CastVote,
     Command,
+    CommandResult,
     FenceRemotely,
     FenceService,
-    Finished,
     FinishIntent,
     FinishOrder,
-    FormGroup,
     IntentOutcome,
     PromoteService,
     RecoverGroup,
@@ -33,7 +33,7 @@ from agent.decision.command import (
 from agent.decision.durability import SyncWait
 from agent.decision.event_kind import EventKind
 from agent.decision.group import Sites
-from agent.decision.lease import KILLED, Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
+from agent.decision.lease import CAUSE_KILLED, Acknowledged, CountedVote, Debt, LeaseRecord, LeaseState, encode_record
 from agent.decision.memory import Memory
 from agent.decision.order import DataLoss, OpenOrder, Order, OrderKind, OrderRequest
 from agent.decision.situation import Situation
@@ -41,7 +41,7 @@ from agent.decision.transaction import Entry
 from agent.decision.view import Intent, IntentKind, ServiceState, View, VipView, VoteView
 from agent.engines.rules import decide
 from agent.reporting.events import Event, EventLog
-from agent.reporting.group_reporter import GroupReporter, tell_signpost
+from agent.reporting.group_reporter import GroupReporter, report_endpoint_event
 from agent.reporting.history_check import contradictions
 from agent.reporting.metrics import Metrics
 from agent.toolkit.errors import CoordinationError
@@ -69,7 +69,7 @@ class Told:
         self.clock = StillClock()
         self.audit = EventLog(self.clock, Quiet())
         self.metrics = Metrics()
-        self.metrics.keep([], ["pg-main"])
+        self.metrics.set_subjects([], ["pg-main"])
         self.chronicle = GroupReporter(self.audit, self.metrics, self.clock, stage.wires)
         self.is_writable = True
         self.orders: tuple[OpenOrder, ...] = ()
@@ -80,7 +80,7 @@ class Told:
         """A turn of pg2 that sees this lease."""
         view = self.view(held)
         decision = replace(decide(Memory(), view, self.clock.now()), commands=commands, situation=situation)
-        self.chronicle.decided(view, decision, self.clock.now())
+        self.chronicle.on_decision(view, decision, self.clock.now())
 
     def leads(self, command: PromoteService) -> None:
         """The promotion ended well, and the next turn sees what came of it."""
@@ -89,15 +89,17 @@ class Told:
 
     def view(self, held: LeaseRecord | None) -> View:
         seen = leading_view()
-        seen = replace(seen, node="pg2", tenure=None, orders=self.orders, group=replace(seen.group, sites=self.sites))
+        seen = replace(seen, node="pg2", held_lease=None, orders=self.orders, group=replace(seen.group, sites=self.sites))
         seen = replace(seen, votes={**seen.votes, **self.votes})
         if not self.is_writable:
             members = {name: replace(member, state=ServiceState.STANDBY) for name, member in seen.members.items()}
             seen = replace(seen, service=replace(seen.service, state=ServiceState.STANDBY), members=members)
-        return replace(seen, lease=replace(seen.lease, exists=False, record=None, entry=None, sight=None) if held is None else lease(held))
+        return replace(
+            seen, lease=replace(seen.lease, exists=False, record=None, entry=None, observed_lease=None) if held is None else lease(held)
+        )
 
     def end(self, command: Command, *, sentence: str = "words", error: Exception | None = None, duration_s: float = 0.25) -> None:
-        self.chronicle.finished(Finished(command, error is None, sentence, duration_s, error))
+        self.chronicle.on_finished(CommandResult(command, error is None, sentence, duration_s, error))
 
     @property
     def events(self) -> list[tuple[EventKind, int | None, str]]:
@@ -113,7 +115,7 @@ class Told:
         return float(found[0]) if found else None
 
     async def history(self) -> tuple[HistoryEntry, ...]:
-        await eventually_async(lambda: not self.chronicle._writing, 5, "the history is written")
+        await eventually_async(lambda: not self.chronicle._history_tasks, 5, "the history is written")
         return await read_history(self.stage.wires.real, "pg-main")
 
 
@@ -154,7 +156,7 @@ async def test_a_coordinator_that_falls_silent_and_answers_again_is_told_once_ea
     now = told.clock.now()
     for age_s in (None, 0.1, 2.9, 3.1, 9.0, 0.2, 0.3):
         answered = None if age_s is None else now.after(-age_s)
-        told.chronicle.decided(replace(seen, coordination=replace(seen.coordination, answered=answered)), decision, now)
+        told.chronicle.on_decision(replace(seen, coordination=replace(seen.coordination, last_read_at=answered)), decision, now)
     assert [event for event in told.events if event[0] is not EventKind.SITUATION_CHANGED] == [
         (EventKind.COORDINATION_LOST, 3, "the coordinator has been unreachable for 3.1 s"),
         (EventKind.COORDINATION_FOUND, 3, "the coordinator is reachable again"),
@@ -175,11 +177,11 @@ async def test_the_death_of_the_service_has_a_name_of_its_own(told: Told) -> Non
         (StartService(3), EventKind.SERVICE_STARTED, 3),
         (RejoinService(3, "pg1", RejoinMode.COPY), EventKind.MEMBER_REJOINED, 3),
         (FinishIntent(3, "i", 1, IntentOutcome.DONE, ""), EventKind.INTENT_FINISHED, 3),
-        (CastVote(3, down=True, over_index=0, evidence=""), EventKind.VOTE_CAST, 3),
+        (CastVote(3, down=True, expected_index=0, evidence=""), EventKind.VOTE_CAST, 3),
         (WriteReceipt(3, (Debt(2, "pg1", 5.0),), 0), EventKind.RECEIPT_WRITTEN, 3),
         (FenceRemotely(3, "pg1", 2), EventKind.SERVICE_FENCED_REMOTELY, 3),
         (takes(), EventKind.LEASE_TAKEN, 4),
-        (FormGroup(0, replace(OVER, epoch=1), ()), EventKind.LEASE_TAKEN, 1),
+        (BootstrapGroup(0, replace(OVER, epoch=1), ()), EventKind.LEASE_TAKEN, 1),
         (promotes(), EventKind.SERVICE_PROMOTED, 4),
     ],
 )
@@ -201,7 +203,7 @@ async def test_what_was_done_is_an_event(told: Told, command: Command, kind: Eve
 async def test_only_a_vote_that_was_cast_is_reported_as_withdrawn(told: Told, stored: VoteView | None, *, is_event: bool) -> None:
     """An agent with a new state directory overwrites its vote as a precaution."""
     told.votes = {} if stored is None else {"pg2": stored}
-    withdrawal = CastVote(3, down=False, over_index=0 if stored is None else stored.index, evidence="")
+    withdrawal = CastVote(3, down=False, expected_index=0 if stored is None else stored.index, evidence="")
     told.turn(OVER, withdrawal)
     told.votes = {"pg2": VoteView("pg2", 8, 3, down=False)}  # the write may be read back before its response arrives
     told.turn()
@@ -325,7 +327,7 @@ async def test_an_epoch_that_was_ended_by_force_or_at_a_call_is_told_so(told: To
 
 
 async def test_the_first_epoch_was_formed(told: Told) -> None:
-    order = FormGroup(0, replace(OVER, holder="pg2", epoch=1, cause="the group was formed"), (CountedVote("pg2", 1),))
+    order = BootstrapGroup(0, replace(OVER, holder="pg2", epoch=1, cause="the group was formed"), (CountedVote("pg2", 1),))
     told.turn(None, order)
     told.end(order)
     told.leads(promotes(epoch=1))
@@ -334,7 +336,7 @@ async def test_the_first_epoch_was_formed(told: Told) -> None:
 
 
 async def test_a_key_that_was_made_anew_is_no_new_epoch(told: Told) -> None:
-    order = FormGroup(4, replace(OVER, holder="pg2", epoch=4), ())
+    order = BootstrapGroup(4, replace(OVER, holder="pg2", epoch=4), ())
     told.turn(None, order)
     told.end(order)
     told.leads(promotes())
@@ -357,9 +359,9 @@ async def test_a_leader_that_takes_writes_again_tells_how_long_it_did_not(told: 
     for after_s, refuses in ((0.0, ""), (0.2, "the disk of /data is full"), (0.2 + lasts_s, "")):
         told.clock.instant = at(100).after(after_s)
         now = told.clock.now()
-        seen = replace(view, service=replace(view.service, refuses_writes=refuses, seen=now))
-        told.chronicle.watch.look(seen, None, now, WALL_S)  # somebody asks for the status
-        told.chronicle.decided(seen, decide(Memory(), seen, now), now)
+        seen = replace(view, service=replace(view.service, write_refusal=refuses, polled_at=now))
+        told.chronicle.watch.observe(seen, None, now, WALL_S)  # somebody asks for the status
+        told.chronicle.on_decision(seen, decide(Memory(), seen, now), now)
     entries = await told.history()
     assert [(e.epoch, e.reason, e.sentence) for e in entries] == [(3, HistoryReason.BACK, "the disk of /data is full")] * noted
     assert all(entry.duration_s == pytest.approx(lasts_s + 0.2) for entry in entries)
@@ -373,8 +375,8 @@ async def test_the_history_names_only_members_as_the_cause_of_waiting_commits(to
     for number, wait in enumerate((None, *waits, None)):
         told.clock.instant = at(100 + 2 * number)
         now = told.clock.now()
-        seen = replace(view, service=replace(view.service, seen=now))
-        told.chronicle.decided(seen, replace(decide(Memory(), seen, now), sync_wait=wait), now)
+        seen = replace(view, service=replace(view.service, polled_at=now))
+        told.chronicle.on_decision(seen, replace(decide(Memory(), seen, now), sync_wait=wait), now)
     (entry,) = await told.history()
     assert ("nobody" in entry.sentence, "pg2" in entry.sentence, "standby" in entry.sentence) == (False, "pg2" in awaited, True)
 
@@ -395,7 +397,7 @@ async def test_the_loss_is_measured(told: Told, sync_set: tuple[str, ...] | None
     assert entry.lost_bytes == lost
 
 
-@pytest.mark.parametrize(("cause", "reason"), [("its service crashed", "crashed"), (f"{KILLED} because it was busy", "fenced")])
+@pytest.mark.parametrize(("cause", "reason"), [("its service crashed", "crashed"), (f"{CAUSE_KILLED} because it was busy", "fenced")])
 async def test_a_killed_service_is_told_from_a_crashed_one(told: Told, cause: str, reason: str) -> None:
     over = replace(OVER, state=LeaseState.VACATED, cause=cause)
     order = takes(over, state=LeaseState.HELD)
@@ -434,7 +436,7 @@ async def test_a_history_that_cannot_be_written_is_told(told: Told, monkeypatch:
     told.turn(OVER, order)
     told.end(order)
     told.leads(promotes())
-    await eventually_async(lambda: not told.chronicle._writing, 5)
+    await eventually_async(lambda: not told.chronicle._history_tasks, 5)
     assert (EventKind.COMMAND_FAILED, 4, "could not write the history of epoch 4: nobody is there") in told.events
 
 
@@ -453,12 +455,12 @@ async def test_the_history_waits_until_the_service_is_seen_to_take_writes(told: 
 
 async def test_what_follows_the_leader_is_told_whoever_changed_it(told: Told) -> None:
     def turn(route: VipView) -> None:
-        view = replace(told.view(OVER), routes=(route,))
-        told.chronicle.decided(view, decide(Memory(), view, told.clock.now()), told.clock.now())
+        view = replace(told.view(OVER), vips=(route,))
+        told.chronicle.on_decision(view, decide(Memory(), view, told.clock.now()), told.clock.now())
 
     for _ in range(2):
         turn(VipView("vip 192.0.2.100", present=True))
-    turn(VipView("vip 192.0.2.100", present=False, rival="x", sentence="it answers elsewhere"))
+    turn(VipView("vip 192.0.2.100", present=False, conflicting_mac="x", sentence="it answers elsewhere"))
     said = [sentence for kind, _, sentence in told.events if kind is EventKind.ROUTE_CHANGED]
     assert said == ["vip 192.0.2.100: unknown -> present", "vip 192.0.2.100: present -> conflict: it answers elsewhere"]
 
@@ -466,7 +468,7 @@ async def test_what_follows_the_leader_is_told_whoever_changed_it(told: Told) ->
 def test_what_becomes_of_a_signpost_is_an_event_of_its_own() -> None:
     audit = EventLog(StillClock(), Quiet())
     for happening in EndpointEventKind:
-        tell_signpost(audit, "pg-main", EndpointEvent(happening, "dns db", 7, "dns db: words"))
+        report_endpoint_event(audit, "pg-main", EndpointEvent(happening, "dns db", 7, "dns db: words"))
     events = audit.recent()
     assert [event.kind.value for event in events] == [
         *(f"signpost.{each.value}" for each in EndpointEventKind if each is not EndpointEventKind.CIRCUIT),
@@ -481,7 +483,7 @@ async def test_a_pause_is_history_with_who_and_why(told: Told) -> None:
     """The intent is gone from the coordinator before the answer that finished it is here."""
     ends = FinishIntent(3, "i1", 1, IntentOutcome.DONE, "paused")
     view = replace(told.view(OVER), intents=(Intent("i1", 1, IntentKind.PAUSE, None, 3, "anna", "storage work", told.clock.now()),))
-    told.chronicle.decided(view, replace(decide(Memory(), view, told.clock.now()), commands=(ends,)), told.clock.now())
+    told.chronicle.on_decision(view, replace(decide(Memory(), view, told.clock.now()), commands=(ends,)), told.clock.now())
     told.turn()
     told.end(ends)
     (entry,) = await told.history()
@@ -536,7 +538,7 @@ async def test_a_switchover_is_history_with_who_and_why(told: Told) -> None:
     over = replace(VACATED, heir="pg2")
     wish = Intent("i1", 1, IntentKind.SWITCHOVER, None, 3, "anna", "kernel update", told.clock.now())
     view = replace(told.view(over), intents=(wish,))
-    told.chronicle.decided(view, replace(decide(Memory(), view, told.clock.now()), commands=(order,)), told.clock.now())
+    told.chronicle.on_decision(view, replace(decide(Memory(), view, told.clock.now()), commands=(order,)), told.clock.now())
     told.end(order)
     told.leads(promotes())
     (entry,) = await told.history()

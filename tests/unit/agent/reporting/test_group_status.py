@@ -9,7 +9,7 @@ from agent.decision.group import FenceLayer
 from agent.decision.lease import LeaseState, Position
 from agent.decision.view import EndpointView, LeaseView, MemberView, ServiceState, View, VipState, VipView, VoteView
 from agent.reporting.group_status import build_group_status, lag_bytes, position_text, sync_wait_status
-from agent.reporting.serving import serves_as
+from agent.reporting.serving import usable_roles
 from agent.reporting.status import GroupStatus, MemberStatus, Role, SyncWaitStatus
 from tests.unit.agent.reporting.samples import NOW, leading_view, lease, member, record
 
@@ -53,28 +53,28 @@ def test_in_a_pause_the_leader_goes_on_leading() -> None:
     """The watchdog's last deadline means nothing then. Load balancers dropped a healthy primary, and an alert said that nobody leads."""
     view = leading_view()
     long_ago = NOW.after(-600.0)
-    assert view.tenure is not None
-    paused = replace(view.tenure, record=replace(record(), paused=True), dated=long_ago)
+    assert view.held_lease is not None
+    paused = replace(view.held_lease, record=replace(record(), paused=True), confirmed_sent_at=long_ago)
     fences = replace(view.fences, armed_deadline=long_ago.after(5.0))
-    view = replace(view, tenure=paused, fences=replace(fences, suspended=True))
+    view = replace(view, held_lease=paused, fences=replace(fences, suspended=True))
     assert build(view).lease_remaining_s == record().terms.ttl_s
-    assert serves_as(view, NOW).leader
+    assert usable_roles(view, NOW).leader
     assert not build(replace(view, fences=fences)).lease_remaining_s, "the watchdog is not suspended yet: it would fence"
 
 
 def test_only_the_holder_knows_what_is_left() -> None:
-    assert build(replace(leading_view(), node="pg2", tenure=None)).lease_remaining_s is None
+    assert build(replace(leading_view(), node="pg2", held_lease=None)).lease_remaining_s is None
 
 
 def test_a_vacated_lease_has_no_leader_and_a_missing_one_nothing() -> None:
-    vacated = replace(leading_view(), lease=lease(replace(record(), state=LeaseState.VACATED)), tenure=None)
+    vacated = replace(leading_view(), lease=lease(replace(record(), state=LeaseState.VACATED)), held_lease=None)
     assert build(vacated).leader is None
-    missing = build(replace(leading_view(), lease=LeaseView(), tenure=None))
+    missing = build(replace(leading_view(), lease=LeaseView(), held_lease=None))
     assert (missing.leader, missing.epoch, missing.votes_needed, missing.lease_moved_s, missing.paused) == (None, None, None, None, False)
 
 
 def with_vip(seen: MemberView, *, present: bool, rival: str = "", sentence: str = "") -> MemberView:
-    return replace(seen, routes=(VipView("vip 192.0.2.100", present, rival, sentence=sentence),))
+    return replace(seen, vips=(VipView("vip 192.0.2.100", present, rival, sentence=sentence),))
 
 
 def test_members_then_witnesses_with_their_roles() -> None:
@@ -87,18 +87,18 @@ def test_members_then_witnesses_with_their_roles() -> None:
 @pytest.mark.parametrize(
     ("seen", "problem"),
     [
-        (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), moved=NOW.after(-60)), "agent is unreachable"),
+        (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), heartbeat_at=NOW.after(-60)), "agent is unreachable"),
         (member("pg2", ServiceState.DOWN, 1), "PostgreSQL is down"),
         (member("pg2", ServiceState.PRIMARY, 1), "accepts writes but is not the leader"),
         (member("pg2", ServiceState.STANDBY, 1, "pg3"), "not replicating from pg1"),
         (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), receiving=False), "not streaming from pg1"),
-        (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), receiving=False, replays_late=True), ""),
+        (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), receiving=False, is_delayed=True), ""),
         (replace(member("pg2", ServiceState.STANDBY, 1, "pg1"), problem="its disk is full"), "its disk is full"),
         (member("pg1", ServiceState.HUNG, 1), "holds the lease, but PostgreSQL is not responding"),
         (with_vip(member("pg1", ServiceState.PRIMARY, 1), present=False), "vip 192.0.2.100 is not assigned"),
         (with_vip(member("pg1", ServiceState.PRIMARY, 1), present=True, rival="x", sentence="two answer"), "two answer"),
         (with_vip(member("pg2", ServiceState.STANDBY, 1, "pg1"), present=True), "has vip 192.0.2.100 but is not the leader"),
-        (replace(member("edge1", ServiceState.UNKNOWN, 1), moved=NOW.after(-60)), "agent is unreachable"),
+        (replace(member("edge1", ServiceState.UNKNOWN, 1), heartbeat_at=NOW.after(-60)), "agent is unreachable"),
     ],
 )
 def test_a_problem_is_said(seen: MemberView, problem: str) -> None:
@@ -113,7 +113,7 @@ def test_a_standby_of_a_service_needs_no_upstream() -> None:
 
 def test_a_member_with_other_terms_than_the_leader_is_named() -> None:
     def problem_of(*shared: str) -> str:
-        view = with_member(replace(leading_view().members["pg2"], shared=shared))
+        view = with_member(replace(leading_view().members["pg2"], shared_settings=shared))
         return member_of(replace(view, lease=lease(replace(record(), shared="ours"))), "pg2").problem
 
     assert problem_of("new", "ours") == "", "what it had before will do"
@@ -157,7 +157,7 @@ def test_only_votes_of_this_epoch_by_the_living_count() -> None:
     }
     view = replace(leading_view(), votes=votes)
     assert {v.voter: v.counts for v in build(view).votes} == {"edge1": True, "pg2": False, "stranger": False}
-    after_a_gap = replace(view, coordination=replace(view.coordination, since=NOW))
+    after_a_gap = replace(view, coordination=replace(view.coordination, connected_since=NOW))
     assert not any(v.counts for v in build(after_a_gap).votes), "nobody has spoken since: a takeover counts none of them either"
 
 
@@ -179,13 +179,13 @@ def test_fences_are_sorted_and_whole() -> None:
 def test_the_last_error_is_shown_only_while_its_agent_is_reachable() -> None:
     down = replace(member("pg2", ServiceState.DOWN, 1), last_error="PANIC: no space")
     assert member_of(with_member(down), "pg2").last_error == "PANIC: no space"
-    assert member_of(with_member(replace(down, moved=NOW.after(-60))), "pg2").last_error == ""
+    assert member_of(with_member(replace(down, heartbeat_at=NOW.after(-60))), "pg2").last_error == ""
 
 
 def test_nothing_is_shown_to_point_to_an_unreachable_member() -> None:
     """Its last heartbeat claims the VIP and the DNS record, which may have moved since."""
-    seen = replace(with_vip(member("pg2", ServiceState.PRIMARY, 1), present=True), signposts=(EndpointView("dns db", 3, here=True),))
-    reachable, unreachable = (member_of(with_member(each), "pg2") for each in (seen, replace(seen, moved=NOW.after(-60))))
+    seen = replace(with_vip(member("pg2", ServiceState.PRIMARY, 1), present=True), endpoints=(EndpointView("dns db", 3, here=True),))
+    reachable, unreachable = (member_of(with_member(each), "pg2") for each in (seen, replace(seen, heartbeat_at=NOW.after(-60))))
     assert (reachable.routes[0].present, reachable.signposts[0].here) == (True, True)
     assert [(route.name, route.state, route.present) for route in unreachable.routes] == [("vip 192.0.2.100", VipState.UNKNOWN, None)]
     assert unreachable.signposts == (EndpointView("dns db"),)
@@ -193,6 +193,6 @@ def test_nothing_is_shown_to_point_to_an_unreachable_member() -> None:
 
 @pytest.mark.parametrize("present", [True, False])
 def test_a_node_that_cannot_write_its_heartbeat_still_knows_its_own_vip(*, present: bool) -> None:
-    outdated = replace(with_vip(member("pg1", ServiceState.PRIMARY, 1), present=True), moved=NOW.after(-60))
-    view = replace(with_member(outdated), routes=(VipView("vip 192.0.2.100", present),))
+    outdated = replace(with_vip(member("pg1", ServiceState.PRIMARY, 1), present=True), heartbeat_at=NOW.after(-60))
+    view = replace(with_member(outdated), vips=(VipView("vip 192.0.2.100", present),))
     assert [route.present for route in member_of(view, "pg1").routes] == [present]

@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from agent.coordination.reading import LONG_AGO_S
-from agent.decision.high_water_mark import HighWaterMark, Seen
+from agent.decision.high_water_mark import HighWaterMark, TimedMark
 from agent.decision.lease import LeaseState, Position
 from agent.decision.view import ServiceState, ServiceView, View
 from agent.reporting.group_watch import GroupWatch
-from agent.reporting.lag import KEPT
+from agent.reporting.lag import MAX_SAMPLES
 from agent.reporting.metrics import Metrics
 from agent.reporting.status import Level
 from agent.reporting.verdict import WAIT_FOR_FAILOVER
@@ -30,7 +30,7 @@ def test_another_leader_is_a_change_and_the_first_one_that_is_seen_is_none() -> 
         (led_by("pg1", 4), WALL_S + 2, None),
         (led_by("pg2", 5), WALL_S + 3, WALL_S + 3),
     ):
-        watch.look(view, None, NOW, wall_s)
+        watch.observe(view, None, NOW, wall_s)
         assert watch.changed_wall_s == changed
 
 
@@ -50,48 +50,50 @@ def test_an_agent_that_was_away_counts_from_the_last_renewal_that_it_saw_if_ther
     """After a power cut of all hosts nobody else knows how long nobody took writes."""
     view = leading_view()
     view = replace(
-        view, lease=lease(replace(record(), epoch=3, sequence=7)), service=replace(view.service, state=state, since=None, seen=NOW)
+        view, lease=lease(replace(record(), epoch=3, sequence=7)), service=replace(view.service, state=state, since=None, polled_at=NOW)
     )
-    watch = GroupWatch(Seen(mark, WALL_S - 240.0))
-    writes = watch.look(view, None, NOW, WALL_S)
-    assert (writes.taken, observer_elapsed_s(writes.since, NOW)) == (state is ServiceState.PRIMARY, since_s)
-    assert writes.gap is None
-    served = replace(view, service=replace(view.service, state=ServiceState.PRIMARY, seen=NOW.after(5.0)))
-    assert watch.look(served, None, NOW.after(5.0), WALL_S + 5.0).gap == ((NOW.after(-240.0), NOW.after(5.0)) if since_s else None)
+    watch = GroupWatch(TimedMark(mark, WALL_S - 240.0))
+    writes = watch.observe(view, None, NOW, WALL_S)
+    assert (writes.accepts_writes, observer_elapsed_s(writes.since, NOW)) == (state is ServiceState.PRIMARY, since_s)
+    assert writes.last_outage is None
+    served = replace(view, service=replace(view.service, state=ServiceState.PRIMARY, polled_at=NOW.after(5.0)))
+    assert watch.observe(served, None, NOW.after(5.0), WALL_S + 5.0).last_outage == (
+        (NOW.after(-240.0), NOW.after(5.0)) if since_s else None
+    )
 
 
 def test_the_status_has_its_verdict_and_how_late_each_standby_is() -> None:
     watch = GroupWatch()
     view = leading_view()
     watch.lag.note(view.members["pg2"].position, NOW.after(-9.0))
-    watch.look(view, None, NOW, WALL_S)
-    group = watch.judge(document().groups[0], view, ("pg2",), NOW)
+    watch.observe(view, None, NOW, WALL_S)
+    group = watch.complete_status(document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
     assert "primary: pg1" in group.verdict.sentence
     assert {member.name: member.lag_s for member in group.members} == {"pg1": None, "pg2": 0.4, "edge1": None}
     level = {**view.members, "pg2": replace(view.members["pg2"], position=Position(2, 0x3000148), state=ServiceState.STANDBY)}
-    assert [member.lag_s for member in watch.judge(group, replace(view, members=level), (), NOW).members] == [None, 0.0, None]
+    assert [member.lag_s for member in watch.complete_status(group, replace(view, members=level), (), NOW).members] == [None, 0.0, None]
 
 
 def test_a_heartbeat_of_unknown_age_does_not_date_the_lag() -> None:
     """A new agent treats the heartbeats that it finds as an hour old, and showed standbys as that far behind."""
     watch = GroupWatch()
     view = leading_view()
-    found = replace(view.members["pg1"], moved=NOW.after(-LONG_AGO_S))
-    for second in range(KEPT):  # enough samples for the oldest to count as a lower bound
-        moved = replace(found, moved=found.moved.after(second), position=Position(2, 0x3000148 + second))
-        watch.look(replace(view, members={**view.members, "pg1": moved}), None, NOW, WALL_S)
-    assert [member.lag_s for member in watch.judge(document().groups[0], view, (), NOW).members] == [None, None, None]
+    found = replace(view.members["pg1"], heartbeat_at=NOW.after(-LONG_AGO_S))
+    for second in range(MAX_SAMPLES):  # enough samples for the oldest to count as a lower bound
+        moved = replace(found, heartbeat_at=found.heartbeat_at.after(second), position=Position(2, 0x3000148 + second))
+        watch.observe(replace(view, members={**view.members, "pg1": moved}), None, NOW, WALL_S)
+    assert [member.lag_s for member in watch.complete_status(document().groups[0], view, (), NOW).members] == [None, None, None]
 
 
 @pytest.mark.parametrize(("published", "cause"), [("out_of_memory", "out_of_memory"), ("", "other"), ("of_a_newer_agent", "other")])
 def test_a_primary_that_refuses_writes_is_critical_on_every_node(published: str, cause: str) -> None:
     view = leading_view()
-    full = replace(view.members["pg1"], refuses_writes="OOM", refusal_cause=published)
+    full = replace(view.members["pg1"], write_refusal="OOM", refusal_cause=published)
     view = replace(view, node="pg2", service=ServiceView(ServiceState.STANDBY), members={**view.members, "pg1": full})
     watch = GroupWatch()
-    watch.look(view, None, NOW, WALL_S)
-    group = watch.judge(document().groups[0], view, ("pg2",), NOW)
+    watch.observe(view, None, NOW, WALL_S)
+    group = watch.complete_status(document().groups[0], view, ("pg2",), NOW)
     assert group.verdict is not None
     assert (group.verdict.level, group.verdict.step == WAIT_FOR_FAILOVER) == (Level.BAD, cause == "other")
     text = Metrics().exposition(replace(document(), groups=(group,)))[0].decode()

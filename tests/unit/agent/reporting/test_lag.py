@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from agent.decision.lease import Position
-from agent.reporting.lag import KEPT, LagWatch
+from agent.reporting.lag import MAX_SAMPLES, LagWatch
 from tests.unit.agent.reporting.samples import at
 
 
@@ -31,6 +31,6 @@ def test_a_lag_that_began_before_the_first_sample_is_unknown() -> None:
 
 def test_what_is_kept_is_bounded_and_who_is_behind_all_of_it_is_at_least_so_late() -> None:
     watch = LagWatch()
-    for second in range(3 * KEPT):
+    for second in range(3 * MAX_SAMPLES):
         watch.note(Position(1, second + 1), at(second))
-    assert watch.lag_s(Position(1, 0), at(3 * KEPT)) == KEPT
+    assert watch.lag_s(Position(1, 0), at(3 * MAX_SAMPLES)) == MAX_SAMPLES

@@ -13,7 +13,7 @@ import pytest
 import structlog
 
 from agent.reporting import log_setup
-from agent.reporting.log_setup import MAX_FIELDS, MAX_TEXT, LineWriter, bound, configure_logging
+from agent.reporting.log_setup import MAX_FIELDS, MAX_TEXT_LENGTH, LineWriter, configure_logging, sanitize
 from agent.toolkit.secrets import MASK, hide_secrets
 
 
@@ -107,7 +107,7 @@ def test_secrets_in_texts_are_hidden(text: str, hidden: str) -> None:
 
 
 def test_secrets_under_their_names_are_hidden_at_any_depth() -> None:
-    assert bound({"login": {"password": "x", "token": 5, "user": "q"}, "dsn": "a", "password_file": "/etc/x", "secret": None}) == {
+    assert sanitize({"login": {"password": "x", "token": 5, "user": "q"}, "dsn": "a", "password_file": "/etc/x", "secret": None}) == {
         "login": {"password": MASK, "token": MASK, "user": "q"},
         "dsn": MASK,
         "password_file": "/etc/x",
@@ -116,15 +116,15 @@ def test_secrets_under_their_names_are_hidden_at_any_depth() -> None:
 
 
 def test_everything_is_bounded() -> None:
-    assert len(str(bound("x" * 100_000))) < MAX_TEXT + 50
-    bounded = bound({f"k{n}": 1 for n in range(1000)})
+    assert len(str(sanitize("x" * 100_000))) < MAX_TEXT_LENGTH + 50
+    bounded = sanitize({f"k{n}": 1 for n in range(1000)})
     assert isinstance(bounded, dict)
     assert len(bounded) == MAX_FIELDS
     deep: object = "x"
     for _ in range(100):
         deep = [deep]
-    assert len(json.dumps(bound(deep))) < MAX_TEXT
-    assert bound(["\r\n", object]) == ["\\x0d\\x0a", "<class 'object'>"]
+    assert len(json.dumps(sanitize(deep))) < MAX_TEXT_LENGTH
+    assert sanitize(["\r\n", object]) == ["\\x0d\\x0a", "<class 'object'>"]
 
 
 def test_nobody_reads_and_nobody_waits(pipe: Pipe) -> None:

@@ -2,14 +2,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.reporting.metric_table import TABLE, Shown
+from agent.reporting.metric_table import TABLE, StatusGauge
 from agent.reporting.status import StatusDocument, WritesStatus
 from tests.unit.agent.reporting.samples import document
 
 
 def read(name: str, shown: StatusDocument) -> list[tuple[tuple[str, ...], float]]:
     (row,) = (row for row in TABLE if row.name == name)
-    assert isinstance(row, Shown)
+    assert isinstance(row, StatusGauge)
     return [(labels, float(value)) for labels, value in row.read(shown)]
 
 

@@ -53,7 +53,7 @@ def value(series: Series, name: str, **labels: str) -> float | None:
 @pytest.fixture
 def metrics() -> Metrics:
     made = Metrics()
-    made.keep([ALIVE, GATEWAY], ["pg-main"])
+    made.set_subjects([ALIVE, GATEWAY], ["pg-main"])
     return made
 
 
@@ -64,7 +64,7 @@ def everything(metrics: Metrics) -> None:
     metrics.service_fenced("pg-main", FenceLayer.WATCHDOG)
     metrics.lease_renewed("pg-main", 0.003)
     metrics.action_ended(PromoteService, ActionOutcome.DONE, 0.11)
-    metrics.coordination_asked(Request.TRANSACT, RequestOutcome.ANSWERED, 0.002)
+    metrics.coordination_request_ended(Request.TRANSACT, RequestOutcome.ANSWERED, 0.002)
 
 
 def test_every_metric_of_the_table_is_there(metrics: Metrics) -> None:
@@ -130,7 +130,7 @@ def test_signposts_are_told_by_who_turns_them(metrics: Metrics) -> None:
     well = document()
     members = tuple(replace(m, signposts=turned) for m in well.groups[0].members)
     series = read(metrics, replace(well, groups=(replace(well.groups[0], members=members),)))
-    points = [value(series, "quorate_signpost_points_here", group="pg-main", signpost=f"dns {name}") for name in "abc"]
+    points = [value(series, "quorate_signpost_points_here", group="pg-main", endpoint=f"dns {name}") for name in "abc"]
     assert points == [1, 0, None]
     states = [(s, t) for s in CircuitState for t in "ab" if value(series, "quorate_circuit_state", target=f"dns {t}", state=s.value)]
     assert states == [(CircuitState.CLOSED, "a"), (CircuitState.OPEN, "b")]
@@ -182,7 +182,7 @@ def test_counters_begin_at_zero(metrics: Metrics) -> None:
 def test_what_was_removed_leaves_no_series(metrics: Metrics) -> None:
     everything(metrics)
     metrics.check_ran(GATEWAY, Status.HEALTHY, 0.1, WALL_S)
-    metrics.keep([GATEWAY], [])
+    metrics.set_subjects([GATEWAY], [])
     metrics.check_ran(ALIVE, Status.HEALTHY, 0.1, WALL_S)
     metrics.lease_renewed("pg-main", 0.1)
     metrics.service_fenced("pg-main", FenceLayer.SEAL)
@@ -195,7 +195,7 @@ def test_what_was_removed_leaves_no_series(metrics: Metrics) -> None:
 
 def test_a_check_that_changed_its_kind_starts_anew(metrics: Metrics) -> None:
     metrics.check_ran(ALIVE, Status.HEALTHY, 0.1, WALL_S)
-    metrics.keep([CheckKey("pg-alive", "tcp", "liveness")], [])
+    metrics.set_subjects([CheckKey("pg-alive", "tcp", "liveness")], [])
     kinds = {dict(labels)["kind"] for name, labels in read(metrics) if name == "quorate_check_runs_total"}
     assert kinds == {"tcp"}
 

@@ -9,7 +9,7 @@ import pytest
 from agent.decision.order import Divergence, OpenOrder, Order, OrderKind, OrderRequest
 from agent.decision.view import RebuildProgress, ServiceState, View
 from agent.reporting.orders import progress_text
-from agent.reporting.serving import serves_as
+from agent.reporting.serving import usable_roles
 from agent.reporting.status import Level
 from tests.snapshots.outputs import (
     as_standby,
@@ -49,7 +49,7 @@ def test_the_verdict_names_the_command(view: View, level: Level, command: str) -
 
 
 def test_a_command_that_is_only_too_early_is_shown_with_the_wait() -> None:
-    verdict = status_of(with_member(ORPHANED, "pg1", moved=NOW.after(-20.0))).verdict
+    verdict = status_of(with_member(ORPHANED, "pg1", heartbeat_at=NOW.after(-20.0))).verdict
     assert verdict is not None
     assert (verdict.step.command, verdict.step.note.endswith(" s"), verdict.step.loss) == (RECOVER, True, None)
 
@@ -77,12 +77,12 @@ def test_members_keep_their_roles_while_the_coordinator_is_empty() -> None:
     view = emptied_coordinator()
     status = status_of(view)
     assert (status.leader, status.epoch, [each.name for each in status.members if not each.healthy]) == ("pg1", 3, [])
-    assert serves_as(view, NOW).replica
+    assert usable_roles(view, NOW).replica
 
 
 def test_a_diverged_member_gets_no_readers() -> None:
     view = as_standby(current(healthy()))
-    assert (serves_as(view, NOW).replica, serves_as(with_member(view, "pg2", diverged=Divergence("")), NOW).replica) == (True, False)
+    assert (usable_roles(view, NOW).replica, usable_roles(with_member(view, "pg2", diverged=Divergence("")), NOW).replica) == (True, False)
 
 
 @pytest.mark.parametrize(

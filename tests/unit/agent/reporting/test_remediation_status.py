@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.coordination.remediation_runs import KeptRun, StoredRun
+from agent.coordination.remediation_runs import IndexedRun, StoredRun
 from agent.policies.remediation import Verdict
 from agent.reporting.remediation_status import remediation_statuses
 
@@ -12,12 +12,12 @@ RUN = StoredRun("r1", "ShopDown", 10.0)
 def test_what_is_open_comes_first_then_the_newest() -> None:
     runs = {
         "a": replace(RUN, end=Verdict.HELPED),
-        "b": replace(RUN, end=Verdict.TELL, arrived_wall_s=20.0),
+        "b": replace(RUN, end=Verdict.DRY_RUN, arrived_wall_s=20.0),
         "c": replace(RUN, is_asking=True),
         "d": replace(RUN, taken_by="n1", arrived_wall_s=5.0),
         "e": replace(RUN, arrived_wall_s=1.0),
     }
-    told = remediation_statuses({(name, "n1"): KeptRun(run, 1) for name, run in runs.items()})
+    told = remediation_statuses({(name, "n1"): IndexedRun(run, 1) for name, run in runs.items()})
     assert [(each.remediation, each.state) for each in told] == [
         ("c", "asks"),
         ("d", "acting on n1"),

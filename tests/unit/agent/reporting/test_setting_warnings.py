@@ -25,7 +25,7 @@ def test_status_reports_the_settings_of_reachable_members(age_s: float, expected
     view = leading_view()
     members = {
         "pg1": replace(view.members["pg1"], inventory=SMALL),
-        "pg2": replace(view.members["pg2"], inventory=LARGE, moved=NOW.after(-age_s)),
+        "pg2": replace(view.members["pg2"], inventory=LARGE, heartbeat_at=NOW.after(-age_s)),
     }
     status = build_group_status(replace(view, members=members), "leading", "", "", (), NOW)
     assert (status.members[1].pending_restart, status.differing_settings, len(status.warnings)) == expected

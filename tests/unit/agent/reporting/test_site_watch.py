@@ -6,7 +6,7 @@ import pytest
 
 from agent.decision.lease import Position
 from agent.decision.view import Observation, View
-from agent.notifications.troubles import standings_of
+from agent.notifications.troubles import alert_conditions
 from agent.reporting.group_status import build_group_status
 from agent.reporting.group_watch import GroupWatch
 from agent.reporting.metrics import Metrics
@@ -21,11 +21,11 @@ def west_after(watch: GroupWatch, seconds: float, written: int, received: int | 
     """As the primary sees it. Without `received`, the agent in west has been silent since the start."""
     now = NOW.after(seconds)
     view = replace(in_two_sites(), node="pg1")
-    view = with_member(view, "pg1", moved=now, position=Position(2, written))
+    view = with_member(view, "pg1", heartbeat_at=now, position=Position(2, written))
     if received is not None:
-        view = with_member(view, "pg3", moved=now, position=Position(2, received), receiving=streams)
-    watch.look(view, None, now, WALL_S)
-    return watch.judge(build_group_status(view, "leading", "", "", (), now), view, (), now).sites[1]
+        view = with_member(view, "pg3", heartbeat_at=now, position=Position(2, received), receiving=streams)
+    watch.observe(view, None, now, WALL_S)
+    return watch.complete_status(build_group_status(view, "leading", "", "", (), now), view, (), now).sites[1]
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,9 @@ def _without_own_coordinator(view: View) -> View:
 
 def _just_started(view: View) -> View:
     assert view.standby_site is not None
-    return replace(view, standby_site=replace(view.standby_site, coordination=replace(view.standby_site.coordination, since=NOW.after(-2))))
+    return replace(
+        view, standby_site=replace(view.standby_site, coordination=replace(view.standby_site.coordination, connected_since=NOW.after(-2)))
+    )
 
 
 @pytest.mark.parametrize(
@@ -76,10 +78,10 @@ def test_a_site_is_lost_only_after_a_silence_that_the_other_one_has_observed(vie
     "view", [without_active_site(), without_active_site(8.0), with_member(without_active_site(8.0), "pg3", receiving=True)]
 )
 def test_a_lost_site_pages_once_with_the_command_even_before_that_is_accepted(view: View) -> None:
-    failed = Observation("pg1", 3, writable=False, since=NOW.after(-8.0), asked=NOW, sentence="timed out")
+    failed = Observation("pg1", 3, writable=False, since=NOW.after(-8.0), probed_at=NOW, sentence="timed out")
     document = replace(document_of(replace(view, observation=failed)), checks=())
-    (condition,) = standings_of(document, {})
-    assert (condition.event, condition.is_ill, condition.is_urgent, condition.level) == ("group.site_lost", True, True, Level.BAD)
+    (condition,) = alert_conditions(document, {})
+    assert (condition.event, condition.is_failing, condition.is_urgent, condition.level) == ("group.site_lost", True, True, Level.BAD)
     assert (condition.step.command, condition.is_selected_by(("group.no_writes",))) == (COMMAND, True)
     lines = Metrics().exposition(document)[0].decode().splitlines()
     assert [line.split()[0] for line in lines if line.startswith("quorate_site_lost") and float(line.split()[1])] == [

@@ -41,6 +41,6 @@ def test_the_report_names_the_fact_and_the_action(scenario: str, step: int, word
 
 def test_a_switchover_is_not_reported_as_a_crash() -> None:
     view = scene({"node": "pg1", "service": {"state": "down"}, "outcomes": {"StopService": {"command": {"cause": "switchover"}}}})
-    decision = decide(Memory(led_epoch=7), view.view, view.now)
+    decision = decide(Memory(last_primary_epoch=7), view.view, view.now)
     assert "was stopped (switchover)" in state_report(view.view, decision)
     assert is_routine(view.view, decision)

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from agent.reporting.status import StatusDocument
-from agent.reporting.summary import gist
+from agent.reporting.summary import significant_fields
 from tests.unit.agent.reporting.samples import check_status, document, gate_closed
 
 ONE = document()
@@ -26,7 +26,7 @@ def with_member(**changes: object) -> StatusDocument:
     ],
 )
 def test_what_moves_all_the_time_is_left_out(other: StatusDocument) -> None:
-    assert gist(other) == gist(ONE)
+    assert significant_fields(other) == significant_fields(ONE)
 
 
 @pytest.mark.parametrize(
@@ -41,4 +41,4 @@ def test_what_moves_all_the_time_is_left_out(other: StatusDocument) -> None:
     ],
 )
 def test_what_somebody_has_to_see_is_in_it(other: StatusDocument) -> None:
-    assert gist(other) != gist(ONE)
+    assert significant_fields(other) != significant_fields(ONE)

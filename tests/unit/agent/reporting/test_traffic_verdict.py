@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.notifications.troubles import standings_of
+from agent.notifications.troubles import alert_conditions
 from agent.reporting.status import Level
 from agent.reporting.traffic_status import ProxyStatus, SideStatus, TrafficStatus
 from agent.reporting.traffic_verdict import traffic_verdict
@@ -36,7 +36,7 @@ def test_setting_the_weights_is_no_advice_for_a_full_disk() -> None:
     ],
 )
 def test_an_outage_pages_once(split: TrafficStatus) -> None:
-    conditions = standings_of(replace(document(), traffic=(split,)), {})
-    (found,) = (each for each in conditions if each.subject == "shop" and each.is_ill)
+    conditions = alert_conditions(replace(document(), traffic=(split,)), {})
+    (found,) = (each for each in conditions if each.subject == "shop" and each.is_failing)
     assert (found.event, found.level, found.is_urgent) == ("traffic.outage", Level.BAD, True)
     assert found.is_selected_by(("traffic.at_risk",))

@@ -5,7 +5,7 @@ from dataclasses import replace
 from agent.decision.explain import Blocker
 from agent.decision.view import ServiceState
 from agent.reporting.status import EXIT_CODES, GroupStatus, Level, Step, Verdict, WritesStatus, worst_of
-from agent.reporting.verdict import STEPS, WAIT_FOR_FAILOVER, judged
+from agent.reporting.verdict import STEPS, WAIT_FOR_FAILOVER, with_verdict
 from tests.unit.agent.reporting.samples import group_status
 
 WELL = replace(group_status(), name="main", writes=WritesStatus(taken=True, node="pg1", for_s=900.0))
@@ -13,7 +13,7 @@ DEAD = replace(WELL, writes=WritesStatus(taken=False, node="pg1", for_s=42.0, se
 
 
 def verdict_of(group: GroupStatus, asked: str) -> Verdict:
-    verdict = judged(group, asked).verdict
+    verdict = with_verdict(group, asked).verdict
     assert verdict is not None
     return verdict
 

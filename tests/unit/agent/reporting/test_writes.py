@@ -5,15 +5,15 @@ from dataclasses import replace
 from agent.decision.durability import SyncWait
 from agent.decision.lease import LeaseState
 from agent.decision.view import MemberView, Observation, ServiceState, ServiceView, View, VoteView
-from agent.reporting.writes import Sighting, Writes, sighting, step
+from agent.reporting.writes import WriteAvailability, WriteObservation, next_availability, observe_writes
 from agent.toolkit.instant import Instant
 from tests.unit.agent.reporting.samples import NOW, leading_view, member
 
 
 def follower(**changes: object) -> View:
     """The same group as pg2 sees it, which follows pg1."""
-    standby = ServiceView(ServiceState.STANDBY, seen=NOW.after(-0.1))
-    view = replace(leading_view(), node="pg2", service=standby, tenure=None, observation=look(writable=True))
+    standby = ServiceView(ServiceState.STANDBY, polled_at=NOW.after(-0.1))
+    view = replace(leading_view(), node="pg2", service=standby, held_lease=None, observation=look(writable=True))
     return replace(view, **changes)  # type: ignore[arg-type]
 
 
@@ -22,19 +22,19 @@ def look(*, writable: bool | None, since_s: float = 0.2) -> Observation:
 
 
 def leader_says(state: ServiceState, refuses: str = "", age_s: float = 0.05) -> dict[str, MemberView]:
-    told = replace(member("pg1", state, 1), moved=NOW.after(-age_s), refuses_writes=refuses)
+    told = replace(member("pg1", state, 1), heartbeat_at=NOW.after(-age_s), write_refusal=refuses)
     return {**leading_view().members, "pg1": told}
 
 
 def seen(view: View, wait: SyncWait | None = None) -> tuple[bool | None, str | None, str]:
-    found = sighting(view, wait, NOW)
-    return found.taken, found.node, found.sentence
+    found = observe_writes(view, wait, NOW)
+    return found.accepts_writes, found.node, found.sentence
 
 
 def test_the_leader_knows_it_of_its_own_service() -> None:
     view = leading_view()
     assert seen(view) == (True, "pg1", "")
-    full = replace(view, service=replace(view.service, refuses_writes="the disk of /data is full"))
+    full = replace(view, service=replace(view.service, write_refusal="the disk of /data is full"))
     assert seen(full) == (False, "pg1", "the disk of /data is full")
     taken, _, why = seen(view, SyncWait(("pg2",), NOW.after(-1.0), NOW.after(2.0)))
     assert (taken, "standby pg2" in why) == (False, True)
@@ -81,21 +81,21 @@ def at(second: float) -> Instant:
 def test_a_gap_lasts_from_the_last_write_to_the_next_one() -> None:
     writes = None
     for second, taken, node in ((0, True, "pg1"), (1, True, "pg1"), (2, False, "pg1"), (3, None, "pg1"), (4, False, None)):
-        writes = step(writes, Sighting(node, at(second), taken=taken))
-    assert (writes.taken, writes.since, writes.gap) == (False, at(1), None)
-    expected = Writes(taken=True, node="pg2", since=at(9), last=at(9), gap=(at(1), at(9)))
-    writes = step(writes, Sighting("pg2", at(9), taken=True))
+        writes = next_availability(writes, WriteObservation(node, at(second), accepts_writes=taken))
+    assert (writes.accepts_writes, writes.since, writes.last_outage) == (False, at(1), None)
+    expected = WriteAvailability(accepts_writes=True, node="pg2", since=at(9), last_write_at=at(9), last_outage=(at(1), at(9)))
+    writes = next_availability(writes, WriteObservation("pg2", at(9), accepts_writes=True))
     assert writes == expected
-    assert step(writes, Sighting("pg2", at(10), taken=True)).since == at(9)
+    assert next_availability(writes, WriteObservation("pg2", at(10), accepts_writes=True)).since == at(9)
 
 
 def test_one_that_never_saw_anybody_counts_from_its_first_look() -> None:
-    writes = step(None, Sighting("pg1", at(5), taken=False))
-    assert step(writes, Sighting("pg1", at(8), taken=False)).since == at(5)
+    writes = next_availability(None, WriteObservation("pg1", at(5), accepts_writes=False))
+    assert next_availability(writes, WriteObservation("pg1", at(8), accepts_writes=False)).since == at(5)
 
 
 def test_an_agent_that_saw_its_service_die_says_when_that_was() -> None:
-    writes = step(None, Sighting("pg1", at(1), taken=True))
-    writes = step(writes, Sighting("pg1", at(4), "PostgreSQL has crashed", at(3), taken=False))
+    writes = next_availability(None, WriteObservation("pg1", at(1), accepts_writes=True))
+    writes = next_availability(writes, WriteObservation("pg1", at(4), "PostgreSQL has crashed", at(3), accepts_writes=False))
     assert writes.since == at(3)
-    assert step(writes, Sighting("pg2", at(6), taken=True)).gap == (at(3), at(6))
+    assert next_availability(writes, WriteObservation("pg2", at(6), accepts_writes=True)).last_outage == (at(3), at(6))

@@ -7,15 +7,15 @@ from collections.abc import Callable
 import pytest
 
 from actions.base import ActionError, ActionTooLate, Guard
-from actions.endpoint import AskedToWait, EndpointEvent, EndpointEventKind, Overtaken
+from actions.endpoint import EndpointEvent, EndpointEventKind, RateLimited, Superseded
 from agent.decision.view import CircuitState, EndpointView
 from agent.routing.endpoints import (
-    CLOSE_WITHIN_S,
-    FORMED_ANEW,
-    LONGEST_WAIT_S,
-    LOOK_EVERY_S,
-    LOOK_WITHIN_S,
-    TURN_WITHIN_S,
+    BOOTSTRAP_HINT,
+    CLOSE_TIMEOUT_S,
+    MAX_RETRY_AFTER_S,
+    POLL_INTERVAL_S,
+    READ_TIMEOUT_S,
+    UPDATE_TIMEOUT_S,
     LeaderEndpoints,
 )
 from agent.simulation.loop import VirtualLoop
@@ -28,12 +28,12 @@ from tests.unit.agent.group.standing import StandInEndpoint as StandIn
 class World:
     """Signposts on a loop and a clock that only `go_on` moves."""
 
-    def __init__(self, *signposts: StandIn) -> None:
+    def __init__(self, *endpoints: StandIn) -> None:
         self.seconds = 0.0
         self.loop = VirtualLoop(lambda: self.seconds)
         self.views: tuple[EndpointView, ...] = ()
         self.news: list[EndpointEvent] = []
-        self.signposts = LeaderEndpoints(signposts, LEADER, self, self._take, self.news.append)
+        self.endpoints = LeaderEndpoints(endpoints, LEADER, self, self._take, self.news.append)
 
     def _take(self, views: tuple[EndpointView, ...]) -> None:
         self.views = views
@@ -52,23 +52,23 @@ class World:
 
     def do(self, call: Callable[[], object]) -> None:
         self.loop.call_soon(call)
-        self.loop.turn()
+        self.loop.run_due()
 
     def point(self, epoch: int = 7, guard: Guard = GUARD) -> None:
-        self.do(lambda: self.signposts.point(epoch, guard))
+        self.do(lambda: self.endpoints.point_here(epoch, guard))
 
     def go_on(self, for_s: float) -> None:
         """Let so much time pass, stopping wherever something is due."""
         end_s = self.seconds + for_s
-        while (due_s := self.loop.next_at()) is not None and due_s <= end_s:
+        while (due_s := self.loop.next_timer_s()) is not None and due_s <= end_s:
             self.seconds = max(self.seconds, due_s)
-            self.loop.turn()
+            self.loop.run_due()
         self.seconds = end_s
-        self.loop.turn()
-        assert self.loop.troubles == []
+        self.loop.run_due()
+        assert self.loop.errors == []
 
     def happened(self) -> list[EndpointEventKind]:
-        happened = [each.happening for each in self.news]
+        happened = [each.kind for each in self.news]
         self.news.clear()
         return happened
 
@@ -81,9 +81,9 @@ def test_it_turns_at_once_then_looks_now_and_then() -> None:
     assert (one.turned, one.turns, one.looks) == (7, 1, 2)
     assert world.views == (EndpointView("dns db", epoch=7, here=True),)
     assert world.news[0].sentence == "dns db: now points to pg1 (updated in 0.00 s)"
-    world.go_on(10 * LOOK_EVERY_S)
+    world.go_on(10 * POLL_INTERVAL_S)
     assert (one.turns, one.looks) == (1, 12)
-    assert world.happened() == [EndpointEventKind.TURNED]
+    assert world.happened() == [EndpointEventKind.UPDATED]
 
 
 def test_what_somebody_else_turned_is_told_and_turned_back() -> None:
@@ -91,9 +91,9 @@ def test_what_somebody_else_turned_is_told_and_turned_back() -> None:
     world = World(one)
     world.point()
     one.turned = None
-    world.go_on(LOOK_EVERY_S)
+    world.go_on(POLL_INTERVAL_S)
     assert one.turned == 7
-    assert world.happened() == [EndpointEventKind.TURNED, EndpointEventKind.DRIFTED, EndpointEventKind.TURNED]
+    assert world.happened() == [EndpointEventKind.UPDATED, EndpointEventKind.DRIFTED, EndpointEventKind.UPDATED]
 
 
 def test_a_server_that_hears_of_it_late_is_waited_for() -> None:
@@ -104,7 +104,7 @@ def test_a_server_that_hears_of_it_late_is_waited_for() -> None:
     assert world.views[0].sentence == "it points to pg9"
     world.go_on(1.0)
     assert world.views[0] == EndpointView("dns db", epoch=7, here=True)
-    assert world.happened() == [EndpointEventKind.TURNED]
+    assert world.happened() == [EndpointEventKind.UPDATED]
 
 
 def test_one_that_hangs_holds_up_nobody() -> None:
@@ -113,7 +113,7 @@ def test_one_that_hangs_holds_up_nobody() -> None:
     world = World(hung, well)
     world.point()
     assert [view.here for view in world.views] == [None, True]
-    world.go_on(LOOK_WITHIN_S + TURN_WITHIN_S)
+    world.go_on(READ_TIMEOUT_S + UPDATE_TIMEOUT_S)
     assert "timed out" in world.views[0].sentence
     hung.hangs = False
     world.go_on(1.0)
@@ -125,7 +125,7 @@ def test_one_that_cannot_say_in_time_where_it_points_is_turned_all_the_same() ->
     one = StandIn(slow_looks=1)
     world = World(one)
     world.point()
-    world.go_on(LOOK_WITHIN_S)
+    world.go_on(READ_TIMEOUT_S)
     assert [view.here for view in world.views] == [True]
 
 
@@ -144,12 +144,12 @@ def test_one_that_fails_again_and_again_is_left_alone_and_found_well_again() -> 
     one.errors.clear()
     world.go_on(13)
     assert world.views[0] == EndpointView("dns db", epoch=7, here=True)
-    assert world.happened() == [EndpointEventKind.TURNED, EndpointEventKind.CIRCUIT]
+    assert world.happened() == [EndpointEventKind.UPDATED, EndpointEventKind.CIRCUIT]
 
 
-@pytest.mark.parametrize(("asked_s", "waited_s"), [(40.0, 40.0), (86400.0, LONGEST_WAIT_S)])
+@pytest.mark.parametrize(("asked_s", "waited_s"), [(40.0, 40.0), (86400.0, MAX_RETRY_AFTER_S)])
 def test_a_rate_limit_is_honoured_within_reason(asked_s: float, waited_s: float) -> None:
-    one = StandIn(errors={"turn": AskedToWait("too often", asked_s)})
+    one = StandIn(errors={"turn": RateLimited("too often", asked_s)})
     world = World(one)
     world.point()
     one.errors.clear()
@@ -160,12 +160,12 @@ def test_a_rate_limit_is_honoured_within_reason(asked_s: float, waited_s: float)
 
 
 def test_a_newer_epoch_is_left_its_way() -> None:
-    one = StandIn(errors={"turn": Overtaken("epoch 8 has turned it")})
+    one = StandIn(errors={"turn": Superseded("epoch 8 has turned it")})
     world = World(one)
     world.point()
-    world.go_on(5 * LOOK_EVERY_S)
+    world.go_on(5 * POLL_INTERVAL_S)
     assert world.views == (EndpointView("dns db", epoch=7, here=False, sentence="epoch 8 has turned it"),)
-    assert world.happened() == [EndpointEventKind.OVERTAKEN]
+    assert world.happened() == [EndpointEventKind.SUPERSEDED]
 
 
 def test_a_successor_is_no_drift() -> None:
@@ -173,10 +173,10 @@ def test_a_successor_is_no_drift() -> None:
     world = World(one)
     world.point()
     one.turned = 8
-    world.go_on(LOOK_EVERY_S)
+    world.go_on(POLL_INTERVAL_S)
     assert (one.turned, one.turns) == (8, 1)
-    assert world.views[0].sentence == f"already updated in epoch 8, which is newer than this node's epoch 7{FORMED_ANEW}"
-    assert world.happened() == [EndpointEventKind.TURNED, EndpointEventKind.OVERTAKEN]
+    assert world.views[0].sentence == f"already updated in epoch 8, which is newer than this node's epoch 7{BOOTSTRAP_HINT}"
+    assert world.happened() == [EndpointEventKind.UPDATED, EndpointEventKind.SUPERSEDED]
 
 
 def test_without_permission_nothing_is_turned_and_nobody_is_blamed() -> None:
@@ -210,7 +210,7 @@ def test_left_alone_it_is_not_looked_at_and_a_new_epoch_begins_anew() -> None:
     world = World(one)
     world.point()
     world.go_on(100)
-    world.do(world.signposts.rest)
+    world.do(world.endpoints.release)
     assert world.views == (EndpointView("dns db"),)
     looks = one.looks
     world.go_on(1000)
@@ -225,10 +225,10 @@ def test_at_the_end_connections_are_freed() -> None:
     stuck = StandIn("dns stuck", hangs=True)
     world = World(stuck, one)
     world.point()
-    ended = world.loop.create_task(world.signposts.close())
+    ended = world.loop.create_task(world.endpoints.close())
     world.go_on(0)
     assert not ended.done()
-    world.go_on(CLOSE_WITHIN_S)
+    world.go_on(CLOSE_TIMEOUT_S)
     assert ended.done()
     assert one.closed
     assert one.turned == 7, "it stays as it is"

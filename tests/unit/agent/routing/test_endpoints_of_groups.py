@@ -11,8 +11,8 @@ from actions.endpoint import Leader
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration
 from agent.reporting.events import EventLog
-from agent.reporting.group_reporter import tell_signpost
-from agent.routing.endpoints_of_groups import Lacking, leader_here, signposts_here, signposts_of
+from agent.reporting.group_reporter import report_endpoint_event
+from agent.routing.endpoints_of_groups import UnavailableEndpoint, build_endpoints, local_endpoints, local_leader
 from tests.unit.agent.engines.sentinel.test_loop import FILE as SENTINELS
 from tests.unit.agent.stage import ShiftedClock
 
@@ -40,13 +40,13 @@ def configuration() -> Configuration:
 
 
 async def test_each_entry_has_a_signpost_with_a_name_of_its_own(configuration: Configuration) -> None:
-    names = [signpost.name for signpost in signposts_of("pg-main", configuration.groups["pg-main"])]
+    names = [endpoint.name for endpoint in build_endpoints("pg-main", configuration.groups["pg-main"])]
     zoned = [f"dns db.example.test ({provider})" for provider in ("rfc2136", "powerdns", "route53", "cloudflare")]
     assert names == [*zoned, "dns db.query.consul (consul)"]
 
 
 def test_clients_reach_the_leader_at_its_own_port(configuration: Configuration) -> None:
-    assert leader_here(configuration, "pg-main", "pg1") == Leader("pg-main", 0, "pg1", "192.0.2.11", 5433)
+    assert local_leader(configuration, "pg-main", "pg1") == Leader("pg-main", 0, "pg1", "192.0.2.11", 5433)
 
 
 @pytest.mark.parametrize(("package", "client", "extra"), [("dns", "rfc2136_servers", "dns"), ("boto3", "route53_client", "route53")])
@@ -56,11 +56,11 @@ async def test_a_missing_package_is_told_and_ends_nothing(
     for name in [name for name in sys.modules if name == package or name.startswith(f"{package}.") or name == f"actions.dns.{client}"]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, package, None)
-    made = signposts_of("pg-main", configuration.groups["pg-main"])
+    made = build_endpoints("pg-main", configuration.groups["pg-main"])
     assert len(made) == 5
-    lacking = next(signpost for signpost in made if isinstance(signpost, Lacking))
+    lacking = next(endpoint for endpoint in made if isinstance(endpoint, UnavailableEndpoint))
     with pytest.raises(ActionError, match=rf"follows_leader\[\d\] .* {package}\..* pip install 'quorate\[{extra}\]'$"):
-        await lacking.read_state(leader_here(configuration, "pg-main", "pg1"))
+        await lacking.read_state(local_leader(configuration, "pg-main", "pg1"))
 
 
 async def test_a_group_that_sentinel_fails_over_turns_them_too() -> None:
@@ -69,9 +69,9 @@ async def test_a_group_that_sentinel_fails_over_turns_them_too() -> None:
     clock = ShiftedClock()
     said = list[object]()
     audit = EventLog(clock, structlog.get_logger())
-    made = await signposts_here(sentinel, "r1", clock, partial(tell_signpost, audit), "cache", said.append)
+    made = await local_endpoints(sentinel, "r1", clock, partial(report_endpoint_event, audit), "cache", said.append)
     assert made is not None
     await made.close()
     assert len(said) == 2
-    assert leader_here(sentinel, "cache", "r2").port == 6380
-    assert await signposts_here(sentinel, "eye", clock, partial(tell_signpost, audit), "cache", said.append) is None
+    assert local_leader(sentinel, "cache", "r2").port == 6380
+    assert await local_endpoints(sentinel, "eye", clock, partial(report_endpoint_event, audit), "cache", said.append) is None

@@ -43,7 +43,7 @@ def test_their_names() -> None:
 
 @pytest.mark.usefixtures("network")
 async def test_the_address_has_its_label() -> None:
-    await NetlinkVip(FOUR).raise_here(GUARD, lambda: 5.0)
+    await NetlinkVip(FOUR).assign(GUARD, lambda: 5.0)
     assert "scope global secondary deprecated dynamic near:db" in ip("addr", "show", "dev", "near")
 
 
@@ -53,50 +53,50 @@ async def test_the_address_has_its_label() -> None:
 async def test_a_route_comes_and_goes_with_its_source(vip: Vip, table: str) -> None:
     carrier, gateway = beside(vip, **({"table": 100} if table == "100" else {}))
     with pytest.raises(ActionError, match=f"until {vip.text} is assigned"):
-        await gateway.raise_here(GUARD, lambda: 5.0)
-    await carrier.raise_here(GUARD, lambda: 5.0)
-    await gateway.raise_here(GUARD, lambda: 5.0)
+        await gateway.assign(GUARD, lambda: 5.0)
+    await carrier.assign(GUARD, lambda: 5.0)
+    await gateway.assign(GUARD, lambda: 5.0)
     assert f"default via {GATEWAYS[vip.address.version]} dev near src {vip.text}" in shown(vip, table)
-    await carrier.drop()
+    await carrier.remove()
     assert bool(shown(vip, table)) is (vip is SIX or table == "100")  # what the kernel leaves is why it has to be dropped
-    await gateway.drop()
+    await gateway.remove()
     assert not shown(vip, table)
-    assert not await gateway.points_here()
+    assert not await gateway.is_present()
 
 
 @pytest.mark.usefixtures("network")
 async def test_a_route_of_ipv6_that_lost_its_source_is_told_and_mended() -> None:
     carrier, gateway = beside(SIX)
-    await carrier.raise_here(GUARD, lambda: 5.0)
-    await gateway.raise_here(GUARD, lambda: 5.0)
+    await carrier.assign(GUARD, lambda: 5.0)
+    await gateway.assign(GUARD, lambda: 5.0)
     assert "expires" in shown(SIX)
     assert await gateway.renew(lambda: None)
     assert "expires" not in shown(SIX)
-    await carrier.drop()
+    await carrier.remove()
     with pytest.raises(ActionError, match="no longer 2001:db8::64"):
-        await gateway.points_here()
+        await gateway.is_present()
     assert not await gateway.renew(lambda: 5.0)
-    await carrier.raise_here(GUARD, lambda: 5.0)
-    await gateway.raise_here(GUARD, lambda: 5.0)
-    assert await gateway.points_here()
+    await carrier.assign(GUARD, lambda: 5.0)
+    await gateway.assign(GUARD, lambda: 5.0)
+    assert await gateway.is_present()
 
 
 @pytest.mark.usefixtures("network")
 async def test_a_route_of_the_hosts_own_is_never_touched() -> None:
     ip("route", "add", "default", "via", "192.0.2.253")
     carrier, gateway = beside(FOUR)
-    await carrier.raise_here(GUARD, lambda: 5.0)
+    await carrier.assign(GUARD, lambda: 5.0)
     with pytest.raises(ActionError, match=r"table 254 .*0\.0\.0\.0/0.*`metric`"):
-        await gateway.raise_here(GUARD, lambda: 5.0)
-    await gateway.drop()
-    assert not await gateway.points_here()
+        await gateway.assign(GUARD, lambda: 5.0)
+    await gateway.remove()
+    assert not await gateway.is_present()
     assert "default via 192.0.2.253" in ip("route")
 
 
 @pytest.mark.usefixtures("network")
 async def test_a_right_that_ends_while_the_route_is_added_takes_it_off_again() -> None:
     carrier, gateway = beside(FOUR)
-    await carrier.raise_here(GUARD, lambda: 5.0)
+    await carrier.assign(GUARD, lambda: 5.0)
     left = iter([1.0])
 
     def lifetime() -> float:
@@ -105,16 +105,16 @@ async def test_a_right_that_ends_while_the_route_is_added_takes_it_off_again() -
         return seconds
 
     with pytest.raises(ActionTooLate):
-        await gateway.raise_here(GUARD, lifetime)
+        await gateway.assign(GUARD, lifetime)
     assert not shown(FOUR)
 
 
 @pytest.mark.usefixtures("network")
 async def test_who_has_the_source_has_the_route() -> None:
     carrier, gateway = beside(FOUR)
-    carrier.answered = "02:00:00:00:00:02"
-    assert await gateway.rival() == "02:00:00:00:00:02"
-    await carrier.raise_here(GUARD, lambda: 1.0)
-    assert await gateway.rival() is None
-    await gateway.raise_here(GUARD, lambda: 1.0)
+    carrier.conflicting_mac = "02:00:00:00:00:02"
+    assert await gateway.probe_conflict() == "02:00:00:00:00:02"
+    await carrier.assign(GUARD, lambda: 1.0)
+    assert await gateway.probe_conflict() is None
+    await gateway.assign(GUARD, lambda: 1.0)
     eventually(lambda: not shown(FOUR), 10, "with the address' lifetime the route ends, though nobody drops them")

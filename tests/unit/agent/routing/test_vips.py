@@ -11,7 +11,7 @@ from actions.base import ActionError, ActionTooLate, Guard
 from agent.decision.view import VipState, VipView
 from agent.decision.vips import PROBE_FRESH_S
 from agent.routing import vips as module
-from agent.routing.vips import RIVAL_KEPT_S, Vips
+from agent.routing.vips import CONFLICT_TTL_S, Vips
 from tests.guards import GUARD, no_step
 from tests.polling import eventually_async, holds_async
 from tests.unit.agent.group.standing import StandInFollower
@@ -32,7 +32,7 @@ class Kept:
         return [route.state for route in self.said[-1]]
 
     async def raise_all(self) -> tuple[str, ...]:
-        return await self.routes.raise_all(GUARD, lambda: 1.5)
+        return await self.routes.assign_all(GUARD, lambda: 1.5)
 
 
 @pytest.fixture
@@ -46,11 +46,11 @@ async def test_it_looks_and_says_what_changed(kept: Kept) -> None:
     assert kept.routes.addresses == ("192.0.2.100/24", "2001:db8::64/64")
     kept.one.here = True
     kept.two.errors["look"] = ActionError("the kernel refused")
-    await kept.routes.look()
+    await kept.routes.poll()
     assert kept.states() == [VipState.PRESENT, VipState.UNKNOWN]
     assert kept.said[-1][1].sentence == "the kernel refused"
     before = len(kept.said)
-    await kept.routes.look()
+    await kept.routes.poll()
     assert len(kept.said) == before
 
 
@@ -58,10 +58,10 @@ async def test_it_asks_before_it_raises_unless_that_was_just_done(kept: Kept) ->
     assert await kept.raise_all() == ()
     assert kept.one.calls[:2] == ["ask", "raise"]
     assert kept.one.lifetimes_s == [1.5]
-    await kept.routes.drop_all()
+    await kept.routes.remove_all()
     await kept.raise_all()
     assert kept.one.calls == ["ask", "raise", "drop", "raise"]
-    await kept.routes.drop_all()
+    await kept.routes.remove_all()
     kept.clock.shift_s += PROBE_FRESH_S
     await kept.raise_all()
     assert kept.one.calls[-2:] == ["ask", "raise"]
@@ -83,12 +83,12 @@ async def test_what_answers_elsewhere_is_not_raised_and_asked_again(kept: Kept) 
 
 async def test_what_was_learnt_of_a_rival_is_forgotten_in_time(kept: Kept) -> None:
     kept.one.other = "02:00:00:00:00:02"
-    await kept.routes.ask()
-    await kept.routes.look()
+    await kept.routes.probe_all()
+    await kept.routes.poll()
     assert kept.states()[0] is VipState.CONFLICT
-    kept.clock.shift_s += RIVAL_KEPT_S + 1
-    await kept.routes.look()
-    assert kept.said[-1][0] == VipView(kept.one.name, present=False, asked=kept.said[-1][0].asked)
+    kept.clock.shift_s += CONFLICT_TTL_S + 1
+    await kept.routes.poll()
+    assert kept.said[-1][0] == VipView(kept.one.name, present=False, probed_at=kept.said[-1][0].probed_at)
 
 
 async def test_one_that_fails_does_not_keep_the_others_down(kept: Kept) -> None:
@@ -98,7 +98,7 @@ async def test_one_that_fails_does_not_keep_the_others_down(kept: Kept) -> None:
     assert kept.two.here
     kept.one.errors = {"drop": ActionError("EPERM")}
     with pytest.raises(ActionError, match="EPERM"):
-        await kept.routes.drop_all()
+        await kept.routes.remove_all()
     assert not kept.two.here
 
 
@@ -107,7 +107,7 @@ async def test_a_permission_that_ended_ends_the_raise(kept: Kept) -> None:
         raise ActionTooLate("over")
 
     with pytest.raises(ActionTooLate):
-        await kept.routes.raise_all(Guard(refuse, no_step), lambda: 1.0)
+        await kept.routes.assign_all(Guard(refuse, no_step), lambda: 1.0)
     assert not kept.one.calls
     assert not kept.two.calls
 
@@ -136,7 +136,7 @@ async def test_a_renewal_that_the_kernel_refuses_is_told_and_harmless(kept: Kept
 async def test_a_renewal_never_brings_back_what_a_drop_takes_off(kept: Kept) -> None:
     await kept.raise_all()
     kept.one.wait["drop"] = asyncio.Event()
-    dropping = asyncio.create_task(kept.routes.drop_all())
+    dropping = asyncio.create_task(kept.routes.remove_all())
     await eventually_async(lambda: "drop" in kept.one.calls)
     renewing = asyncio.create_task(kept.routes.renew(lambda: 2.0))
     await asyncio.sleep(0)
@@ -149,7 +149,7 @@ async def test_a_renewal_never_brings_back_what_a_drop_takes_off(kept: Kept) -> 
 async def test_a_question_to_the_link_does_not_hold_up_a_renewal(kept: Kept) -> None:
     await kept.raise_all()
     kept.one.wait["ask"] = asyncio.Event()
-    asking = asyncio.create_task(kept.routes.ask())
+    asking = asyncio.create_task(kept.routes.probe_all())
     await eventually_async(lambda: kept.one.calls.count("ask") == 2)
     async with asyncio.timeout(60):
         await kept.routes.renew(lambda: 2.0)
@@ -158,26 +158,26 @@ async def test_a_question_to_the_link_does_not_hold_up_a_renewal(kept: Kept) -> 
 
 
 async def test_what_stands_is_announced_again_and_what_falls_is_not(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "BURST_S", (0.0, 0.0))
-    monkeypatch.setattr(module, "ANNOUNCE_EVERY_S", 0.0)
+    monkeypatch.setattr(module, "ANNOUNCE_BURST_S", (0.0, 0.0))
+    monkeypatch.setattr(module, "ANNOUNCE_INTERVAL_S", 0.0)
     kept.one.here = True  # an earlier life put it there
-    await kept.routes.look()
+    await kept.routes.poll()
     await eventually_async(lambda: kept.one.calls.count("announce") > 3)
     kept.one.errors["announce"] = ActionError("the link is down")
     await eventually_async(lambda: kept.one.calls.count("announce") > 6)
-    await kept.routes.drop_all()
+    await kept.routes.remove_all()
     announced = kept.one.calls.count("announce")
-    await kept.routes.look()
+    await kept.routes.poll()
     assert kept.one.calls.count("announce") == announced
     assert "announce" not in kept.two.calls
 
 
 async def test_what_was_taken_away_meanwhile_is_not_announced(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
     """A host that was frozen wakes up with an announcement due; the watchdog has taken the address off, and another leads."""
-    monkeypatch.setattr(module, "BURST_S", (0.0,))
-    monkeypatch.setattr(module, "ANNOUNCE_EVERY_S", 0.0)
+    monkeypatch.setattr(module, "ANNOUNCE_BURST_S", (0.0,))
+    monkeypatch.setattr(module, "ANNOUNCE_INTERVAL_S", 0.0)
     kept.one.here = True
-    await kept.routes.look()
+    await kept.routes.poll()
     await eventually_async(lambda: "announce" in kept.one.calls)
     kept.one.here = False
     announced = kept.one.calls.count("announce")

@@ -10,7 +10,7 @@ from agent.configuration.document import read_document
 from agent.configuration.loader import parse
 from agent.setup import assembly
 from agent.setup.draft import Draft
-from agent.setup.page import page
+from agent.setup.page import render_configuration
 from agent.toolkit.errors import ConfigurationError
 
 SAMPLES = {
@@ -119,11 +119,11 @@ class Imported:
     @property
     def remarks(self) -> set[str]:
         """The settings that any remark names."""
-        return {place for _, remark in self.draft.remarks for place in remark.what.split(", ")}
+        return {place for _, remark in self.draft.remarks for place in remark.setting.split(", ")}
 
     @property
     def warnings(self) -> set[str]:
-        return {place for _, remark in self.draft.remarks if remark.is_warning for place in remark.what.split(", ")}
+        return {place for _, remark in self.draft.remarks if remark.is_warning for place in remark.setting.split(", ")}
 
     def password(self, login: Any) -> str:
         return self.draft.secrets[Path(login["password_file"]).name]
@@ -135,9 +135,9 @@ def imported(directory: Path, *contents: str | bytes, **options: Any) -> Importe
     for path, content in zip(paths, contents, strict=True):
         path.write_bytes(content if isinstance(content, bytes) else content.encode())
     wishes = assembly.InitOptions(**{"node": "here", "sources": tuple(paths), **options})
-    draft, _ = assembly.found(wishes)
+    draft, _ = assembly.discover(wishes)
     assembly.complete(draft, wishes, directory)
-    text = page(draft.keys)
+    text = render_configuration(draft.keys)
     try:
         parse(text, "quorate.yaml", {})
     except ConfigurationError as error:

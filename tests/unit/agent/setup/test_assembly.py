@@ -23,7 +23,7 @@ def patroni(tmp_path: Path) -> Path:
 
 
 def whole(wishes: InitOptions, folder: Path) -> Draft:
-    draft, _ = assembly.found(wishes)
+    draft, _ = assembly.discover(wishes)
     assembly.complete(draft, wishes, folder)
     return draft
 
@@ -42,11 +42,11 @@ def test_members_witnesses_consul_and_an_address_are_added(patroni: Path, tmp_pa
 def test_a_group_of_one_is_told_that_nobody_can_take_over(patroni: Path, tmp_path: Path) -> None:
     """A patroni.yml names its own host alone, and the file that it becomes is right all the same."""
     _, (group, remark) = whole(InitOptions("pg1", sources=(patroni,)), tmp_path).remarks
-    assert (group, remark.what) == ("shop", "members")
+    assert (group, remark.setting) == ("shop", "members")
     assert remark.sentence.startswith("pg1 is the only member")
     assert "--member" in remark.sentence
     remarks = whole(InitOptions("pg1", sources=(patroni,), members=("pg2=192.0.2.12",)), tmp_path).remarks
-    assert [remark.what for _, remark in remarks] == ["bootstrap.dcs"]
+    assert [remark.setting for _, remark in remarks] == ["bootstrap.dcs"]
 
 
 def test_answers_hold_whatever_a_file_says(patroni: Path, tmp_path: Path) -> None:

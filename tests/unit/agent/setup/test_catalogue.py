@@ -11,15 +11,15 @@ from agent.configuration.loader import parse
 from agent.configuration.model import CheckEntry
 from agent.setup import catalogue, defaults, here, neighbours
 from agent.setup.draft import Draft
-from agent.setup.page import page
+from agent.setup.page import render_configuration
 
 
 def checks_of(directory: Path, engine: str, members: list[str], **section: object) -> dict[str, CheckEntry]:
     nodes = {name: {"address": f"192.0.2.{number}"} for number, name in enumerate(members, 1)}
     draft = Draft({"nodes": nodes, "groups": {"g": {"engine": engine, "members": {name: {} for name in members}, engine: section}}})
-    defaults.add(draft, directory)
-    catalogue.add(draft, members[0])
-    return dict(parse(page(draft.keys), "quorate.yaml", {}).checks)
+    defaults.add_defaults(draft, directory)
+    catalogue.add_checks(draft, members[0])
+    return dict(parse(render_configuration(draft.keys), "quorate.yaml", {}).checks)
 
 
 @pytest.mark.parametrize(("engine", "key"), [("postgres", "min_standbys"), ("redis", "min_replicas")])

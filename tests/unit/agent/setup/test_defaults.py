@@ -7,8 +7,8 @@ from pathlib import Path
 from agent.configuration.loader import parse
 from agent.setup import defaults
 from agent.setup.draft import Draft
-from agent.setup.page import page
-from agent.setup.reading import Reading
+from agent.setup.page import render_configuration
+from agent.setup.reading import ImportResult
 
 
 def draft_of(engine: str, **section: object) -> Draft:
@@ -18,14 +18,14 @@ def draft_of(engine: str, **section: object) -> Draft:
         "nodes": {"a": {"address": "192.0.2.1", "api": "192.0.2.1:8480"}, "b": {"address": "192.0.2.2", "api": "192.0.2.2:8480"}},
         "groups": {"g": {"engine": engine, "members": members, engine: section}},
     }
-    draft.take(Reading(keys), "here")  # type: ignore[arg-type]
+    draft.merge(ImportResult(keys), "here")  # type: ignore[arg-type]
     return draft
 
 
 def test_a_postgres_group_is_whole_with_them(tmp_path: Path) -> None:
     draft = draft_of("postgres", data_dir="/srv/pg")
-    defaults.add(draft, tmp_path)
-    configuration = parse(page(draft.keys), "quorate.yaml", {})
+    defaults.add_defaults(draft, tmp_path)
+    configuration = parse(render_configuration(draft.keys), "quorate.yaml", {})
     assert configuration.coordination.consul is not None
     assert {"monitor.password", "replication.password", "rewind.password", "peer.key", "operator.token", "tokens.yaml"} == set(
         draft.secrets
@@ -35,11 +35,11 @@ def test_a_postgres_group_is_whole_with_them(tmp_path: Path) -> None:
 def test_a_second_run_changes_no_secret(tmp_path: Path) -> None:
     (tmp_path / "monitor.password").write_text("earlier\n")
     draft = draft_of("postgres", data_dir="/srv/pg")
-    defaults.add(draft, tmp_path)
+    defaults.add_defaults(draft, tmp_path)
     assert draft.secrets["monitor.password"] == "earlier"
 
 
 def test_who_only_follows_sentinel_needs_no_consul(tmp_path: Path) -> None:
     draft = draft_of("sentinel", sentinels=["192.0.2.1:26379"])
-    defaults.add(draft, tmp_path)
-    assert parse(page(draft.keys), "quorate.yaml", {}).coordination.local is not None
+    defaults.add_defaults(draft, tmp_path)
+    assert parse(render_configuration(draft.keys), "quorate.yaml", {}).coordination.local is not None

@@ -3,9 +3,9 @@
 import pytest
 
 from agent.coordination.values import ConsentValue, encode
-from agent.decision.lease import Position, formation_key, lease_key
+from agent.decision.lease import Position, bootstrap_key, lease_key
 from agent.decision.transaction import Entry
-from agent.setup.first_postgres import why_not_new
+from agent.setup.first_postgres import reason_group_is_not_new
 from agent.toolkit.errors import CoordinationError
 
 EMPTY = encode(ConsentValue("life", None, None))
@@ -13,8 +13,8 @@ WITH_DATA = encode(ConsentValue("life", Position(1, 1), "7001"))
 
 
 def asked(lease: bytes | None = None, **words: bytes) -> str:
-    values = {formation_key("main", name): word for name, word in words.items()} | ({} if lease is None else {lease_key("main"): lease})
-    return why_not_new({key: Entry(value, 1, None) for key, value in values.items()}, "main", ("b", "c"))
+    values = {bootstrap_key("main", name): word for name, word in words.items()} | ({} if lease is None else {lease_key("main"): lease})
+    return reason_group_is_not_new({key: Entry(value, 1, None) for key, value in values.items()}, "main", ("b", "c"))
 
 
 def test_it_is_new_only_when_nobody_has_data_and_nobody_led() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.setup import here
-from agent.setup.here import NotHere, RunningPostgres, own_address_towards, running_postgres, session
+from agent.setup.here import RunningPostgres, ServerUnavailable, local_address_towards, running_postgres, session
 
 
 def test_a_postgres_is_known_by_the_folder_that_its_first_process_stands_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -27,10 +27,13 @@ def test_a_postgres_is_known_by_the_folder_that_its_first_process_stands_in(tmp_
 
 def test_one_that_lets_nobody_in_is_one_line(tmp_path: Path) -> None:
     server = RunningPostgres(tmp_path, None, 5432, str(tmp_path), os.geteuid())
-    with pytest.raises(NotHere, match=f"Postgres in {tmp_path} refused the connection via {tmp_path}: ") as caught, session(server):
+    with (
+        pytest.raises(ServerUnavailable, match=f"Postgres in {tmp_path} refused the connection via {tmp_path}: ") as caught,
+        session(server),
+    ):
         pytest.fail("it was let in")
     assert "\n" not in str(caught.value)
 
 
 def test_the_own_address_is_the_one_by_which_another_host_is_reached() -> None:
-    assert own_address_towards("127.0.0.1") == "127.0.0.1"
+    assert local_address_towards("127.0.0.1") == "127.0.0.1"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agent.configuration.loader import parse
-from agent.setup.page import page
+from agent.setup.page import render_configuration
 from tests.unit.agent.setup.imports import SAMPLES, imported, refusal
 
 FILE = """\
@@ -63,7 +63,7 @@ def test_a_complete_file(tmp_path: Path) -> None:
 
 def test_a_sync_group_has_the_addresses_and_scripts_of_all_its_parts(tmp_path: Path) -> None:
     result = imported(tmp_path, 'vrrp_sync_group BOTH { group { VI_1 VI_2 }; notify_master "logger 5 true" }\n' + FILE)
-    followers = parse(page(result.draft.keys), "quorate.yaml", {}).groups["both"].follows_leader
+    followers = parse(render_configuration(result.draft.keys), "quorate.yaml", {}).groups["both"].follows_leader
     hooks = [each.hook.on_elected for each in followers if each.hook is not None]
     assert hooks == [("/usr/local/bin/tell", "now master"), ("/usr/local/bin/second",), ("/usr/bin/env", "logger", "5", "true")]
     assert len(followers) - len(hooks) == 4

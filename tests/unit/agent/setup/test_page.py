@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from agent.configuration.document import read_document
-from agent.setup.page import WIDTH, page
+from agent.setup.page import WIDTH, render_configuration
 from agent.setup.reading import Keys
 
 KEYS: Keys = {
@@ -21,7 +21,7 @@ KEYS: Keys = {
 
 
 def test_what_is_written_is_read_again() -> None:
-    document = read_document(page(KEYS), {"PW": "secret"})
+    document = read_document(render_configuration(KEYS), {"PW": "secret"})
     assert not document.problems
     groups = document.values["groups"]
     assert groups["pg"]["postgres"]["monitor"].pop("password") == "secret"  # type: ignore[index, call-overload, union-attr]
@@ -31,7 +31,7 @@ def test_what_is_written_is_read_again() -> None:
 
 
 def test_each_line_says_what_it_is_for_and_fits() -> None:
-    lines = page(KEYS).splitlines()
+    lines = render_configuration(KEYS).splitlines()
     assert any("data_dir" in line and "# Data directory" in line for line in lines)
     assert any("command" in line and "# The program and its arguments" in line for line in lines)
     assert max(map(len, lines)) <= WIDTH

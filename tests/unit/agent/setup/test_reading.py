@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from agent.setup.reading import NOT_IMPORTED, Reading, Remark, host_and_port, name_of, with_port
+from agent.setup.reading import NOT_IMPORTED, ImportResult, Remark, host_and_port, to_name, with_port
 from agent.setup.settings import Settings
 
 
 def test_a_password_goes_into_a_file_but_a_variable_stays() -> None:
-    reading = Reading()
+    reading = ImportResult()
     assert reading.login("admin", "postgres", "hunter2") == {"user": "postgres", "password_file": "/etc/quorate/admin.password"}
     assert reading.secrets == {"admin.password": "hunter2"}
     assert reading.login("rewind", "r", "${REWIND}") == {"user": "r", "password": "${REWIND}"}
@@ -18,9 +18,9 @@ def test_a_password_goes_into_a_file_but_a_variable_stays() -> None:
 
 
 def test_what_is_left_over_is_told_once_for_each_reason() -> None:
-    reading = Reading()
+    reading = ImportResult()
     settings = Settings({"a": {"b": "1", "c": "2"}, "d": "3", "e": "4"})
-    reading.remark_rest(settings, {"a": "elsewhere", "a.c": "elsewhere", "d": ""}, {"a.b": "lost"})
+    reading.report_unread(settings, {"a": "elsewhere", "a.c": "elsewhere", "d": ""}, {"a.b": "lost"})
     assert reading.remarks == [Remark("a.b", "lost", is_warning=True), Remark("a.c", "elsewhere"), Remark("e", NOT_IMPORTED)]
 
 
@@ -28,7 +28,7 @@ def test_what_is_left_over_is_told_once_for_each_reason() -> None:
     ("text", "expected"), [("PG1.example.test", "pg1-example-test"), ("__x__", "x"), ("..", "node"), ("a" * 80, "a" * 63)]
 )
 def test_names_are_made_fit(text: str, expected: str) -> None:
-    assert name_of(text) == expected
+    assert to_name(text) == expected
 
 
 @pytest.mark.parametrize(

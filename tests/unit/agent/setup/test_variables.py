@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.setup.reading import Reading
+from agent.setup.reading import ImportResult
 from agent.setup.variables import read_file
 from tests.unit.agent.setup.imports import imported, refusal
 
@@ -41,14 +41,14 @@ services:
     ],
 )
 def test_a_value_is_read_as_compose_and_shells_read_it(line: str, value: str, warnings: list[str]) -> None:
-    reading = Reading()
-    assert (read_file(line, reading)["PASSWORD"], [remark.what for remark in reading.remarks]) == (value, warnings)
+    reading = ImportResult()
+    assert (read_file(line, reading)["PASSWORD"], [remark.setting for remark in reading.remarks]) == (value, warnings)
 
 
 @settings(derandomize=True)
 @given(st.dictionaries(st.sampled_from("ABC"), st.text(' \t\n#$="\\{}aü')))
 def test_what_a_shell_would_quote_is_read_back(variables: dict[str, str]) -> None:
-    assert read_file("".join(f"{name}={shlex.quote(value)} # comment\n" for name, value in variables.items()), Reading()) == variables
+    assert read_file("".join(f"{name}={shlex.quote(value)} # comment\n" for name, value in variables.items()), ImportResult()) == variables
 
 
 def test_the_services_of_a_compose_file_make_one_group(tmp_path: Path) -> None:

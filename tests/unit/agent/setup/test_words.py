@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from agent.setup.words import without_comment, words_of
+from agent.setup.words import split_tokens, without_comment
 
 
 @pytest.mark.parametrize(
@@ -19,7 +19,7 @@ from agent.setup.words import without_comment, words_of
     ],
 )
 def test_words(line: str, words: list[str]) -> None:
-    assert words_of(line) == words
+    assert split_tokens(line) == words
 
 
 def test_a_comment_begins_behind_a_blank_and_not_in_quotes() -> None:
@@ -34,4 +34,4 @@ def test_words_that_redis_escaped_are_read_back(words: list[str]) -> None:
     def escaped(byte: int) -> str:
         return f"\\{chr(byte)}" if byte in b'"\\' else chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}"
 
-    assert words_of(" ".join(f'"{"".join(map(escaped, word.encode()))}"' for word in words)) == words
+    assert split_tokens(" ".join(f'"{"".join(map(escaped, word.encode()))}"' for word in words)) == words

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 from agent.coordination.coordinator import Committed
 from agent.decision.transaction import Operation, Verb
-from agent.simulation.consul import SESSION_TTL_S, Failed
+from agent.simulation.consul import SESSION_TTL_S, ErrorResponse
 from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import led_world, world_of
 
@@ -12,7 +12,7 @@ SET = (Operation(Verb.SET, "a", value=b"1"),)
 def asked(world: World, host: str = "h1") -> list[object]:
     """What a write was answered, when it is."""
     answers: list[object] = []
-    world.consul.ask(world.hosts[host], lambda: world.consul.store.run(SET), answers.append, is_write=True)
+    world.consul.send(world.hosts[host], lambda: world.consul.store.run(SET), answers.append, is_write=True)
     return answers
 
 
@@ -25,24 +25,24 @@ def test_a_write_commits_and_is_answered() -> None:
 
 def test_without_a_majority_nobody_leads_and_who_asks_is_told_late() -> None:
     world = world_of()
-    world.consul.down.update({"h2", "h3"})
-    world.changed()
+    world.consul.stopped_servers.update({"h2", "h3"})
+    world.on_topology_change()
     assert world.consul.leader is None
     answers = asked(world)
     world.run_until(5.0)
     assert not answers
     world.run_until(10.0)
-    assert isinstance(answers[0], Failed)
+    assert isinstance(answers[0], ErrorResponse)
     assert "a" not in world.consul.store.entries
 
 
 def test_a_request_that_was_held_is_done_when_a_leader_is_there() -> None:
     world = world_of()
-    world.consul.down.update({"h2", "h3"})
-    world.changed()
+    world.consul.stopped_servers.update({"h2", "h3"})
+    world.on_topology_change()
     answers = asked(world)
     world.run_until(2.0)
-    world.consul.down.clear()
+    world.consul.stopped_servers.clear()
     world.run_until(7.0)
     assert world.consul.leader is not None
     assert isinstance(answers[0], Committed)
@@ -54,7 +54,7 @@ def test_a_leader_who_is_cut_off_leads_no_more() -> None:
     assert leader is not None
     for other in world.hosts:
         world.network.cut(leader, other)
-    world.changed()
+    world.on_topology_change()
     world.run_until(10.0)
     assert world.consul.leader not in (None, leader)
 
@@ -92,7 +92,7 @@ def test_a_blocking_read_is_answered_by_the_next_change() -> None:
 def test_an_old_image_brings_back_what_was() -> None:
     world = world_of()
     assert not world.consul.restore(), "there is none yet"
-    world.images.append(world.consul.store.image())
+    world.consul_backups.append(world.consul.store.take_backup())
     asked(world)
     world.run_until(1.0)
     assert world.consul.restore()

@@ -8,7 +8,7 @@ import pytest
 from agent.decision.high_water_mark import HighWaterMark
 from agent.group.disk.journal import JournalOutcome
 from agent.group.disk.state_folder import GroupState, Writer
-from agent.simulation.disk import JournalOfLife, StateFolderOfLife
+from agent.simulation.disk import SimulatedJournal, SimulatedStateStorage
 from agent.simulation.life import AgentProcess
 from agent.simulation.plan import GROUP
 from agent.toolkit.files import StorageError
@@ -24,14 +24,14 @@ def a_life() -> AgentProcess:
 
 def saved(life: AgentProcess, state: GroupState, *, durable: bool) -> bool:
     """Save it on the life's loop, as long as that takes."""
-    task = life.loop.create_task(StateFolderOfLife(life, WRITER).save(GROUP, state, durable))
-    life.turn()
+    task = life.loop.create_task(SimulatedStateStorage(life, WRITER).save(GROUP, state, durable))
+    life.run_due()
     life.world.run_until(life.world.now_s + 2.0)
     return bool(task.result())
 
 
 def loaded(life: AgentProcess) -> GroupState:
-    return StateFolderOfLife(life, WRITER).load(GROUP)
+    return SimulatedStateStorage(life, WRITER).load(GROUP)
 
 
 def test_what_was_never_written_is_lost() -> None:
@@ -51,7 +51,7 @@ def test_what_is_durable_outlives_a_power_cut_and_a_mere_height_does_not() -> No
 def test_a_lost_folder_knows_nothing() -> None:
     life = a_life()
     saved(life, GroupState(highest=HighWaterMark(3, 1)), durable=True)
-    life.host.disk.lose()
+    life.host.disk.erase()
     assert loaded(life).lost
     assert loaded(life).highest == HighWaterMark()
 
@@ -67,7 +67,7 @@ def test_a_full_disk_keeps_nothing_and_says_so() -> None:
 
 def test_the_journal_takes_its_time_and_a_full_disk_refuses_it() -> None:
     life = a_life()
-    journal = JournalOfLife(life)
+    journal = SimulatedJournal(life)
 
     async def write() -> float:
         began_s = life.world.now_s
@@ -77,15 +77,15 @@ def test_the_journal_takes_its_time_and_a_full_disk_refuses_it() -> None:
         return life.world.now_s - began_s
 
     task = life.loop.create_task(write())
-    life.turn()
+    life.run_due()
     life.world.run_until(1.0)
     assert task.result() > 0
     life.host.disk.is_full = True
     refused = life.loop.create_task(write())
-    life.turn()
+    life.run_due()
     life.world.run_until(2.0)
     assert isinstance(refused.exception(), StorageError)
 
 
 def test_no_life_no_loop() -> None:
-    assert inspect.iscoroutinefunction(JournalOfLife.begin)
+    assert inspect.iscoroutinefunction(SimulatedJournal.begin)

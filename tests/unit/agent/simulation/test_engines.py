@@ -14,7 +14,7 @@ SEEDS = range(30)
 
 def test_postgres_is_what_a_seed_always_was() -> None:
     assert [run.draw(seed) for seed in SEEDS] == [run.draw(seed, engine=EngineName.POSTGRES) for seed in SEEDS]
-    assert all(engines.parts_of(run.draw(seed)) is engines.POSTGRES for seed in SEEDS)
+    assert all(engines.engine_parts(run.draw(seed)) is engines.POSTGRES for seed in SEEDS)
 
 
 @pytest.mark.parametrize("engine", [EngineName.REDIS, EngineName.SERVICE])
@@ -29,7 +29,7 @@ def test_another_engine_meets_the_same_faults(engine: EngineName) -> None:
 
 def test_both_ways_to_run_a_service_are_drawn_and_both_ways_to_save() -> None:
     services = [run.draw(seed, engine=EngineName.SERVICE) for seed in SEEDS]
-    assert {id(engines.parts_of(plan)) for plan in services} == {id(engines.ON_THE_LEADER), id(engines.EVERYWHERE)}
+    assert {id(engines.engine_parts(plan)) for plan in services} == {id(engines.SERVICE_ON_LEADER), id(engines.SERVICE_EVERYWHERE)}
     assert all(plan.has_vip and not plan.has_kernel_layer for plan in services if plan.runs_everywhere)
     assert {run.draw(seed, engine=EngineName.REDIS).saves_every_s for seed in SEEDS} == {None, 2.0, 10.0}
 
@@ -37,5 +37,5 @@ def test_both_ways_to_run_a_service_are_drawn_and_both_ways_to_save() -> None:
 def test_a_plan_keeps_its_engine_in_a_file_and_one_from_before_is_about_postgres() -> None:
     plan = run.draw(3, engine=EngineName.REDIS)
     assert codec.loads(Plan, codec.dumps(plan)) == plan
-    assert engines.parts_of(plan) is engines.REDIS
-    assert engines.parts_of(replace(plan, spec=run.draw(3).spec)) is engines.POSTGRES
+    assert engines.engine_parts(plan) is engines.REDIS
+    assert engines.engine_parts(replace(plan, spec=run.draw(3).spec)) is engines.POSTGRES

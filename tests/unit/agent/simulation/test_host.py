@@ -9,31 +9,31 @@ def test_a_host_without_power_has_nothing() -> None:
     world = led_world()
     leader = world.primary()
     assert leader is not None
-    leader.disk.height = HighWaterMark(9, 9)
+    leader.disk.high_water = HighWaterMark(9, 9)
     leader.power_off()
-    assert (leader.life, leader.database.state, leader.is_running) == (None, ServiceState.DOWN, False)
+    assert (leader.agent, leader.database.state, leader.is_running) == (None, ServiceState.DOWN, False)
     assert not leader.serves_clients
-    assert not leader.address.stands
-    assert leader.disk.height == HighWaterMark()
+    assert not leader.vip.is_assigned
+    assert leader.disk.high_water == HighWaterMark()
     before = leader.clocks.monotonic_s(world.now_s)
     leader.power_on()
-    assert leader.boot == 1
+    assert leader.boot_number == 1
     assert leader.clocks.monotonic_s(world.now_s) < before
     world.run_until(world.now_s + 2.0)
-    assert leader.life is not None
+    assert leader.agent is not None
 
 
 def test_an_agent_that_is_killed_comes_back_as_another_life() -> None:
     world = world_of()
     host = world.hosts["h1"]
     host.start_agent()
-    first = host.life
+    first = host.agent
     assert first is not None
     host.kill_agent()
-    assert first.has_ended
-    assert host.life is None
+    assert first.has_exited
+    assert host.agent is None
     world.run_until(1.0)
-    assert host.life is not None
+    assert host.agent is not None
     assert host.life.incarnation != first.incarnation
 
 
@@ -43,7 +43,7 @@ def test_it_can_stay_dead() -> None:
     host.start_agent()
     host.kill_agent(restart_s=None)
     world.run_until(30.0)
-    assert host.life is None
+    assert host.agent is None
 
 
 def test_a_frozen_host_runs_nothing_and_goes_on_where_it_stood() -> None:
@@ -66,7 +66,7 @@ def test_a_service_that_dies_is_told_to_its_agent_at_once() -> None:
     leader.kill_service("a test")
     world.run_until(died_s + 0.2)
     told = [line for line in world.trace if line.host == leader.name and line.at_s >= died_s]
-    assert [line.what for line in told][:2] == ["service.down", "is crashed"]
+    assert [line.event for line in told][:2] == ["service.down", "is crashed"]
 
 
 def test_only_members_have_a_service() -> None:

@@ -11,11 +11,11 @@ def test_the_door_shuts_when_its_lease_ends() -> None:
     world = world_of()
     port = world.hosts["h1"].port
     port.close()
-    assert not port.lets_clients_in
+    assert not port.admits_clients
     port.open_for(2000)
     assert port.read().state is PortFilterState.LEASED
     world.run_until(1.9)
-    assert port.lets_clients_in
+    assert port.admits_clients
     world.run_until(2.1)
     assert not port.lets_clients_in
     assert port.read().state is PortFilterState.CLOSED
@@ -28,28 +28,28 @@ def test_what_has_ended_is_never_renewed() -> None:
     world.run_until(1.5)
     with pytest.raises(PortExpired):
         port.renew(1000)
-    assert not port.lets_clients_in
+    assert not port.admits_clients
 
 
 def test_too_little_is_not_worth_an_opening() -> None:
     port = world_of().hosts["h1"].port
     with pytest.raises(ActionTooLate):
         port.open_for(0)
-    port.open_standing()
-    assert port.read().state is PortFilterState.STANDING
-    port.undo()
+    port.open_permanently()
+    assert port.read().state is PortFilterState.PERMANENT
+    port.uninstall()
     assert port.read().state is PortFilterState.MISSING
-    assert port.lets_clients_in, "no filter keeps nobody out"
+    assert port.admits_clients, "no filter keeps nobody out"
 
 
 def test_an_address_lives_for_whole_seconds_rounded_up() -> None:
     world = world_of()
-    address = world.hosts["h1"].address
-    address.put(1.2)
+    address = world.hosts["h1"].vip
+    address.assign(1.2)
     world.run_until(1.9)
-    assert address.stands
+    assert address.is_assigned
     world.run_until(2.1)
-    assert not address.stands
+    assert not address.is_assigned
     address.put(None)
     world.run_until(500.0)
     assert address.stands

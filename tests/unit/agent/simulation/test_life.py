@@ -12,7 +12,7 @@ from tests.unit.agent.simulation.worlds import led_world, world_of
 def a_life() -> AgentProcess:
     host = world_of().hosts["h1"]
     life = AgentProcess(host, 1)
-    host.life = life
+    host.agent = life
     return life
 
 
@@ -38,11 +38,11 @@ def test_a_life_that_has_ended_runs_nothing() -> None:
     life = a_life()
     told = []
     life.after(1.0, lambda: told.append(1))
-    life.end()
+    life.terminate()
     life.deliver(told.append, 2)
     life.world.run_until(2.0)
     assert not told
-    assert life in life.world.graveyard
+    assert life in life.world.exited_agents
 
 
 def test_its_timers_run_by_its_hosts_clock() -> None:
@@ -65,13 +65,13 @@ def test_a_bug_of_the_agent_is_not_swallowed() -> None:
 
 
 async def asked(life: AgentProcess, node: str) -> bool | None:
-    return (await life.ask(node, 0.5))[0]
+    return (await life.probe_writable(node, 0.5))[0]
 
 
 def probe(host: Host, node: str) -> bool | None:
-    assert host.life is not None
-    task: asyncio.Task[bool | None] = host.life.loop.create_task(asked(host.life, node))
-    host.life.turn()
+    assert host.agent is not None
+    task: asyncio.Task[bool | None] = host.agent.loop.create_task(asked(host.agent, node))
+    host.agent.run_due()
     host.world.run_until(host.world.now_s + 1.0)
     return task.result()
 

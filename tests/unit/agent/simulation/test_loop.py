@@ -17,7 +17,7 @@ class Turned:
 
     def at(self, now_s: float) -> None:
         self.now_s = now_s
-        self.loop.turn()
+        self.loop.run_due()
 
 
 def test_tasks_sleep_in_virtual_time() -> None:
@@ -31,7 +31,7 @@ def test_tasks_sleep_in_virtual_time() -> None:
     for seconds in (2.0, 1.0):
         turned.loop.create_task(sleeper(seconds))
     turned.at(0.0)
-    assert turned.loop.next_at() == 1.0
+    assert turned.loop.next_timer_s() == 1.0
     turned.at(1.0)
     turned.at(2.5)
     assert woke == [(1.0, 1.0), (2.0, 2.5)]
@@ -67,18 +67,18 @@ def test_a_cancelled_timer_is_no_reason_to_turn() -> None:
     turned = Turned()
     turned.loop.call_later(1.0, lambda: None).cancel()
     turned.at(0.0)
-    assert turned.loop.next_at() is None
+    assert turned.loop.next_timer_s() is None
 
 
 def test_a_bug_is_kept_and_not_printed() -> None:
     turned = Turned()
     turned.loop.call_soon(lambda: 1 / 0)
     turned.at(0.0)
-    assert "ZeroDivisionError" in turned.loop.troubles[0]
+    assert "ZeroDivisionError" in turned.loop.errors[0]
 
 
 def test_a_loop_that_never_rests_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(loops, "MOST_STEPS", 50)
+    monkeypatch.setattr(loops, "MAX_CALLBACKS_PER_INSTANT", 50)
     turned = Turned()
 
     def again() -> None:

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from agent.simulation.network import LATEST_S, NetworkConditions
+from agent.simulation.network import MAX_RETRANSMIT_AGE_S, NetworkConditions
 from agent.simulation.world import World
 from tests.unit.agent.simulation.worlds import world_of
 
@@ -32,8 +32,8 @@ def test_at_home_it_takes_none() -> None:
 def test_a_cut_has_a_direction() -> None:
     network = world_of().network
     network.cut("h1", "h2")
-    assert not network.passes("h1", "h2")
-    assert network.passes("h2", "h1")
+    assert not network.can_send("h1", "h2")
+    assert network.can_send("h2", "h1")
     assert not network.are_linked("h2", "h1")
     network.heal()
     assert network.are_linked("h1", "h2")
@@ -46,18 +46,18 @@ def test_what_meets_a_cut_is_lost_or_comes_long_after() -> None:
     world.run_until(2.0)
     assert not arrived
     world.network.heal()
-    world.run_until(2.0 + LATEST_S)
+    world.run_until(2.0 + MAX_RETRANSMIT_AGE_S)
     assert 0 < len(arrived) < 200
     assert min(arrived) > 2.0
 
 
 def test_losses_and_copies_are_shares() -> None:
     world = world_of()
-    world.network.weather = NetworkConditions(loss=0.5, copies=0.0, slow=0.0)
+    world.network.conditions = NetworkConditions(loss=0.5, copies=0.0, slow=0.0)
     lossy = sent(world, 400)
     world.run_until(30.0)
     assert 250 < len(lossy) < 390  # of the half that was lost most is sent again
-    world.network.weather = NetworkConditions(loss=0.0, copies=0.5, slow=0.0)
+    world.network.conditions = NetworkConditions(loss=0.0, copies=0.5, slow=0.0)
     doubled = sent(world, 400)
     world.run_until(60.0)
     assert 540 < len(doubled) < 660

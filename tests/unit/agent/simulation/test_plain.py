@@ -9,7 +9,7 @@ from agent.decision.command import RejoinMode
 from agent.decision.group import Durability
 from agent.decision.view import ServiceState
 from agent.simulation.host import Host
-from agent.simulation.plain import Everywhere
+from agent.simulation.plain import EverywhereService
 from agent.simulation.plan import base_spec
 from agent.simulation.world import World
 from tests.guards import GUARD
@@ -36,15 +36,15 @@ def another(world: World) -> Host:
 def test_a_singleton_runs_on_the_leader_alone() -> None:
     world = service_world(everywhere=False)
     assert [host.database.is_running for host in world.members].count(True) == 1
-    assert leader_of(world).database.answer() == (True, "the server accepts writes")
-    assert another(world).database.answer() == (False, "it refuses connections")
+    assert leader_of(world).database.probe() == (True, "the server accepts writes")
+    assert another(world).database.probe() == (False, "it refuses connections")
 
 
 def test_a_singleton_started_by_hand_gets_no_clients_and_is_ended() -> None:
     world = service_world(everywhere=False)
     host = another(world)
     host.start_service()
-    assert (host.database.serves, host.serves_clients) == (True, False)
+    assert (host.database.is_serving, host.serves_clients) == (True, False)
     world.run_until(world.now_s + 2)
     assert not host.database.is_running
 
@@ -64,7 +64,7 @@ def test_what_runs_everywhere_serves_where_the_address_is() -> None:
     leader = leader_of(world)
     assert all(host.database.is_running for host in world.members)
     assert [host.name for host in world.members if host.serves_clients] == [leader.name]
-    leader.address.take()
+    leader.vip.remove()
     assert not leader.serves_clients
     assert leader.database.seems_active is False
 
@@ -80,10 +80,10 @@ def test_a_fence_of_what_runs_everywhere_kills_nothing() -> None:
 def test_a_mark_of_another_boot_is_none() -> None:
     world = service_world(everywhere=True)
     service = leader_of(world).database
-    assert isinstance(service, Everywhere)
+    assert isinstance(service, EverywhereService)
     for boots, state in ((0, ServiceState.PRIMARY), (1, ServiceState.STANDBY)):
         service.kill()
-        service.host.boot += boots
+        service.host.boot_number += boots
         service.start()
         assert service.state is state
 
@@ -91,10 +91,10 @@ def test_a_mark_of_another_boot_is_none() -> None:
 def test_only_its_agent_can_tell_whether_it_leads() -> None:
     world = service_world(everywhere=True)
     host = leader_of(world)
-    assert host.database.answer() == (True, "its agent says that it leads")
-    assert another(world).database.answer() == (False, "its agent says that it does not lead")
+    assert host.database.probe() == (True, "its agent says that it leads")
+    assert another(world).database.probe() == (False, "its agent says that it does not lead")
     host.kill_agent(restart_s=None)
-    assert host.database.answer() is None
+    assert host.database.probe() is None
 
 
 def test_there_is_nothing_to_bring_back() -> None:

@@ -7,16 +7,16 @@ import sys
 
 import pytest
 
-from agent.simulation.pool import WorkerDied, spread
+from agent.simulation.pool import WorkerDied, parallel_map
 
 
 def test_all_is_done_once() -> None:
-    assert sorted(spread(lambda number: number * 2, range(50), 4)) == list(range(0, 100, 2))
+    assert sorted(parallel_map(lambda number: number * 2, range(50), 4)) == list(range(0, 100, 2))
 
 
 LEFT_OPEN = """
-from agent.simulation.pool import spread
-answers = spread(abs, range(10**9), 2)
+from agent.simulation.pool import parallel_map
+answers = parallel_map(abs, range(10**9), 2)
 next(answers)
 """
 
@@ -31,4 +31,4 @@ def test_a_worker_that_dies_is_said() -> None:
         os.kill(os.getpid(), signal.SIGKILL)
 
     with pytest.raises(WorkerDied):
-        list(spread(die, range(4), 2))
+        list(parallel_map(die, range(4), 2))

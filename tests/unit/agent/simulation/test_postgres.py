@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from agent.decision.view import Branch, ServiceState
-from agent.simulation.postgres import Database, Sender
+from agent.simulation.postgres import Database, WalSender
 from tests.unit.agent.simulation.worlds import led_world, world_of
 
 
@@ -37,23 +37,23 @@ def test_a_standby_past_the_branch_is_not_let_in() -> None:
     primary.log = [0, 1, 2]
     primary.become_primary(2)
     standby.log = [0, 1]
-    assert primary.lets_in(standby)
+    assert primary.accepts_standby(standby)
     standby.log = [0, 1, 2, 3]
-    assert not primary.lets_in(standby)
-    assert not standby.is_beginning_of(primary)
-    standby.copy_of(primary)
-    assert standby.is_beginning_of(primary)
+    assert not primary.accepts_standby(standby)
+    assert not standby.is_prefix_of(primary)
+    standby.copy_from(primary)
+    assert standby.is_prefix_of(primary)
 
 
 def test_a_commit_waits_for_all_whom_it_should_wait_for() -> None:
     database = a_database()
     database.log = [0, 1, 2, 3]
-    assert database.can_acknowledge_up_to() == 4
+    assert database.acknowledgeable_lsn() == 4
     database.sync_names = ("h2", "h3")
-    database.acknowledged = 1
-    assert database.can_acknowledge_up_to() == 1
-    database.senders = {"h2": Sender(1, "", 3, 0.0), "h3": Sender(2, "", 2, 0.0)}
-    assert database.can_acknowledge_up_to() == 2
+    database.acknowledged_lsn = 1
+    assert database.acknowledgeable_lsn() == 1
+    database.senders = {"h2": WalSender(1, "", 3, 0.0), "h3": WalSender(2, "", 2, 0.0)}
+    assert database.acknowledgeable_lsn() == 2
 
 
 def test_what_streams_gets_what_was_written() -> None:
@@ -64,7 +64,7 @@ def test_what_streams_gets_what_was_written() -> None:
     world.run_until(world.now_s + 2.0)
     assert leader.database.lsn > before + 15
     assert all(host.database.lsn > before for host in world.members)
-    assert leader.database.acknowledged > before
+    assert leader.database.acknowledged_lsn > before
 
 
 def test_over_a_cut_nobody_receives_and_in_sync_nothing_is_acknowledged() -> None:
@@ -77,9 +77,9 @@ def test_over_a_cut_nobody_receives_and_in_sync_nothing_is_acknowledged() -> Non
         world.network.cut(leader.name, name)
         world.network.cut(name, leader.name)
     world.run_until(world.now_s + 0.5)
-    acknowledged = leader.database.acknowledged
+    acknowledged = leader.database.acknowledged_lsn
     world.run_until(world.now_s + 1.0)
-    assert leader.database.acknowledged == acknowledged < leader.database.lsn
+    assert leader.database.acknowledged_lsn == acknowledged < leader.database.lsn
     assert not any(world.hosts[name].database.receiving for name in names)
 
 

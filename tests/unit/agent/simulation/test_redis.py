@@ -9,9 +9,9 @@ from agent.decision.group import Durability
 from agent.decision.lease import Position
 from agent.decision.view import ServiceState
 from agent.simulation.host import Host
-from agent.simulation.invariants import Broken
+from agent.simulation.invariants import InvariantViolation
 from agent.simulation.plan import base_spec
-from agent.simulation.redis import Server
+from agent.simulation.redis import RedisServer
 from agent.simulation.world import World
 from tests.guards import GUARD
 from tests.unit.agent.simulation.test_service import done, hands_of
@@ -24,9 +24,9 @@ def redis_world(saves_every_s: float | None = None, *, appends: bool = False) ->
     return led_world(spec=SPEC, saves_every_s=saves_every_s, appends=appends)
 
 
-def server_of(host: Host | None) -> Server:
+def server_of(host: Host | None) -> RedisServer:
     assert host is not None
-    assert isinstance(host.database, Server)
+    assert isinstance(host.database, RedisServer)
     return host.database
 
 
@@ -40,7 +40,7 @@ def test_a_write_is_acknowledged_before_any_replica_has_it() -> None:
     for host in world.members:
         host.database.is_frozen = host.database is not leader
     world.run_until(world.now_s + 1)
-    assert leader.acknowledged == leader.lsn > server_of(a_replica(world)).lsn
+    assert leader.acknowledged_lsn == leader.lsn > server_of(a_replica(world)).lsn
 
 
 def test_a_restart_loses_what_was_not_saved_and_with_nothing_saved_the_id() -> None:
@@ -63,17 +63,17 @@ def test_an_append_only_file_keeps_the_writes_and_not_the_id() -> None:
     world.run_until(world.now_s + 3.5)
     server = server_of(world.primary())
     before = server.position
-    noted = server.dates[-1]
+    noted = server.recorded_positions[-1]
     server.kill()
     server.start()
-    assert (server.timeline, server.lsn, server.date) == (0, before.lsn, noted)
+    assert (server.timeline, server.lsn, server.recorded_position) == (0, before.lsn, noted)
     assert before.lsn - noted.lsn <= 15, "the note is a second old"
     server.lose_power()
     server.log = server.log[: noted.lsn - 1]
-    assert server.date == server.dates[-2], "of a file that lost its end an older note holds"
+    assert server.recorded_position == server.recorded_positions[-2], "of a file that lost its end an older note holds"
     server.is_unloadable = True
     server.start()
-    assert (server.state, server.date) == (ServiceState.DOWN, None)
+    assert (server.state, server.recorded_position) == (ServiceState.DOWN, None)
 
 
 def test_a_stop_in_order_saves_where_anything_is_saved() -> None:
@@ -89,12 +89,12 @@ def test_the_stream_is_taken_up_only_where_it_is_the_same() -> None:
     world = redis_world()
     leader = server_of(world.primary())
     replica = server_of(a_replica(world))
-    replica.take(leader)
-    assert leader.lets_in(replica)
-    replica.end_promotion(9, is_seen=True)
-    assert replica.lets_in(leader), "a promotion goes on where its stream was"
+    replica.receive_from(leader)
+    assert leader.accepts_standby(replica)
+    replica.end_promotion(9, is_requester_running=True)
+    assert replica.accepts_standby(leader), "a promotion goes on where its stream was"
     leader.log.append(10**6)
-    assert not replica.lets_in(leader), "what was written behind that is another history"
+    assert not replica.accepts_standby(leader), "what was written behind that is another history"
 
 
 def test_a_leader_that_came_back_empty_may_not_replace_what_others_have() -> None:
@@ -104,10 +104,10 @@ def test_a_leader_that_came_back_empty_may_not_replace_what_others_have() -> Non
     server = server_of(host)
     server.kill()
     server.state = ServiceState.PRIMARY
-    with pytest.raises(Broken, match="came back empty"):
+    with pytest.raises(InvariantViolation, match="came back empty"):
         world.run_until(world.now_s + 5)
-    assert world.invariants.found is not None
-    assert world.invariants.found.name == "no-acknowledged-loss"
+    assert world.invariants.first_violation is not None
+    assert world.invariants.first_violation.name == "no-acknowledged-loss"
 
 
 def test_a_process_that_nobody_noted_may_be_either() -> None:

@@ -26,9 +26,9 @@ def test_a_bug_is_an_ending_with_its_place(monkeypatch: pytest.MonkeyPatch) -> N
     def bug(_: World) -> None:
         raise KeyError("x")
 
-    monkeypatch.setattr(World, "is_well", bug)
+    monkeypatch.setattr(World, "is_healthy", bug)
     ending = run.run(plan_of(faults_s=1.0))
-    assert ending.broken == NO_ERROR
+    assert ending.violation == NO_ERROR
     assert ending.sentence.startswith("KeyError: 'x' (")
     assert "in bug" in ending.sentence or "bug)" in ending.sentence
 
@@ -36,10 +36,10 @@ def test_a_bug_is_an_ending_with_its_place(monkeypatch: pytest.MonkeyPatch) -> N
 def test_a_trace_comes_with_the_world_that_made_it() -> None:
     world, ending = run.run_traced(plan_of(faults_s=1.0))
     assert ending.trace == tuple(world.trace)
-    assert ending.trace[-1].what == "HEALED" or any(line.what == "HEALED" for line in ending.trace)
+    assert ending.trace[-1].event == "HEALED" or any(line.event == "HEALED" for line in ending.trace)
 
 
 def test_a_seed_costs_time() -> None:
     timed = run.run_seed(3)
-    assert timed.ending.seed == 3
+    assert timed.result.seed == 3
     assert timed.cpu_s > 0

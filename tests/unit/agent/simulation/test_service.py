@@ -21,13 +21,13 @@ def hands_of(host: Host) -> tuple[AgentProcess, SimulatedService]:
     """Another life's hands, which nobody else uses."""
     life = AgentProcess(host, 99)
     host.kill_agent(restart_s=None)
-    host.life = life
+    host.agent = life
     return life, SimulatedService(life)
 
 
 def done(life: AgentProcess, work: Coroutine[object, object, object], within_s: float = 6.0) -> object:
     task = asyncio.Task(work, loop=life.loop)
-    life.turn()
+    life.run_due()
     life.world.run_until(life.world.now_s + within_s)
     return task.result()
 
@@ -82,7 +82,7 @@ def test_a_copy_takes_all_of_the_leaders_data(world: World) -> None:
 
     done(life, service.rejoin(leader.name, RejoinMode.COPY, replace(GUARD, step=note)))
     assert "swap" in steps
-    assert host.database.is_beginning_of(leader.database)
+    assert host.database.is_prefix_of(leader.database)
     assert host.database.receiving
 
 

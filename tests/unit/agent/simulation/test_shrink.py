@@ -8,21 +8,21 @@ from agent.simulation import run
 from agent.simulation.plan import FaultEvent, Plan
 from agent.simulation.shrink import shrink
 from agent.simulation.watchdog import HostWatchdog
-from agent.simulation.world import Ending
+from agent.simulation.world import RunResult
 from tests.unit.agent.simulation.worlds import fault, plan_for_a_watchdog, plan_of
 
 KINDS = ("a", "b", "c", "d", "e", "f", "g", "h")
 
 
-def ending(broken: str | None, at_s: float = 50.0) -> Ending:
-    return Ending(1, broken, "why" if broken else "", at_s, None, 0, 0, 0, needs_person=False)
+def ending(broken: str | None, at_s: float = 50.0) -> RunResult:
+    return RunResult(1, broken, "why" if broken else "", at_s, None, 0, 0, 0, needs_operator=False)
 
 
 def many_faults() -> tuple[FaultEvent, ...]:
     return tuple(fault(kind, at_s=5.0 + number, length_s=10.0) for number, kind in enumerate(KINDS))
 
 
-def breaks_if(condition: Callable[[Plan], bool], name: str = "single-writer") -> Callable[[Plan], Ending]:
+def breaks_if(condition: Callable[[Plan], bool], name: str = "single-writer") -> Callable[[Plan], RunResult]:
     return lambda plan: ending(name if condition(plan) else None)
 
 
@@ -34,10 +34,10 @@ def test_another_invariant_is_another_failure() -> None:
 
 def test_a_real_failure_is_made_smaller_and_still_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     """A watchdog that never fences, and a leader that is cut off as its agent dies: the heir leads while the old one still takes writes."""
-    monkeypatch.setattr(HostWatchdog, "turn", lambda _: None)
+    monkeypatch.setattr(HostWatchdog, "enforce", lambda _: None)
     plan = plan_for_a_watchdog()
     first = run.run(plan)
-    assert first.broken == "single-writer"
+    assert first.violation == "single-writer"
     shrunk = shrink(plan, first, tries=8)
     assert [each.kind for each in shrunk.plan.faults] == ["kill_agent_for_long", "isolate"]
-    assert run.run(shrunk.plan).broken == shrunk.ending.broken == first.broken
+    assert run.run(shrunk.plan).violation == shrunk.result.violation == first.violation

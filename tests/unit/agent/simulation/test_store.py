@@ -72,7 +72,7 @@ def test_who_has_read_keeps_what_was_read() -> None:
 
 def test_an_image_brings_everything_back() -> None:
     store = a_store()
-    image = store.image()
+    image = store.take_backup()
     store.end_session("s1")
     store.delete("a")
     store.restore(image)

@@ -28,7 +28,7 @@ def test_it_fences_when_the_deadline_passes_without_an_agent() -> None:
     assert not is_fenced(world, leader, TTL_S - 1.2)
     assert is_fenced(world, leader, 1.6)
     assert any("fenced by the watchdog" in line.sentence for line in world.trace)
-    assert not leader.address.stands
+    assert not leader.vip.is_assigned
 
 
 def test_a_frozen_one_fences_as_soon_as_it_runs_again() -> None:
@@ -54,10 +54,10 @@ def test_an_agent_finds_the_new_one() -> None:
     world = led_world()
     leader = leader_of(world)
     leader.watchdog.kill()
-    assert leader.life is not None
-    assert not leader.life.watchdog.alive
+    assert leader.agent is not None
+    assert not leader.agent.watchdog.alive
     world.run_until(world.now_s + 3.0)
-    assert leader.life.watchdog.alive
+    assert leader.agent.watchdog.alive
 
 
 @pytest.mark.parametrize("name", ["h1", "h2", "h3"])
@@ -65,6 +65,6 @@ def test_who_has_no_registration_does_nothing(name: str) -> None:
     world = led_world()
     watchdog = world.hosts[name].watchdog
     watchdog.state = None
-    watchdog.turn()
-    assert watchdog.works
+    watchdog.enforce()
+    assert watchdog.is_working
     assert world.hosts[name].database.is_running

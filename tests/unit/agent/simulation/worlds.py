@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from agent.decision.lease import Terms
 from agent.simulation.network import NetworkConditions
-from agent.simulation.plan import CALM_S, FaultEvent, Plan, base_spec
+from agent.simulation.plan import WARM_UP_S, FaultEvent, Plan, base_spec
 from agent.simulation.world import World
 
 RIGHT = dict.fromkeys(("h1", "h2", "h3", "c1", "c2", "c3"), (1.0, 1.0))
@@ -18,7 +18,7 @@ def plan_of(*faults: FaultEvent, seed: int = 1, faults_s: float = 12.0, **change
     return replace(plan, **changes)  # type: ignore[arg-type]
 
 
-def fault(kind: str, target: str = "leader", at_s: float = CALM_S + 1, length_s: float = 2.0, pick: float = 0.3) -> FaultEvent:
+def fault(kind: str, target: str = "leader", at_s: float = WARM_UP_S + 1, length_s: float = 2.0, pick: float = 0.3) -> FaultEvent:
     return FaultEvent(at_s, kind, target, length_s, pick)
 
 
@@ -37,7 +37,7 @@ def plan_for_a_watchdog(seed: int = 1) -> Plan:
 def led_world(**changes: object) -> World:
     """One in which a primary leads and all follow."""
     world = world_of(**changes)
-    world.begin()
-    world.run_until(30.0, world.is_well)
-    assert world.is_well(), world.state()
+    world.start()
+    world.run_until(30.0, world.is_healthy)
+    assert world.is_healthy(), world.summary()
     return world

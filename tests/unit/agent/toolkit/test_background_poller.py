@@ -1,6 +1,6 @@
 import asyncio
 
-from agent.toolkit.background_poller import SURVEY_S, BackgroundPoller
+from agent.toolkit.background_poller import POLL_INTERVAL_S, BackgroundPoller
 from tests.polling import eventually_async
 from tests.unit.agent.reporting.samples import StillClock
 
@@ -18,13 +18,13 @@ async def test_it_asks_once_in_a_while_and_nobody_waits() -> None:
         return said[1]
 
     survey = BackgroundPoller((question, other), clock)
-    assert survey.finding() == ""
-    await eventually_async(lambda: survey.finding() == "it is late")
+    assert survey.latest_problem() == ""
+    await eventually_async(lambda: survey.latest_problem() == "it is late")
     assert len(asked) == 1
     said[0] = "it fails"
-    clock.instant = clock.instant.after(SURVEY_S)
-    assert survey.finding() == "it is late", "the old answer stands until there is a new one"
-    await eventually_async(lambda: survey.finding() == "it fails")
+    clock.instant = clock.instant.after(POLL_INTERVAL_S)
+    assert survey.latest_problem() == "it is late", "the old answer stands until there is a new one"
+    await eventually_async(lambda: survey.latest_problem() == "it fails")
     assert len(asked) == 2
     await survey.close()
 
@@ -40,12 +40,12 @@ async def test_a_question_that_takes_long_is_asked_once() -> None:
         return "at last"
 
     survey = BackgroundPoller((question,), clock)
-    survey.finding()
+    survey.latest_problem()
     await eventually_async(lambda: asked)
-    clock.instant = clock.instant.after(SURVEY_S)
-    assert survey.finding() == ""
+    clock.instant = clock.instant.after(POLL_INTERVAL_S)
+    assert survey.latest_problem() == ""
     ended.set()
-    await eventually_async(lambda: survey.finding() == "at last")
+    await eventually_async(lambda: survey.latest_problem() == "at last")
     assert len(asked) <= 2
     await survey.close()
 
@@ -59,7 +59,7 @@ async def test_every_question_is_asked_whatever_the_first_one_found() -> None:
         return f"fault {len(asked)}"
 
     survey = BackgroundPoller((question, question), StillClock())
-    survey.finding()
-    await eventually_async(lambda: survey.finding() == "fault 1")
+    survey.latest_problem()
+    await eventually_async(lambda: survey.latest_problem() == "fault 1")
     assert len(asked) == 2
     await survey.close()

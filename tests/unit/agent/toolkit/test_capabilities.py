@@ -27,11 +27,11 @@ def of(text):
 def child():
     return of(subprocess.run(["cat", "/proc/self/status"], capture_output=True, text=True, check=True).stdout)
 def lend():
-    with capabilities.lent((capabilities.CAP_NET_ADMIN,)):
-        seen["lent"] = child()
+    with capabilities.inherited_by_children((capabilities.CAP_NET_ADMIN,)):
+        seen["inherited_by_children"] = child()
     seen["after"] = child()
 seen = {"before": child()}
-capabilities.keep_to_ourselves()
+capabilities.clear_ambient()
 seen["own"] = of(open("/proc/self/status").read())
 seen["child"] = child()
 thread = threading.Thread(target=lend)

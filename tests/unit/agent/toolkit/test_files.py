@@ -7,19 +7,19 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit import files as disk
-from agent.toolkit.files import PerhapsWritten, StorageError, private_folder, replace_file
+from agent.toolkit.files import StorageError, WriteOutcomeUnknown, make_private_dir, replace_file
 
 
 def test_a_private_folder_is_for_this_user_only(tmp_path: Path) -> None:
-    folder = private_folder(tmp_path / "one" / "two")
+    folder = make_private_dir(tmp_path / "one" / "two")
     assert stat.S_IMODE(folder.stat().st_mode) == 0o700
-    assert private_folder(folder) == folder
+    assert make_private_dir(folder) == folder
 
 
 def test_a_folder_that_cannot_be_made_is_one_sentence(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(StorageError, match=r"cannot write .*file/two: Not a directory"):
-        private_folder(tmp_path / "file" / "two")
+        make_private_dir(tmp_path / "file" / "two")
 
 
 @pytest.mark.parametrize("durable", [True, False])
@@ -53,8 +53,8 @@ def test_an_error_after_the_point_of_no_return_is_another_one(tmp_path: Path, mo
     def broken(_: Path) -> None:
         raise OSError(5, "Input/output error")
 
-    monkeypatch.setattr(disk, "sync_folder", broken)
-    with pytest.raises(PerhapsWritten, match=r"cannot write .*: Input/output error"):
+    monkeypatch.setattr(disk, "sync_directory", broken)
+    with pytest.raises(WriteOutcomeUnknown, match=r"cannot write .*: Input/output error"):
         disk.replace_file(tmp_path / "state", b"new", durable=True)
     assert (tmp_path / "state").read_bytes() == b"new"
 

@@ -20,7 +20,7 @@ from tests.servers.misbehaving import answering
     "ask",
     [
         lambda: ConsulClient(ConsulConfig.model_validate({"url": "http://consul.example.test:8500"})).read("status/leader"),
-        lambda: DockerEngine("tcp://docker.example.test:2375", 5.0).look("db"),
+        lambda: DockerEngine("tcp://docker.example.test:2375", 5.0).inspect("db"),
     ],
     ids=["consul", "docker"],
 )

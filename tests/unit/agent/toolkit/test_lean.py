@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.toolkit.lean import without
+from agent.toolkit.lean import blocked_import
 
 UNUSED = "xdrlib_of_a_test"
 
@@ -21,20 +21,20 @@ def unused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_library_that_is_left_out_cannot_be_imported_until_afterwards() -> None:
-    with without(UNUSED), pytest.raises(ImportError):
+    with blocked_import(UNUSED), pytest.raises(ImportError):
         import_module(UNUSED)
     assert import_module(UNUSED) is sys.modules[UNUSED]
 
 
 def test_nor_is_it_lost_by_an_error() -> None:
-    with pytest.raises(KeyError), without(UNUSED):
+    with pytest.raises(KeyError), blocked_import(UNUSED):
         raise KeyError
     import_module(UNUSED)
 
 
 def test_one_that_is_there_already_stays() -> None:
     before = import_module(UNUSED)
-    with without(UNUSED):
+    with blocked_import(UNUSED):
         assert import_module(UNUSED) is before
     assert import_module(UNUSED) is before
 

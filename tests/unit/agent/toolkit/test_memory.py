@@ -6,17 +6,17 @@ import sys
 SCRIPT = """
 import re, threading
 from pathlib import Path
-from agent.toolkit.memory import give_back, share_one_pool
+from agent.toolkit.memory import release_free_memory, use_single_arena
 
 def used_kb():
     return int(re.search(r"RssAnon:\\s+(\\d+)", Path("/proc/self/status").read_text())[1])
 
-share_one_pool()
+use_single_arena()
 kept = [bytes(1000) for _ in range(60_000)]
 last = kept[-1]
 full = used_kb()
 del kept
-give_back()
+release_free_memory()
 print(full - used_kb())
 """
 

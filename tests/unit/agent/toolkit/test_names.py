@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from agent.toolkit.names import LastKnown, Resolver, UnresolvedName, addresses_of
+from agent.toolkit.names import FallbackResolver, Resolver, UnresolvedName, addresses_of
 from tests.polling import PATIENCE_S, eventually_async
 
 
@@ -78,20 +78,20 @@ async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_wa
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
         return answer
 
-    memory = LastKnown(PATIENCE_S, lookup)
+    memory = FallbackResolver(PATIENCE_S, lookup)
     with pytest.raises(UnresolvedName, match="cannot be resolved"):
-        await memory.find("db.example.test")
-    assert [await memory.find("db.example.test") for _ in range(3)] == [
+        await memory.resolve_with_status("db.example.test")
+    assert [await memory.resolve_with_status("db.example.test") for _ in range(3)] == [
         (["192.0.2.1"], True),
         (["192.0.2.1"], False),  # it cannot be resolved
         (["192.0.2.2"], True),
     ]
-    memory.patience_s = 0.02
-    assert await memory.find("db.example.test") == (["192.0.2.2"], True), "slow, and right the last time"
+    memory.timeout_s = 0.02
+    assert await memory.resolve_with_status("db.example.test") == (["192.0.2.2"], True), "slow, and right the last time"
     gate.set()
 
     async def has_moved() -> bool:
-        return await memory.find("db.example.test") == (["192.0.2.3"], True)
+        return await memory.resolve_with_status("db.example.test") == (["192.0.2.3"], True)
 
     await eventually_async(has_moved)
 
@@ -109,10 +109,10 @@ async def test_a_slow_lookup_does_not_bring_a_lost_name_back() -> None:
             raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
         return ["192.0.2.1"]
 
-    memory = LastKnown(PATIENCE_S, lookup)
-    assert [(await memory.find("db.example.test"))[1] for _ in range(2)] == [True, False]
-    memory.patience_s = 0.02
-    assert [(await memory.find("db.example.test"))[1] for _ in range(2)] == [False, False]
+    memory = FallbackResolver(PATIENCE_S, lookup)
+    assert [(await memory.resolve_with_status("db.example.test"))[1] for _ in range(2)] == [True, False]
+    memory.timeout_s = 0.02
+    assert [(await memory.resolve_with_status("db.example.test"))[1] for _ in range(2)] == [False, False]
     await eventually_async(lambda: len(asked) >= 3)
     assert len(asked) == 3
     gate.set()

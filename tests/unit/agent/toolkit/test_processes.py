@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from agent.toolkit.processes import STARTED, Life, is_over, own_life, stat_fields
+from agent.toolkit.processes import START_TIME_FIELD, ProcessIdentity, current_process, has_exited, stat_fields
 
 
 def test_this_process_is_alive() -> None:
-    assert own_life().pid == os.getpid()
-    assert not is_over(own_life(), own_life())
+    assert current_process().pid == os.getpid()
+    assert not has_exited(current_process(), current_process())
 
 
 @pytest.mark.parametrize(
@@ -25,23 +25,23 @@ def test_this_process_is_alive() -> None:
     ],
 )
 def test_another_start_or_boot_is_another_life(change: dict[str, object], over: bool) -> None:
-    assert is_over(replace(own_life(), **change), own_life()) is over  # type: ignore[arg-type]
+    assert has_exited(replace(current_process(), **change), current_process()) is over  # type: ignore[arg-type]
 
 
-def life_of(pid: int) -> Life:
-    return replace(own_life(), pid=pid, started=int(stat_fields(pid)[STARTED]))
+def life_of(pid: int) -> ProcessIdentity:
+    return replace(current_process(), pid=pid, started=int(stat_fields(pid)[START_TIME_FIELD]))
 
 
 def test_a_process_is_over_when_it_is_killed_even_as_a_zombie() -> None:
     child = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
     life = life_of(child.pid)
-    assert not is_over(life, own_life())
+    assert not has_exited(life, current_process())
     child.kill()
     os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)  # dead, and not reaped
     assert Path(f"/proc/{child.pid}").exists()
-    assert is_over(life, own_life())
+    assert has_exited(life, current_process())
     child.communicate()
-    assert is_over(life, own_life())
+    assert has_exited(life, current_process())
 
 
 def test_a_name_full_of_traps_does_not_hide_the_start() -> None:
@@ -52,18 +52,18 @@ def test_a_name_full_of_traps_does_not_hide_the_start() -> None:
     try:
         assert "a) Z 1 (b" in Path(f"/proc/{child.pid}/stat").read_text(encoding="ascii")
         life = life_of(child.pid)
-        assert life.started >= own_life().started
-        assert not is_over(life, own_life())
+        assert life.started >= current_process().started
+        assert not has_exited(life, current_process())
     finally:
         child.kill()
         child.communicate()
 
 
 def test_a_process_that_may_not_be_looked_at_counts_as_alive(monkeypatch: pytest.MonkeyPatch) -> None:
-    here = own_life()
+    here = current_process()
 
     def refuse(*_: object, **__: object) -> str:
         raise PermissionError
 
     monkeypatch.setattr(Path, "read_text", refuse)
-    assert not is_over(here, here)
+    assert not has_exited(here, here)

@@ -4,7 +4,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from agent.toolkit.errors import CoordinationError
-from agent.toolkit.repeated_warning import TELL_AGAIN_S, RepeatedWarning
+from agent.toolkit.repeated_warning import REPEAT_INTERVAL_S, RepeatedWarning
 from tests.polling import eventually_async
 from tests.unit.agent.looped import looped
 from tests.unit.agent.stage import ShiftedClock
@@ -15,11 +15,11 @@ def test_it_is_said_when_it_begins_and_once_a_minute() -> None:
     trouble = RepeatedWarning("coordination.failed", "pg", clock)
     with capture_logs() as said:
         for reason in ("first", "again", "again"):
-            trouble.tell(reason)
-        clock.shift_s = 1.1 * TELL_AGAIN_S
-        trouble.tell("a minute later")
-        trouble.over()
-        trouble.tell("anew")
+            trouble.warn(reason)
+        clock.shift_s = 1.1 * REPEAT_INTERVAL_S
+        trouble.warn("a minute later")
+        trouble.clear()
+        trouble.warn("anew")
     assert [(line["event"], line["group"], line["reason"]) for line in said] == [
         ("coordination.failed", "pg", reason) for reason in ("first", "a minute later", "anew")
     ]

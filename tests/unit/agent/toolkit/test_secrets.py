@@ -3,7 +3,7 @@ from pathlib import Path
 import pytest
 
 from agent.toolkit.errors import ConfigurationError
-from agent.toolkit.secrets import LONGEST_SECRET_BYTES, exposure, is_secret_key, read_secret
+from agent.toolkit.secrets import MAX_SECRET_BYTES, is_secret_key, permission_warning, read_secret
 
 
 @pytest.mark.parametrize("content", [b"", b"\n", b"\nhunter2", b"hunter2\xff", b"hunter2" * 3000, "hunter2".encode("utf-16-le")])
@@ -27,10 +27,10 @@ def test_a_password_file_that_everybody_may_read_is_warned_of(tmp_path: Path, mo
     file = tmp_path / "password"
     file.write_text("hunter2", encoding="utf-8")
     file.chmod(mode)
-    warning = exposure(file)
+    warning = permission_warning(file)
     assert (warning is not None) == warned
     assert "hunter2" not in str(warning)
-    assert exposure(tmp_path / "none") is None
+    assert permission_warning(tmp_path / "none") is None
 
 
 @pytest.mark.parametrize(
@@ -54,7 +54,7 @@ def test_other_keys(key: str) -> None:
         (b"\xef\xbb\xbfabc \r\nrotated in May \xff\n", "abc "),
         (b"abc\rmore", "abc"),
         ("gr\u00fcn\u2028x\n".encode(), "gr\u00fcn\u2028x"),
-        (b"\xef\xbb\xbf" + b"x" * LONGEST_SECRET_BYTES + b"\r\n", "x" * LONGEST_SECRET_BYTES),
+        (b"\xef\xbb\xbf" + b"x" * MAX_SECRET_BYTES + b"\r\n", "x" * MAX_SECRET_BYTES),
     ],
     ids=range(7),
 )

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from agent.toolkit.threads import QUEUE_LIMIT, LateAnswer, Ticket, Withdrawn, Worker, in_thread
+from agent.toolkit.threads import QUEUE_LIMIT, JobTimeout, Ticket, Withdrawn, Worker, in_thread
 from tests.polling import PATIENCE_S, eventually_async
 
 
@@ -56,12 +56,12 @@ async def test_a_late_job_that_has_not_claimed_is_stopped_and_the_next_is_never_
             ticket.claim()
         begun.append("stopped before its change")
 
-    with pytest.raises(LateAnswer) as late:
+    with pytest.raises(JobTimeout) as late:
         await worker.run(hang, 0.05)
-    assert late.value.undone
-    with pytest.raises(LateAnswer) as queued:
+    assert late.value.was_cancelled
+    with pytest.raises(JobTimeout) as queued:
         await worker.run(lambda _: begun.append("begun"), 0.05)
-    assert queued.value.undone
+    assert queued.value.was_cancelled
     go.set()
     await worker.run(lambda _: None, 5)
     assert begun == ["stopped before its change"]
@@ -76,9 +76,9 @@ async def test_a_late_job_that_has_claimed_is_unknown(worker: Worker) -> None:
         entered.set()
         go.wait(10)
 
-    with pytest.raises(LateAnswer) as late:
+    with pytest.raises(JobTimeout) as late:
         await worker.run(hang, 0.05)
-    assert not late.value.undone
+    assert not late.value.was_cancelled
     go.set()
 
 
@@ -111,16 +111,16 @@ async def test_a_hung_worker_takes_a_bounded_number_of_jobs(worker: Worker) -> N
     while worker.post(hang):
         pass
     assert worker._jobs.qsize() == QUEUE_LIMIT
-    with pytest.raises(LateAnswer) as late:
+    with pytest.raises(JobTimeout) as late:
         await worker.run(lambda _: None, 60)
-    assert late.value.undone
+    assert late.value.was_cancelled
     go.set()
 
 
 async def test_a_stopped_worker_takes_nothing_and_its_thread_ends(worker: Worker) -> None:
     await worker.run(lambda _: None, 5)
     worker.stop()
-    with pytest.raises(LateAnswer):
+    with pytest.raises(JobTimeout):
         await worker.run(lambda _: None, 5)
     worker._thread.join(5)
     assert not worker._thread.is_alive()
@@ -135,7 +135,7 @@ def test_an_answer_for_a_closed_loop_is_dropped() -> None:
         go.wait(10)
 
     async def leave() -> None:
-        with pytest.raises(LateAnswer):
+        with pytest.raises(JobTimeout):
             await worker.run(hang, 0.01)
 
     asyncio.run(leave())

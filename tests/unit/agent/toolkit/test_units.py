@@ -4,7 +4,7 @@ from hypothesis import strategies as st
 
 from agent.toolkit.units import (
     BYTES_PER_UNIT,
-    LONGEST_S,
+    MAX_DURATION_S,
     SECONDS_PER_UNIT,
     format_duration,
     format_size,
@@ -24,7 +24,7 @@ from agent.toolkit.units import (
         ("1.5s", 1.5),
         ("5 s", 5.0),
         ("0s", 0.0),
-        ("8760h", LONGEST_S),
+        ("8760h", MAX_DURATION_S),
         (0.25, 0.25),
     ],
 )

@@ -8,28 +8,28 @@ from agent.toolkit.waiting import wait_for_event, wait_for_future
 
 
 async def test_a_bell_that_is_rung_ends_the_wait() -> None:
-    bell = asyncio.Event()
-    asyncio.get_running_loop().call_soon(bell.set)
+    wakeup = asyncio.Event()
+    asyncio.get_running_loop().call_soon(wakeup.set)
     async with asyncio.timeout(60):
-        await wait_for_event(bell, 60)
-        await wait_for_event(bell, 60)
+        await wait_for_event(wakeup, 60)
+        await wait_for_event(wakeup, 60)
 
 
 async def test_it_rings_by_itself_when_the_time_is_over() -> None:
-    bell = asyncio.Event()
-    await wait_for_event(bell, 0.001)
-    assert bell.is_set()
+    wakeup = asyncio.Event()
+    await wait_for_event(wakeup, 0.001)
+    assert wakeup.is_set()
 
 
 async def test_who_is_cancelled_meanwhile_leaves_no_timer_behind() -> None:
-    bell = asyncio.Event()
-    waits = asyncio.create_task(wait_for_event(bell, 0.05))
+    wakeup = asyncio.Event()
+    waits = asyncio.create_task(wait_for_event(wakeup, 0.05))
     await wait_for_event(asyncio.Event(), 0.001)
     waits.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waits
     await wait_for_event(asyncio.Event(), 0.1)
-    assert not bell.is_set()
+    assert not wakeup.is_set()
 
 
 async def test_a_future_outlives_the_timeout_and_the_cancellation_of_its_waiter() -> None:

@@ -3,13 +3,13 @@ from __future__ import annotations
 import errno
 import ssl
 
-from agent.toolkit.words import clean, quoted, reason_of
+from agent.toolkit.words import as_suffix, clean, reason_of
 
 
 def test_what_was_said_is_one_bounded_printable_line() -> None:
     assert clean("  no\x1b[2J\nright ") == "no [2J right"
     assert clean("x" * 1000, 10) == "x" * 9 + "\u2026"
-    assert [quoted(said) for said in ("no\n", "\n")] == [": no", ""]
+    assert [as_suffix(said) for said in ("no\n", "\n")] == [": no", ""]
 
 
 def test_an_error_is_told_in_the_systems_words() -> None:

@@ -17,6 +17,6 @@ def line_closed_in_the_end() -> Iterator[None]:
 
 def close_line() -> None:
     """The next question opens another, in the network where it is asked."""
-    if address._line.cache_info().currsize:
-        address._line().close()
-        address._line.cache_clear()
+    if address._netlink_socket.cache_info().currsize:
+        address._netlink_socket().close()
+        address._netlink_socket.cache_clear()

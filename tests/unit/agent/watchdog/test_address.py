@@ -7,7 +7,7 @@ import struct
 import pytest
 
 from agent.watchdog import address
-from agent.watchdog.address import Address, delete_message, parse_address, remove_address, stands_here
+from agent.watchdog.address import Address, delete_message, is_assigned, parse_address, remove_address
 from tests.polling import eventually
 from tests.unit.actions.netns import ip, wired
 from tests.unit.agent.watchdog.conftest import close_line
@@ -38,7 +38,7 @@ def test_the_message_byte_by_byte() -> None:
     ("text", "here"), [("127.0.0.1/8", True), ("::1/128", True), ("192.0.2.77/24", False), ("2001:db8::7/64", False), ("none", False)]
 )
 def test_an_address_of_this_host_is_known(text: str, here: bool) -> None:
-    assert stands_here(text) is here
+    assert is_assigned(text) is here
 
 
 @pytest.mark.parametrize(("text", "more"), [("192.0.2.100/24", ()), ("192.0.2.100/32", ()), ("2001:db8::100/64", ("nodad",))])
@@ -46,11 +46,11 @@ def test_a_second_address_of_the_same_network_is_known(text: str, more: tuple[st
     """A VIP is one."""
     with wired():
         close_line()  # a socket stays in the network that it was opened in
-        assert stands_here(text) is False
+        assert is_assigned(text) is False
         ip("addr", "add", text, "dev", "near", *more)
-        eventually(lambda: stands_here(text), what="the kernel has made its way there")
+        eventually(lambda: is_assigned(text), what="the kernel has made its way there")
         assert remove_address(text) == ""
-        assert stands_here(text) is False
+        assert is_assigned(text) is False
         close_line()
 
 
@@ -59,9 +59,9 @@ def test_an_ipv6_address_falls_whatever_its_prefix() -> None:
     with wired():
         close_line()
         ip("addr", "add", "2001:db8::100/128", "dev", "near", "nodad")
-        eventually(lambda: stands_here("2001:db8::100/64"), what="it stands")
+        eventually(lambda: is_assigned("2001:db8::100/64"), what="it stands")
         assert remove_address("2001:db8::100/64") == ""
-        assert stands_here("2001:db8::100/64") is False
+        assert is_assigned("2001:db8::100/64") is False
         close_line()
 
 
@@ -80,5 +80,5 @@ def test_a_refusal_is_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
         def recv(self, _: int) -> bytes:
             return struct.pack("=IHHIIi", 20, 2, 0, 1, 0, -errno.EBUSY)
 
-    monkeypatch.setattr(address, "_line", Line)
+    monkeypatch.setattr(address, "_netlink_socket", Line)
     assert remove_address("192.0.2.100/24").endswith("(EBUSY)")

@@ -16,9 +16,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from agent.watchdog import control_socket as module
-from agent.watchdog.control_socket import MOST_CLIENTS, ControlSocket
+from agent.watchdog.control_socket import MAX_CLIENTS, ControlSocket
 from agent.watchdog.protocol import (
-    LARGEST_REQUEST,
+    MAX_REQUEST_BYTES,
     Adopt,
     Done,
     Fenced,
@@ -28,7 +28,7 @@ from agent.watchdog.protocol import (
     Report,
     Request,
     Status,
-    decode_answer,
+    decode_reply,
     encode,
 )
 from tests.plugins.left_out import left_out
@@ -65,7 +65,7 @@ class House:
     def ask(self, client: socket.socket, data: bytes) -> Reply:
         client.send(data)
         self.serve()
-        return decode_answer(client.recv(100_000))
+        return decode_reply(client.recv(100_000))
 
 
 @pytest.fixture
@@ -87,13 +87,13 @@ def test_an_answer_may_come_later_and_only_to_who_asked(house: House) -> None:
     with pytest.raises(BlockingIOError):
         first.recv(100)
     asker = house.heard[0][0]
-    house.door.answer(asker, Fenced(0, 3))
-    assert decode_answer(first.recv(100)) == Fenced(0, 3)
+    house.door.send_reply(asker, Fenced(0, 3))
+    assert decode_reply(first.recv(100)) == Fenced(0, 3)
     first.close()
     house.serve()
     third = house.client()
     house.serve()
-    house.door.answer(asker, Fenced(0, 3))  # it is gone; its number may be another client's by now
+    house.door.send_reply(asker, Fenced(0, 3))  # it is gone; its number may be another client's by now
     for client in (second, third):
         with pytest.raises(BlockingIOError):
             client.recv(100)
@@ -102,8 +102,8 @@ def test_an_answer_may_come_later_and_only_to_who_asked(house: House) -> None:
 def test_nonsense_is_answered_with_a_sentence_and_the_talk_goes_on(house: House) -> None:
     client = house.client()
     assert house.ask(client, b"\0\1") == Refused("malformed", "the message is not valid JSON")
-    answer = house.ask(client, b"x" * (LARGEST_REQUEST + 1))
-    assert answer == Refused("malformed", f"the message is longer than {LARGEST_REQUEST} bytes")
+    answer = house.ask(client, b"x" * (MAX_REQUEST_BYTES + 1))
+    assert answer == Refused("malformed", f"the message is longer than {MAX_REQUEST_BYTES} bytes")
     assert house.ask(client, encode(Status())) == Done()
 
 
@@ -124,7 +124,7 @@ def test_a_client_that_does_not_read_is_dropped(house: House) -> None:
     asker = house.heard[0][0]
     began = time.monotonic()
     for _ in range(5000):
-        house.door.answer(asker, Report(()))
+        house.door.send_reply(asker, Report(()))
         if asker.fileno() < 0:
             break
     assert asker.fileno() < 0
@@ -141,16 +141,16 @@ def test_a_client_that_talks_without_pause_lets_others_in(house: House) -> None:
             break
     house.serve(1)
     house.door.wait_and_serve(0)
-    assert len(house.heard) == module.MESSAGES_A_TURN
+    assert len(house.heard) == module.MESSAGES_PER_ITERATION
     assert house.ask(house.client(), encode(Status())) == Done()
 
 
 def test_there_is_an_end_to_clients(house: House) -> None:
-    clients = [house.client() for _ in range(MOST_CLIENTS)]
-    house.serve(MOST_CLIENTS)
+    clients = [house.client() for _ in range(MAX_CLIENTS)]
+    house.serve(MAX_CLIENTS)
     one_more = house.client()
     house.serve()
-    assert decode_answer(one_more.recv(1000)) == Refused("busy", f"too many connections (the limit is {MOST_CLIENTS})")
+    assert decode_reply(one_more.recv(1000)) == Refused("busy", f"too many connections (the limit is {MAX_CLIENTS})")
     assert one_more.recv(1000) == b""
     clients[0].close()
     house.serve()
@@ -163,7 +163,7 @@ def test_another_user_is_turned_away(house: House, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(struct, "unpack", lambda form, data: (1, 4242, 1) if form == "3i" else real(form, data))
     house.serve()
     monkeypatch.undo()
-    assert decode_answer(stranger.recv(1000)) == Refused(
+    assert decode_reply(stranger.recv(1000)) == Refused(
         "forbidden", f"user 4242 is not allowed to connect to the watchdog of user {os.geteuid()}"
     )
 
@@ -200,7 +200,7 @@ def _comes_as_nobody(house: House) -> None:
 
 def test_a_wake_up_ends_the_wait(house: House) -> None:
     read, write = os.pipe()
-    house.door.also_wake_for(read)
+    house.door.add_wakeup_fd(read)
     os.write(write, b"!" * 100)
     began = time.monotonic()
     house.door.wait_and_serve(200_000)

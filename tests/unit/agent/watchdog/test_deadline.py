@@ -69,11 +69,11 @@ def test_a_deadline_passes_when_either_clock_says_so(now: Moment) -> None:
     state = armed(5)
     assert rules.is_due(state, now)
     assert rules.must_hold(state, now)
-    assert rules.left_ns(at(5), now) == 0
+    assert rules.remaining_ns(at(5), now) == 0
 
 
 def test_left_is_told_by_the_nearer_clock() -> None:
-    assert rules.left_ns(at(5), Moment(at(4).boot_ns, at(1).raw_ns)) == NANOSECONDS
+    assert rules.remaining_ns(at(5), Moment(at(4).boot_ns, at(1).raw_ns)) == NANOSECONDS
 
 
 def test_inside_its_epoch_it_moves_forwards_without_proof() -> None:
@@ -103,18 +103,18 @@ def test_a_passed_deadline_latches_until_the_service_is_proven_fenced() -> None:
     assert rules.must_hold(latched, at(0))
     for new, proven in ((until(9), False), (until(9), True), (until(9, epoch=2), True)):
         assert wish(latched, new, at(6), proven=proven) is Refusal.LATCHED
-    again = wish(rules.prove_fenced(latched), until(9), at(6), proven=True)
+    again = wish(rules.mark_fenced(latched), until(9), at(6), proven=True)
     assert isinstance(again, GroupState)
     assert rules.is_valid(again, at(6))
 
 
 def test_expire_touches_nothing_that_is_not_due() -> None:
-    for state in (FRESH, armed(5), rules.demand_fence(armed(5))):
+    for state in (FRESH, armed(5), rules.begin_fence(armed(5))):
         assert rules.expire(state, at(4)) == state
 
 
 def test_after_the_fence_the_same_epoch_needs_proof_again() -> None:
-    fenced = rules.prove_fenced(rules.expire(armed(5), at(5)))
+    fenced = rules.mark_fenced(rules.expire(armed(5), at(5)))
     assert wish(fenced, until(9), at(6)) is Refusal.NOT_PROVEN
 
 
@@ -145,7 +145,7 @@ def test_a_deadline_absurdly_far_ahead_is_refused(far: Moment) -> None:
 def test_release_needs_proof_and_leaves_it_held() -> None:
     assert rules.disarm(armed(5), at(1), proven_not_writable=False) is Refusal.NOT_PROVEN
     assert rules.disarm(armed(5), at(5), proven_not_writable=True) is Refusal.PASSED
-    assert rules.disarm(rules.demand_fence(armed(5)), at(1), proven_not_writable=True) is Refusal.LATCHED
+    assert rules.disarm(rules.begin_fence(armed(5)), at(1), proven_not_writable=True) is Refusal.LATCHED
     state = rules.disarm(armed(5), at(1), proven_not_writable=True)
     assert isinstance(state, GroupState)
     assert rules.must_hold(state, at(1))
@@ -169,7 +169,7 @@ def test_a_pause_belongs_to_its_epoch() -> None:
     assert rules.suspend(FRESH, 1, at(0)) is Refusal.NOT_ARMED
     assert rules.suspend(armed(5, epoch=2), 1, at(0)) is Refusal.NOT_ARMED
     assert rules.suspend(armed(5), 1, at(5)) is Refusal.PASSED
-    assert rules.suspend(rules.demand_fence(armed(5)), 1, at(0)) is Refusal.LATCHED
+    assert rules.suspend(rules.begin_fence(armed(5)), 1, at(0)) is Refusal.LATCHED
     paused = rules.suspend(armed(5), 1, at(1))
     assert isinstance(paused, GroupState)
     assert wish(paused, until(9, epoch=2), at(2)) is Refusal.NOT_PROVEN
@@ -179,14 +179,14 @@ def test_a_fence_that_is_asked_for_ends_arming_and_pause_alike() -> None:
     paused = rules.suspend(armed(5), 1, at(1))
     assert isinstance(paused, GroupState)
     for state in (FRESH, armed(5), paused):
-        demanded = rules.demand_fence(state)
+        demanded = rules.begin_fence(state)
         assert demanded.latched
         assert rules.must_hold(demanded, at(1))
-        assert rules.is_idle(rules.prove_fenced(demanded))
+        assert rules.is_idle(rules.mark_fenced(demanded))
 
 
 def test_move_alone_refuses_what_is_not_armed() -> None:
-    assert rules.move(FRESH, until(5)) is Refusal.NOT_ARMED
+    assert rules.extend(FRESH, until(5)) is Refusal.NOT_ARMED
 
 
 def test_every_refusal_has_a_sentence_of_its_own() -> None:
@@ -247,12 +247,12 @@ class Breaker(RuleBasedStateMachine):
 
     @rule()
     def the_agent_asks_for_a_fence(self) -> None:
-        self.state = rules.demand_fence(self.state)
+        self.state = rules.begin_fence(self.state)
 
     @rule()
     def the_tree_is_seen_dead(self) -> None:
         if self.state.latched:
-            self.state = rules.prove_fenced(self.state)
+            self.state = rules.mark_fenced(self.state)
             self.over = None
 
     @invariant()

@@ -116,28 +116,28 @@ def test_it_is_fed_four_times_in_each_of_its_times(feeder: Feeder, pipe: Pipe) -
     assert feeder.timeout_ns == 4 * NANOSECONDS
     assert pipe.taken() == b""
     for _ in range(3):
-        feeder.turn(at(100), "", "")
-    assert pipe.taken() == device.FOOD
+        feeder.feed_if_due(at(100), "", "")
+    assert pipe.taken() == device.KEEPALIVE
     assert feeder.wait_ns(at(100.4)) == int(0.6 * NANOSECONDS)
-    feeder.turn(at(101), "", "")
-    assert pipe.taken() == device.FOOD
+    feeder.feed_if_due(at(101), "", "")
+    assert pipe.taken() == device.KEEPALIVE
     assert feeder.report == f"yes, {pipe.path} resets the host after 4 s without a keepalive"
-    feeder.turn(at(102), "", ", later than a lease of g ends")
+    feeder.feed_if_due(at(102), "", ", later than a lease of g ends")
     assert feeder.report.endswith("without a keepalive, later than a lease of g ends")
 
 
 def test_a_reason_against_it_stops_the_food_and_is_said_once(feeder: Feeder, pipe: Pipe, lines: list[str]) -> None:
     feeder.use(UseDevice(pipe.path, 4))
-    feeder.turn(at(100), "", "")
-    assert pipe.taken() == device.FOOD
-    feeder.turn(at(101), "a renewal is late", "")  # it may come in a moment
-    assert 0 < feeder.wait_ns(at(101)) <= device.HUNGRY_LOOK_NS
+    feeder.feed_if_due(at(100), "", "")
+    assert pipe.taken() == device.KEEPALIVE
+    feeder.feed_if_due(at(101), "a renewal is late", "")  # it may come in a moment
+    assert 0 < feeder.wait_ns(at(101)) <= device.KEEPALIVE_RETRY_NS
     for tenth in range(21, 40):
-        feeder.turn(at(100 + tenth / 10), "the fence of g does not succeed", "")
+        feeder.feed_if_due(at(100 + tenth / 10), "the fence of g does not succeed", "")
     assert pipe.taken() == b""
     assert feeder.report == "keepalives are withheld because the fence of g does not succeed"
-    feeder.turn(at(104), "", "")
-    assert pipe.taken() == device.FOOD
+    feeder.feed_if_due(at(104), "", "")
+    assert pipe.taken() == device.KEEPALIVE
     assert [line for line in lines if "keepalives" in line] == [
         "keepalives are withheld because the fence of g does not succeed",
         f"keepalives to {pipe.path} have resumed",
@@ -154,7 +154,7 @@ def test_the_magic_letter_is_written_on_giving_up_and_at_no_other_end(feeder: Fe
     assert pipe.taken() == b"V"
     assert feeder.report == ""
     assert lines[-1] == f"{pipe.path} is disarmed"
-    feeder.give_up()
+    feeder.disarm()
     assert pipe.taken() == b""
 
 
@@ -163,7 +163,7 @@ def test_one_that_is_refused_is_reported_and_tried_again(feeder: Feeder, tmp_pat
     sentence = f"cannot open {path}: No such file or directory"
     assert feeder.use(UseDevice(path, 4)) == sentence
     assert feeder.report == sentence
-    feeder.turn(at(1), "", "")
+    feeder.feed_if_due(at(1), "", "")
     made = Pipe(tmp_path / "later")
     assert feeder.use(UseDevice(path, 4)) == ""
     assert feeder.report.startswith("yes, ")
@@ -173,7 +173,7 @@ def test_one_that_is_refused_is_reported_and_tried_again(feeder: Feeder, tmp_pat
 def test_one_that_fails_is_said_and_does_not_end_anything(feeder: Feeder, pipe: Pipe, lines: list[str]) -> None:
     feeder.use(UseDevice(pipe.path, 4))
     pipe.close()
-    feeder.turn(at(100), "", "")
+    feeder.feed_if_due(at(100), "", "")
     assert feeder.report == f"cannot send a keepalive to {pipe.path}: Broken pipe"
-    feeder.give_up()
+    feeder.disarm()
     assert lines[-1] == f"cannot disarm {pipe.path} (Broken pipe); the host will be reset in 4 s"

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from agent.watchdog import evidence
-from agent.watchdog.evidence import DbState, control_state, is_writable, lock_holder_lives, says_production
-from agent.watchdog.process import members_of, title_of
+from agent.watchdog.evidence import DbState, control_state, is_in_production, is_postmaster_alive, is_writable
+from agent.watchdog.process import service_pids, title_of
 
 UID = os.getuid()
 Run = Callable[[str], int]
@@ -40,7 +40,7 @@ def run(tmp_path: Path) -> Iterator[Run]:
             stack.callback(child.wait)
             stack.callback(child.kill)
             end = time.monotonic() + 5
-            while title_of(child.pid) != title or child.pid not in members_of(str(tmp_path), UID):
+            while title_of(child.pid) != title or child.pid not in service_pids(str(tmp_path), UID):
                 assert time.monotonic() < end
             return child.pid
 
@@ -62,15 +62,15 @@ def test_a_standby_is_proof(tmp_path: Path, run: Run) -> None:
     write_control(tmp_path, DbState.IN_ARCHIVE_RECOVERY)
     write_lock(tmp_path, run("/usr/bin/postgres"), "ready")
     assert judged(tmp_path) is False
-    assert not says_production(str(tmp_path))
+    assert not is_in_production(str(tmp_path))
 
 
 def test_a_server_that_is_ready_in_production_is_writable(tmp_path: Path, run: Run) -> None:
     write_control(tmp_path, DbState.IN_PRODUCTION)
     write_lock(tmp_path, run("/usr/bin/postgres"), "ready")
     assert judged(tmp_path) is True
-    assert says_production(str(tmp_path))
-    assert lock_holder_lives(str(tmp_path), UID)
+    assert is_in_production(str(tmp_path))
+    assert is_postmaster_alive(str(tmp_path), UID)
 
 
 @pytest.mark.parametrize("state", [state for state in DbState if state not in {DbState.IN_PRODUCTION, DbState.IN_ARCHIVE_RECOVERY}])
@@ -91,7 +91,7 @@ def test_a_sealed_server_that_starts_after_a_crash_is_not_taken_for_writable(
     assert judged(tmp_path) is None
     write_lock(tmp_path, postmaster, "starting")
     assert judged(tmp_path) is None
-    monkeypatch.setattr(evidence, "YOUNG_S", 0.0)  # it recovers for an hour
+    monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)  # it recovers for an hour
     run("postgres: main: startup recovering 000000010000000000000002")
     assert judged(tmp_path) is None
 
@@ -101,7 +101,7 @@ def test_a_server_whose_status_was_never_written_is_believed_when_it_is_old(
 ) -> None:
     write_control(tmp_path, DbState.IN_PRODUCTION)
     write_lock(tmp_path, run("/usr/bin/postgres"), "starting")  # the disk was full when it wanted to say "ready"
-    monkeypatch.setattr(evidence, "YOUNG_S", 0.0)
+    monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)
     assert judged(tmp_path) is True
 
 
@@ -116,23 +116,23 @@ def test_single_user_mode_is_writable(tmp_path: Path, run: Run) -> None:
     write_control(tmp_path, DbState.IN_PRODUCTION)
     write_lock(tmp_path, -run("/usr/bin/postgres"), None)
     assert judged(tmp_path) is True
-    assert lock_holder_lives(str(tmp_path), UID)
+    assert is_postmaster_alive(str(tmp_path), UID)
 
 
 def test_orphans_of_a_killed_postmaster_are_writable(tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     write_control(tmp_path, DbState.IN_PRODUCTION)
     write_lock(tmp_path, 1 << 22, "ready")
     run("postgres: app app [local] COMMIT")
-    monkeypatch.setattr(evidence, "YOUNG_S", 0.0)
+    monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)
     assert judged(tmp_path) is True
 
 
 def test_somebodys_shell_in_the_directory_is_no_server(tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     write_control(tmp_path, DbState.IN_PRODUCTION)
     run("-bash")
-    monkeypatch.setattr(evidence, "YOUNG_S", 0.0)
+    monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)
     assert judged(tmp_path) is None
-    assert not lock_holder_lives(str(tmp_path), UID)
+    assert not is_postmaster_alive(str(tmp_path), UID)
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ def test_a_broken_lock_file_names_nobody(tmp_path: Path, run: Run, content: str)
     (tmp_path / "postmaster.pid").write_text(content)
     run("/usr/bin/postgres")
     assert judged(tmp_path) is None
-    assert not lock_holder_lives(str(tmp_path), UID)
+    assert not is_postmaster_alive(str(tmp_path), UID)
 
 
 def test_a_state_that_changes_between_two_reads_is_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,7 +11,7 @@ from tests.unit.agent.watchdog.test_guard import TEN_S, TWO_S, Kept, hand_over, 
 
 
 def test_a_device_is_fed_only_while_it_would_still_reset_before_the_lease_is_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    now = host.moment()
+    now = host.read_clocks()
     kept = Kept()
     for reader in (host, guard):
         monkeypatch.setattr(reader, "moment", lambda: now)
@@ -22,14 +22,14 @@ def test_a_device_is_fed_only_while_it_would_still_reset_before_the_lease_is_ove
     hand_over(watch, 3)
     assert hungry(watch, TWO_S, 1.4) == ""
     assert hungry(watch, TWO_S, 1.6) == "the lease of g has not been renewed"
-    assert (watch.outlived_by(TWO_S), watch.outlived_by(TEN_S), hungry(watch, TEN_S, 1.6)) == ("", "g", "")
+    assert (watch.group_with_shorter_lease(TWO_S), watch.group_with_shorter_lease(TEN_S), hungry(watch, TEN_S, 1.6)) == ("", "g", "")
     hand_over(watch, 5)
     assert hungry(watch, TWO_S, 1.6) == ""
-    watch._watches["g"].span_ns = TEN_S
+    watch._watches["g"].longest_lease_ns = TEN_S
     hand_over(watch, 5.1)
-    assert watch.outlived_by(TEN_S) == ""  # the longest of this epoch counts, not the last
+    assert watch.group_with_shorter_lease(TEN_S) == ""  # the longest of this epoch counts, not the last
     hand_over(watch, 1, epoch=2)  # another epoch begins anew: now two seconds are longer than any lease
-    assert (watch.outlived_by(TWO_S), hungry(watch, TWO_S, 1.6)) == ("g", "")
+    assert (watch.group_with_shorter_lease(TWO_S), hungry(watch, TWO_S, 1.6)) == ("g", "")
     hand_over(watch, 4, epoch=2)
     watch.suspend(Suspend("g", 2))
     assert hungry(watch, TWO_S, 1000) == ""

@@ -27,7 +27,7 @@ def stderr() -> Iterator[int]:
 
 def test_both_sides_read_the_same_clocks() -> None:
     before = SystemClock().now()
-    now = host.moment()
+    now = host.read_clocks()
     after = SystemClock().now()
     assert before.boot_ns <= now.boot_ns <= after.boot_ns
     assert before.raw_ns <= now.raw_ns <= after.raw_ns
@@ -39,7 +39,7 @@ def test_a_line_is_written(stderr: int, tmp_path: Path) -> None:
     handle = os.open(tmp_path / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     os.dup2(handle, stderr)
     os.close(handle)
-    StderrLog(None).say("fenced \udcff" + "x" * 5000)
+    StderrLog(None).log("fenced \udcff" + "x" * 5000)
     text = (tmp_path / "log").read_text()
     assert "watchdog[" in text
     assert text.endswith("x\n")
@@ -51,25 +51,25 @@ def test_a_pipe_that_nobody_reads_does_not_block(stderr: int) -> None:
     os.dup2(write, stderr)
     os.close(write)
     for _ in range(2000):
-        StderrLog(None).say("x" * 400)
+        StderrLog(None).log("x" * 400)
     os.close(read)
-    StderrLog(None).say("the reader is gone, too")
+    StderrLog(None).log("the reader is gone, too")
 
 
 def test_a_closed_standard_error_is_no_fault(stderr: int) -> None:
     os.close(stderr)
-    StderrLog(None).say("nobody hears this")
+    StderrLog(None).log("nobody hears this")
 
 
 def test_its_own_log_is_emptied_when_it_grows_and_no_other_file_is(stderr: int, tmp_path: Path) -> None:
     for name, own in (("own", 1), ("other", 0)):
         path = tmp_path / name
-        path.write_bytes(b"x" * (host.LARGEST_LOG + 1))
+        path.write_bytes(b"x" * (host.MAX_LOG_BYTES + 1))
         handle = os.open(path, os.O_WRONLY | os.O_APPEND)
         os.dup2(handle, stderr)
         os.close(handle)
         found = path.stat()
-        StderrLog((found.st_dev, found.st_ino) if own else None).say("one more")
+        StderrLog((found.st_dev, found.st_ino) if own else None).log("one more")
         assert (path.stat().st_size < 200) is bool(own)
 
 
@@ -82,11 +82,11 @@ def test_the_supervisor_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         monkeypatch.setenv("WATCHDOG_PID", str(os.getpid()))
         supervisor = Supervisor()
         assert "NOTIFY_SOCKET" not in os.environ
-        supervisor.ready()
+        supervisor.notify_ready()
         assert receiver.recv(100) == b"READY=1"
         now = Moment(0, 5_000_000_000)
-        supervisor.alive(now)
-        supervisor.alive(now)
+        supervisor.notify_alive(now)
+        supervisor.notify_alive(now)
         assert receiver.recv(100) == b"WATCHDOG=1"
         with pytest.raises(BlockingIOError):
             receiver.recv(100)
@@ -98,6 +98,6 @@ def test_without_a_supervisor_nothing_is_sent(tmp_path: Path, monkeypatch: pytes
     monkeypatch.setenv("WATCHDOG_USEC", "3000000")
     monkeypatch.setenv("WATCHDOG_PID", "1")
     supervisor = Supervisor()
-    supervisor.ready()
-    supervisor.alive(Moment(0, 0))
+    supervisor.notify_ready()
+    supervisor.notify_alive(Moment(0, 0))
     assert supervisor.wait_ms(Moment(0, 0)) == 60_000

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from agent.watchdog import places
-from agent.watchdog.deadline import Kind, Target
-from agent.watchdog.places import ROLE_FILE, is_active, may_kill, pids_of, strike_place
+from agent.watchdog.deadline import Target, TargetKind
+from agent.watchdog.places import ROLE_FILE, can_kill, is_active, kill_target, pids_of
 from agent.watchdog.process import start_ticks
 from tests.lab.cgroups import _place
 from tests.plugins.left_out import left_out
@@ -44,10 +44,10 @@ def cgroup() -> Iterator[Path]:
 
 
 def test_a_folder_is_active_while_somebody_works_there(tmp_path: Path, sleeper: subprocess.Popen[bytes]) -> None:
-    target = Target(str(tmp_path), UID, 0.5, kind=Kind.FOLDER.value)
+    target = Target(str(tmp_path), UID, 0.5, kind=TargetKind.FOLDER.value)
     eventually(lambda: pids_of(target) == (sleeper.pid,))
     assert is_active(target)
-    assert strike_place(target) == (sleeper.pid,)
+    assert kill_target(target) == (sleeper.pid,)
     assert sleeper.wait(5) == -9
     assert is_active(target) is False
 
@@ -55,7 +55,7 @@ def test_a_folder_is_active_while_somebody_works_there(tmp_path: Path, sleeper: 
 def test_of_a_service_that_runs_everywhere_the_agents_note_speaks_of_one_very_process(
     tmp_path: Path, sleeper: subprocess.Popen[bytes]
 ) -> None:
-    target = Target(str(tmp_path), UID, 0.5, kind=Kind.NOTED.value)
+    target = Target(str(tmp_path), UID, 0.5, kind=TargetKind.NOTED.value)
     note = tmp_path / ROLE_FILE
     eventually(lambda: pids_of(target) == (sleeper.pid,))
     assert is_active(target) is None, "nobody told it anything: it is neither armed nor fenced"
@@ -66,7 +66,7 @@ def test_of_a_service_that_runs_everywhere_the_agents_note_speaks_of_one_very_pr
     for nonsense in (f"leader {sleeper.pid} {ticks + 1}", "leader", "leader x 1", f"leader {os.getpid()} 1", ""):
         note.write_text(nonsense)
         assert is_active(target) is None, nonsense
-    assert strike_place(target) == (sleeper.pid,)
+    assert kill_target(target) == (sleeper.pid,)
     assert sleeper.wait(5) == -9
     assert is_active(target) is False
 
@@ -74,11 +74,11 @@ def test_of_a_service_that_runs_everywhere_the_agents_note_speaks_of_one_very_pr
 def test_the_noted_process_is_known_wherever_it_works(tmp_path: Path, sleeper: subprocess.Popen[bytes]) -> None:
     """Redis changes its working directory with CONFIG SET dir, and goes on leading."""
     (tmp_path / "data").mkdir()
-    target = Target(str(tmp_path / "data"), UID, 0.5, kind=Kind.NOTED.value)
+    target = Target(str(tmp_path / "data"), UID, 0.5, kind=TargetKind.NOTED.value)
     assert is_active(target) is False
     (tmp_path / "data" / ROLE_FILE).write_text(f"leader {sleeper.pid} {start_ticks(sleeper.pid)}\n")
     assert (is_active(target), pids_of(target)) == (True, (sleeper.pid,))
-    assert strike_place(target) == (sleeper.pid,)
+    assert kill_target(target) == (sleeper.pid,)
     eventually(lambda: pids_of(target) == (), what="a zombie is over")
     assert is_active(target) is False
 
@@ -86,11 +86,11 @@ def test_the_noted_process_is_known_wherever_it_works(tmp_path: Path, sleeper: s
 def test_a_cgroup_dies_whole(cgroup: Path, sleeper: subprocess.Popen[bytes]) -> None:
     below = cgroup / "below"
     below.mkdir()
-    target = Target(str(cgroup), UID, 0.5, kind=Kind.CGROUP.value)
+    target = Target(str(cgroup), UID, 0.5, kind=TargetKind.CGROUP.value)
     assert is_active(target) is False
     (below / "cgroup.procs").write_text(str(sleeper.pid), encoding="ascii")
     assert is_active(target)
-    assert strike_place(target) == (sleeper.pid,)
+    assert kill_target(target) == (sleeper.pid,)
     assert sleeper.wait(5) == -9
 
 
@@ -98,9 +98,9 @@ def test_a_cgroup_dies_whole(cgroup: Path, sleeper: subprocess.Popen[bytes]) -> 
 def test_root_may_lack_the_right_to_see(monkeypatch: pytest.MonkeyPatch, capabilities: int, may: bool) -> None:
     """A unit's CapabilityBoundingSet made a root's watchdog blind: it found no process, and called the service fenced."""
     monkeypatch.setattr(places, "_capabilities", lambda: capabilities)
-    assert may_kill(Target("/srv/pg", UID + 1, 0.5)) is may
-    assert may_kill(Target("/srv/pg", UID, 0.5))
-    assert may_kill(Target("", UID + 1, 0.5, kind=Kind.ADDRESSES.value))
+    assert can_kill(Target("/srv/pg", UID + 1, 0.5)) is may
+    assert can_kill(Target("/srv/pg", UID, 0.5))
+    assert can_kill(Target("", UID + 1, 0.5, kind=TargetKind.ADDRESSES.value))
 
 
 def test_who_may_not_be_killed_does_not_save_the_others(sleeper: subprocess.Popen[bytes], monkeypatch: pytest.MonkeyPatch) -> None:
@@ -114,20 +114,20 @@ def test_who_may_not_be_killed_does_not_save_the_others(sleeper: subprocess.Pope
         plain(pid, number)
 
     monkeypatch.setattr(places, "_write_kill", lambda _: False)
-    monkeypatch.setattr(places, "_pids_below", lambda _: (1 << 22, sleeper.pid))
+    monkeypatch.setattr(places, "_cgroup_pids", lambda _: (1 << 22, sleeper.pid))
     monkeypatch.setattr(places.os, "kill", kill)
-    strike_place(Target("/nowhere", UID, 0.5, kind=Kind.CGROUP.value))
+    kill_target(Target("/nowhere", UID, 0.5, kind=TargetKind.CGROUP.value))
     assert sleeper.wait(5) == -9
 
 
 def test_a_cgroup_that_is_not_there_has_nobody() -> None:
-    assert is_active(Target("/sys/fs/cgroup/system.slice/none.service", UID, 0.5, kind=Kind.CGROUP.value)) is False
+    assert is_active(Target("/sys/fs/cgroup/system.slice/none.service", UID, 0.5, kind=TargetKind.CGROUP.value)) is False
 
 
 def test_of_addresses_alone_nothing_is_killed() -> None:
-    target = Target("", UID, 0.5, ("192.0.2.77/24", "127.0.0.1/8"), Kind.ADDRESSES.value)
+    target = Target("", UID, 0.5, ("192.0.2.77/24", "127.0.0.1/8"), TargetKind.ADDRESSES.value)
     assert is_active(target)
-    assert strike_place(target) == ()
+    assert kill_target(target) == ()
     assert is_active(target._replace(addresses=("192.0.2.77/24",))) is False
 
 
@@ -135,5 +135,5 @@ def test_whether_an_address_stands_may_be_unknown(monkeypatch: pytest.MonkeyPatc
     def refuse(_: str) -> bool:
         raise OSError
 
-    monkeypatch.setattr(places, "stands_here", refuse)
-    assert is_active(Target("", UID, 0.5, ("192.0.2.77/24",), Kind.ADDRESSES.value)) is None
+    monkeypatch.setattr(places, "is_assigned", refuse)
+    assert is_active(Target("", UID, 0.5, ("192.0.2.77/24",), TargetKind.ADDRESSES.value)) is None

@@ -15,7 +15,17 @@ from pathlib import Path
 import pytest
 
 from agent.watchdog import process
-from agent.watchdog.process import Killed, Place, age_s, is_member, kill_tree, members_of, start_ticks, strike, title_of
+from agent.watchdog.process import (
+    KillResult,
+    ProcessFilter,
+    age_s,
+    is_service_process,
+    kill_once,
+    kill_tree,
+    service_pids,
+    start_ticks,
+    title_of,
+)
 from tests.polling import PATIENCE_S, eventually
 
 UID = os.getuid()
@@ -58,10 +68,10 @@ def test_only_processes_that_work_in_the_folder_belong_to_it(start: Start, tmp_p
     inner.mkdir()
     member = start()
     other = start(cwd=inner)
-    assert members_of(str(tmp_path), UID) == (member.pid,)
-    assert members_of(str(inner), UID) == (other.pid,)
-    assert is_member(member.pid, str(tmp_path), UID)
-    assert not is_member(other.pid, str(tmp_path), UID)
+    assert service_pids(str(tmp_path), UID) == (member.pid,)
+    assert service_pids(str(inner), UID) == (other.pid,)
+    assert is_service_process(member.pid, str(tmp_path), UID)
+    assert not is_service_process(other.pid, str(tmp_path), UID)
 
 
 def test_the_folder_is_known_by_inode_not_by_name(start: Start, tmp_path: Path) -> None:
@@ -70,10 +80,10 @@ def test_the_folder_is_known_by_inode_not_by_name(start: Start, tmp_path: Path) 
     link = tmp_path / "link"
     link.symlink_to(real)
     member = start(cwd=real)
-    assert members_of(str(link), UID) == (member.pid,)
+    assert service_pids(str(link), UID) == (member.pid,)
     real.rename(tmp_path / "moved")
-    assert members_of(str(link), UID) == ()
-    assert members_of(str(tmp_path / "moved"), UID) == (member.pid,)
+    assert service_pids(str(link), UID) == ()
+    assert service_pids(str(tmp_path / "moved"), UID) == (member.pid,)
 
 
 def test_a_process_whose_folder_was_removed_under_it_still_belongs(start: Start, tmp_path: Path) -> None:
@@ -81,32 +91,32 @@ def test_a_process_whose_folder_was_removed_under_it_still_belongs(start: Start,
     gone.mkdir()
     member = start(cwd=gone)
     gone.rmdir()
-    assert members_of(str(gone), UID) == (member.pid,)
+    assert service_pids(str(gone), UID) == (member.pid,)
     gone.mkdir()
-    assert members_of(str(gone), UID) == (member.pid,)
-    assert kill_tree(str(gone), UID, 5) == Killed(0, 1)
+    assert service_pids(str(gone), UID) == (member.pid,)
+    assert kill_tree(str(gone), UID, 5) == KillResult(0, 1)
 
 
 def test_another_users_process_is_not_looked_at(start: Start, tmp_path: Path) -> None:
     start()
-    place = Place((tmp_path.stat().st_dev, tmp_path.stat().st_ino), "", frozenset({UID + 1}))
+    place = ProcessFilter((tmp_path.stat().st_dev, tmp_path.stat().st_ino), "", frozenset({UID + 1}))
     assert process._scan(place) == []
 
 
 def test_only_root_believes_the_folders_owner_more_than_what_was_said(tmp_path: Path, start: Start) -> None:
     member = start()
-    assert members_of(str(tmp_path), UID + 1) == ((member.pid,) if os.geteuid() == 0 else ())
+    assert service_pids(str(tmp_path), UID + 1) == ((member.pid,) if os.geteuid() == 0 else ())
 
 
 def test_the_watchdog_never_finds_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    assert members_of(str(tmp_path), UID) == ()
+    assert service_pids(str(tmp_path), UID) == ()
 
 
 def test_parents_come_before_their_children(start: Start, tmp_path: Path) -> None:
     root = start(sys.executable, "-c", TREE)
-    eventually(lambda: len(members_of(str(tmp_path), UID)) == 8)
-    found = members_of(str(tmp_path), UID)
+    eventually(lambda: len(service_pids(str(tmp_path), UID)) == 8)
+    found = service_pids(str(tmp_path), UID)
     assert found[0] == root.pid
     places = {pid: place for place, pid in enumerate(found)}
     assert all(places[process._parent(pid)] < place for pid, place in places.items() if pid != root.pid)
@@ -114,22 +124,22 @@ def test_parents_come_before_their_children(start: Start, tmp_path: Path) -> Non
 
 def test_a_whole_tree_is_dead_within_its_budget(start: Start, tmp_path: Path) -> None:
     start(sys.executable, "-c", TREE)
-    eventually(lambda: len(members_of(str(tmp_path), UID)) == 8)
+    eventually(lambda: len(service_pids(str(tmp_path), UID)) == 8)
     began = time.monotonic()
-    assert kill_tree(str(tmp_path), UID, 2) == Killed(left=0, killed=8)
+    assert kill_tree(str(tmp_path), UID, 2) == KillResult(left=0, killed=8)
     assert time.monotonic() - began < PATIENCE_S
-    assert members_of(str(tmp_path), UID) == ()
+    assert service_pids(str(tmp_path), UID) == ()
 
 
 def test_a_tree_that_forks_while_it_is_killed_ends(start: Start, tmp_path: Path) -> None:
     for _ in range(3):
         start(sys.executable, "-c", FORKING)
-    eventually(lambda: len(members_of(str(tmp_path), UID)) >= 3)
+    eventually(lambda: len(service_pids(str(tmp_path), UID)) >= 3)
     result = kill_tree(str(tmp_path), UID, 10)
     assert result.left == 0
     assert result.killed >= 3
     for _ in range(50):
-        assert members_of(str(tmp_path), UID) == ()
+        assert service_pids(str(tmp_path), UID) == ()
 
 
 def test_two_empty_looks_are_no_proof(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -141,8 +151,8 @@ def test_two_empty_looks_are_no_proof(tmp_path: Path, monkeypatch: pytest.Monkey
         (),
         (),
     ]  # a parent ended meanwhile, and its child had not been there yet
-    monkeypatch.setattr(process, "strike", lambda *_: looks.pop(0))
-    assert kill_tree(str(tmp_path), UID, 5) == Killed(left=0, killed=1)
+    monkeypatch.setattr(process, "kill_once", lambda *_: looks.pop(0))
+    assert kill_tree(str(tmp_path), UID, 5) == KillResult(left=0, killed=1)
     assert looks == []
 
 
@@ -150,7 +160,7 @@ def test_a_stopped_process_is_killed(start: Start, tmp_path: Path) -> None:
     member = start()
     os.kill(member.pid, signal.SIGSTOP)
     eventually(lambda: process._stat_fields(member.pid)[0] == b"T")
-    assert kill_tree(str(tmp_path), UID, 2) == Killed(0, 1)
+    assert kill_tree(str(tmp_path), UID, 2) == KillResult(0, 1)
     assert member.wait(5) == -signal.SIGKILL
 
 
@@ -158,21 +168,21 @@ def test_a_zombie_does_not_count(start: Start, tmp_path: Path) -> None:
     member = start()
     os.kill(member.pid, signal.SIGKILL)
     eventually(lambda: process._stat_fields(member.pid)[0] == b"Z")
-    assert members_of(str(tmp_path), UID) == ()
-    assert kill_tree(str(tmp_path), UID, 1) == Killed(0, 0)
+    assert service_pids(str(tmp_path), UID) == ()
+    assert kill_tree(str(tmp_path), UID, 1) == KillResult(0, 0)
 
 
 def test_what_cannot_be_killed_is_told_when_the_budget_ends(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     start()
     monkeypatch.setattr(process, "_kill", lambda *_: None)  # stands for a process in state D
     began = time.monotonic()
-    assert kill_tree(str(tmp_path), UID, 0.05) == Killed(left=1, killed=1)
+    assert kill_tree(str(tmp_path), UID, 0.05) == KillResult(left=1, killed=1)
     assert 0.05 <= time.monotonic() - began < PATIENCE_S
 
 
 def test_a_pid_that_is_somebody_elses_by_now_is_not_hit(start: Start, tmp_path: Path) -> None:
     stranger = start(cwd=Path("/"))
-    process._kill(stranger.pid, process._place(str(tmp_path), UID))
+    process._kill(stranger.pid, process._build_filter(str(tmp_path), UID))
     with pytest.raises(subprocess.TimeoutExpired):
         stranger.wait(0.2)
 
@@ -183,7 +193,7 @@ def test_without_pidfds_it_kills_by_number(start: Start, tmp_path: Path, monkeyp
 
     monkeypatch.setattr(os, "pidfd_open", refuse, raising=False)
     start()
-    assert kill_tree(str(tmp_path), UID, 2) == Killed(0, 1)
+    assert kill_tree(str(tmp_path), UID, 2) == KillResult(0, 1)
 
 
 ONE_DESCRIPTOR = """
@@ -219,7 +229,7 @@ def test_no_other_file_system_is_asked(start: Start, tmp_path: Path, monkeypatch
         return plain(path, **more)  # type: ignore[call-overload,no-any-return]
 
     monkeypatch.setattr(process.os, "stat", stat)
-    assert members_of(str(tmp_path), UID) == (member.pid,)
+    assert service_pids(str(tmp_path), UID) == (member.pid,)
 
 
 def test_on_a_broken_disk_the_service_is_still_seen(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -236,7 +246,7 @@ def test_on_a_broken_disk_the_service_is_still_seen(start: Start, tmp_path: Path
         return plain(path, **more)  # type: ignore[call-overload,no-any-return]
 
     monkeypatch.setattr(process.os, "stat", stat)
-    assert members_of(str(tmp_path), UID) == (member.pid,)
+    assert service_pids(str(tmp_path), UID) == (member.pid,)
 
 
 @pytest.mark.parametrize("broken", ["its own disk", "the neighbour's"])
@@ -256,20 +266,20 @@ def test_a_neighbour_with_the_same_inode_on_another_disk_is_spared(
         return plain(path, **more)  # type: ignore[call-overload,no-any-return]
 
     monkeypatch.setattr(process.os, "stat", stat)
-    monkeypatch.setattr(process, "_inode_in_memory", lambda _: inode)
-    assert members_of(str(tmp_path), UID) == ()
+    monkeypatch.setattr(process, "_cached_inode", lambda _: inode)
+    assert service_pids(str(tmp_path), UID) == ()
 
 
 def test_a_missing_folder_has_no_processes(tmp_path: Path) -> None:
-    assert kill_tree(str(tmp_path / "never"), UID, 1) == Killed(0, 0)
-    assert strike(str(tmp_path / "never"), UID) == ()
+    assert kill_tree(str(tmp_path / "never"), UID, 1) == KillResult(0, 0)
+    assert kill_once(str(tmp_path / "never"), UID) == ()
 
 
 def test_a_link_to_the_root_is_nobodys_data_directory(start: Start, tmp_path: Path) -> None:
     start(cwd=Path("/"))
     (tmp_path / "link").symlink_to("/")
-    assert members_of("/", UID) == ()
-    assert members_of(str(tmp_path / "link"), UID) == ()
+    assert service_pids("/", UID) == ()
+    assert service_pids(str(tmp_path / "link"), UID) == ()
 
 
 def test_what_proc_says_of_a_process(start: Start) -> None:
@@ -287,6 +297,6 @@ def test_a_look_over_300_processes_is_cheap(start: Start, tmp_path: Path) -> Non
     best_s = 1.0
     for _ in range(10):
         began_s = time.thread_time()
-        assert members_of(str(tmp_path), UID) == (member.pid,)
+        assert service_pids(str(tmp_path), UID) == (member.pid,)
         best_s = min(best_s, time.thread_time() - began_s)
     assert best_s < 0.03  # of this thread's own time; measured: 2.5 ms

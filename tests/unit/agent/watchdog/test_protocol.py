@@ -30,7 +30,7 @@ from agent.watchdog.protocol import (
     Status,
     Suspend,
     UseDevice,
-    decode_answer,
+    decode_reply,
     decode_request,
     encode,
 )
@@ -69,7 +69,7 @@ def test_a_request_comes_over_whole(message: Request) -> None:
 
 @pytest.mark.parametrize("message", ANSWERS)
 def test_an_answer_comes_over_whole(message: Reply) -> None:
-    assert decode_answer(encode(message)) == message
+    assert decode_reply(encode(message)) == message
 
 
 def test_the_version_is_the_agents() -> None:
@@ -124,7 +124,7 @@ def test_random_bytes_never_do_more_than_be_refused(data: bytes) -> None:
     with pytest.raises(Malformed):
         decode_request(data)
     with pytest.raises(Malformed):
-        decode_answer(data)
+        decode_reply(data)
 
 
 JSON = st.recursive(
@@ -138,7 +138,7 @@ JSON = st.recursive(
 def test_a_message_with_a_wrong_field_is_refused_or_whole(kind: dict[str, object], key: int, value: object) -> None:
     fields = sorted(kind)
     broken = json.dumps({**kind, fields[key % len(fields)]: value}).encode()
-    for decode in (decode_request, decode_answer):
+    for decode in (decode_request, decode_reply):
         try:
             message = decode(broken)
         except Malformed:
@@ -153,7 +153,7 @@ def test_addresses_may_be_left_out_and_must_be_addresses() -> None:
     assert decode_request(encode(plain)) == plain
     whole = plain._replace(addresses=("192.0.2.100/24", "2001:db8::64/64"))
     assert decode_request(encode(whole)) == whole
-    for wrong in (("eth0",), ("192.0.2.100",), ("192.0.2.100/24",) * (protocol.MOST_ADDRESSES + 1)):
+    for wrong in (("eth0",), ("192.0.2.100",), ("192.0.2.100/24",) * (protocol.MAX_ADDRESSES + 1)):
         with pytest.raises(Malformed, match="addresses must have at most"):
             decode_request(encode(plain._replace(addresses=wrong)))
     with pytest.raises(Malformed, match="the field addresses"):

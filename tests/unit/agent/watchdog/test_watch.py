@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.watchdog.deadline import NANOSECONDS, Moment, Target
-from agent.watchdog.watch import Fence, Watch, longest_ns, why_not_feed
+from agent.watchdog.watch import Fence, GuardedGroup, keepalive_objection, longest_lease_and_budget_ns
 
 UNRENEWED = "the lease of g has not been renewed"
 UNFENCED = "fencing of g has exceeded fence_budget"
@@ -15,15 +15,15 @@ def at(seconds: float) -> Moment:
     return Moment(int(seconds * NANOSECONDS), int(seconds * NANOSECONDS))
 
 
-def group(end_s: float | None, span_s: float = 5.0, budget_s: float = 0.5) -> Watch:
-    watch = Watch(Target("/data", 5, budget_s))
-    watch.end = None if end_s is None else at(end_s)
-    watch.span_ns = at(span_s).raw_ns
+def group(end_s: float | None, span_s: float = 5.0, budget_s: float = 0.5) -> GuardedGroup:
+    watch = GuardedGroup(Target("/data", 5, budget_s))
+    watch.lease_end = None if end_s is None else at(end_s)
+    watch.longest_lease_ns = at(span_s).raw_ns
     return watch
 
 
-def reason(watch: Watch, now_s: float, timeout_s: float) -> str:
-    return why_not_feed("g", watch, at(now_s), at(timeout_s).raw_ns)
+def reason(watch: GuardedGroup, now_s: float, timeout_s: float) -> str:
+    return keepalive_objection("g", watch, at(now_s), at(timeout_s).raw_ns)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +45,7 @@ def test_it_is_fed_while_it_would_reset_before_the_lease_is_over(now_s: float, t
 
 @pytest.mark.parametrize("now", [Moment(at(103).boot_ns, at(100).raw_ns), Moment(at(100).boot_ns, at(103).raw_ns)])
 def test_the_clock_that_is_ahead_counts(now: Moment) -> None:
-    assert why_not_feed("g", group(105.0), now, at(4).raw_ns) == UNRENEWED
+    assert keepalive_objection("g", group(105.0), now, at(4).raw_ns) == UNRENEWED
 
 
 def test_nothing_handed_over_needs_no_reset() -> None:
@@ -54,7 +54,7 @@ def test_nothing_handed_over_needs_no_reset() -> None:
 
 def test_one_late_renewal_does_not_make_a_fitting_device_a_last_resort() -> None:
     watch = group(101.0)  # what was handed over last had a second left; in this epoch there were five
-    assert longest_ns(watch) == at(5.5).raw_ns
+    assert longest_lease_and_budget_ns(watch) == at(5.5).raw_ns
     assert reason(watch, 100.0, 4) == UNRENEWED
 
 

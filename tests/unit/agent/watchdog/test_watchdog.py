@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 
 from agent.watchdog import protocol
-from agent.watchdog.process import members_of
+from agent.watchdog.process import service_pids
 from agent.watchdog.protocol import (
     Adopt,
     Greeting,
@@ -201,10 +201,10 @@ def test_a_log_that_takes_no_more_holds_up_no_fence(start: Start, tmp_path: Path
 
 def test_started_without_standard_streams_it_writes_into_no_other_file(start: Start) -> None:
     running = start(preexec_fn=lambda: os.closerange(0, 3))
-    assert (running.state / protocol.LOCK).read_text() == f"{running.process.pid}\n"
+    assert (running.state / protocol.LOCK_FILE).read_text() == f"{running.process.pid}\n"
     running.process.send_signal(signal.SIGTERM)
     assert running.process.wait(10) == 0
-    assert (running.state / protocol.LOCK).read_text() == f"{running.process.pid}\n"
+    assert (running.state / protocol.LOCK_FILE).read_text() == f"{running.process.pid}\n"
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGQUIT])
@@ -217,11 +217,11 @@ def test_it_ends_when_asked_and_nothing_is_armed(start: Start, number: signal.Si
 ASKED_AS_IT_LISTENS = """
 import os, signal, sys
 from agent.watchdog import folder, watchdog
-listen = folder.Folder.listen
+listen = folder.StateDirectory.listen
 def listen_and_be_asked(self):
     os.kill(os.getpid(), signal.SIGTERM)
     return listen(self)
-folder.Folder.listen = listen_and_be_asked
+folder.StateDirectory.listen = listen_and_be_asked
 sys.exit(watchdog.main(["--state-dir", sys.argv[1]]))
 """
 
@@ -236,9 +236,9 @@ def test_it_refuses_to_end_while_it_is_needed_and_then_does_its_duty(start: Star
     running = start()
     with running.client:
         running.ask(Register("g", str(member), UID, 0.5))
-        child = members_of(str(member), UID)[0]
+        child = service_pids(str(member), UID)[0]
         os.kill(child, signal.SIGKILL)
-        eventually(lambda: not members_of(str(member), UID), what="it is dead")
+        eventually(lambda: not service_pids(str(member), UID), what="it is dead")
         assert isinstance(running.arm(1.0), protocol.Acknowledged)
     with subprocess.Popen(["/bin/sleep", "60"], cwd=member) as service:
         for _ in range(2):
@@ -264,7 +264,7 @@ def test_a_restarted_one_remembers_its_groups_and_no_deadline(start: Start, tmp_
 
 def test_a_broken_list_of_groups_does_not_keep_it_from_starting(start: Start, tmp_path: Path) -> None:
     (tmp_path / "state").mkdir()
-    (tmp_path / "state" / protocol.GROUPS).write_text("{")
+    (tmp_path / "state" / protocol.GROUPS_FILE).write_text("{")
     running = start()
     assert isinstance(running.ask(Hello()), Greeting)
     assert "no service is guarded" in running.log.read_text()
@@ -304,9 +304,9 @@ sys.exit(watchdog.main(["--state-dir", {str(tmp_path)!r}]))
 
 def test_a_restarted_one_goes_on_with_a_pause(start: Start, member: Path) -> None:
     first = start()
-    child = members_of(str(member), UID)[0]
+    child = service_pids(str(member), UID)[0]
     os.kill(child, signal.SIGKILL)
-    eventually(lambda: not members_of(str(member), UID), what="it is dead")
+    eventually(lambda: not service_pids(str(member), UID), what="it is dead")
     first.ask(Register("g", str(member), UID, BUDGET_S))
     assert isinstance(first.arm(5), protocol.Acknowledged)
     assert isinstance(first.ask(Suspend("g", 1)), protocol.Done)

@@ -26,7 +26,7 @@ from agent.policies.alert_message import AlertMessage
 from agent.reporting.events import EventLog
 from agent.reporting.explanation import Explanation, build_explanation
 from agent.reporting.metrics import CheckKey, Metrics
-from agent.reporting.serving import ServesAs
+from agent.reporting.serving import UsableRoles
 from agent.reporting.status import GateStatus, GroupStatus, HaStatus, RemediationStatus, StatusDocument
 from agent.toolkit.errors import QuorateError
 from agent.web.access import Access
@@ -35,8 +35,8 @@ from agent.web.source import Sources
 from tests.polling import PATIENCE_S
 from tests.unit.agent.reporting.samples import NOW, StillClock, document, leading_view
 
-LEADS = ServesAs(leader=True, replica=False, sync=False, lag_bytes=None, sentence="it takes writes under a valid lease")
-FOLLOWS = ServesAs(leader=False, replica=True, sync=True, lag_bytes=100, sentence="it is a streaming synchronous standby of pg1")
+LEADS = UsableRoles(leader=True, replica=False, sync=False, lag_bytes=None, sentence="it takes writes under a valid lease")
+FOLLOWS = UsableRoles(leader=False, replica=True, sync=True, lag_bytes=100, sentence="it is a streaming synchronous standby of pg1")
 
 ASKS = RemediationStatus("r1", "shop-hangs", "edge1", "ShopDown", "asks", "a person has to agree", 10.0)
 RUNS = (RunStatus("healthy", 0.002), RunStatus("unhealthy", 1.0))
@@ -53,7 +53,7 @@ class Face:
 
     document: StatusDocument = field(default_factory=document)
     ready: tuple[bool, str] = (True, "it heard the coordinator 0.1 s ago")
-    as_what: ServesAs = LEADS
+    as_what: UsableRoles = LEADS
     explanation: Explanation | None = field(
         default_factory=lambda: build_explanation("pg-main", "pg1", decide(Memory(), leading_view(), NOW))
     )
@@ -90,7 +90,7 @@ class Face:
     def readiness(self) -> tuple[bool, str]:
         return self.ready
 
-    def serves(self, group: str) -> ServesAs | None:
+    def serves(self, group: str) -> UsableRoles | None:
         return None if self.document.group(group) is None else self.as_what
 
     def explain(self, group: str) -> Explanation | None:
@@ -138,7 +138,7 @@ class Face:
         group = replace(group, leader=leader, sync_set=(), writes=replace(group.writes, node=leader))
         self.document = replace(self.document, groups=(group, *others))
 
-    def has(self, name: str) -> bool:
+    def has_group(self, name: str) -> bool:
         return self.group(name) is not None
 
     def plan(self, _group: str, request: OrderRequest, site: str = "") -> OrderPlan:
@@ -172,15 +172,15 @@ class Face:
         await self._trouble()
         return self.remediation_runs
 
-    async def pause(self, who: str, why: str, *, is_on: bool) -> None:
+    async def pause(self, operator: str, reason: str, *, is_paused: bool) -> None:
         await self._trouble()
-        self.heard.append(f"{who}: {why}, {is_on}")
+        self.heard.append(f"{operator}: {reason}, {is_paused}")
 
-    async def approve(self, identity: str, who: str) -> None:
+    async def approve(self, identity: str, operator: str) -> None:
         await self._trouble()
-        self.heard.append(f"{who} agrees to {identity}")
+        self.heard.append(f"{operator} agrees to {identity}")
 
-    def sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
+    def forward_sentinel_event(self, master: str, sentence: str) -> tuple[str, ...]:
         self.heard.append(sentence)
         return ("cache",) if master in ("", "mymaster") else ()
 
@@ -195,7 +195,7 @@ class Face:
 async def serving(face: Face, access: Access | None = None, tls: ApiTls | None = None) -> AsyncIterator[int]:
     """The real server on a loopback port, as the agent starts it; its port."""
     metrics = Metrics()
-    metrics.keep([CheckKey("pg-alive", "postgres", "liveness")], ["pg-main"])
+    metrics.set_subjects([CheckKey("pg-alive", "postgres", "liveness")], ["pg-main"])
     running = await serve(make_app(face.sources, metrics, access or Access()), "127.0.0.1", 0, tls)
     try:
         yield running.port

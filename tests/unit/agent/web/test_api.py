@@ -133,7 +133,7 @@ async def test_what_the_coordinator_says_is_passed_on(error: CoordinationError, 
 
 
 async def test_a_coordinator_that_hangs_is_waited_for_so_long_only(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(api, "ASK_S", 0.05)
+    monkeypatch.setattr(api, "COORDINATOR_TIMEOUT_S", 0.05)
     said = await post(Face(hangs=True), {"kind": "pause", "group": "pg-main"})
     assert said.status == 503
     assert json.loads(said.body)["error"].startswith("the coordinator timed out. The request may still have been recorded")
@@ -185,16 +185,16 @@ async def test_a_listener_that_goes_makes_room(monkeypatch: pytest.MonkeyPatch) 
 
 
 async def test_a_slow_listener_is_told_what_it_lost(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.reporting.events.MAX_WAITING", 3)
+    monkeypatch.setattr("agent.reporting.events.MAX_QUEUED", 3)
     face = Face()
     async with serving(face) as port, aiohttp.ClientSession() as session, session.get(f"http://127.0.0.1:{port}/api/v1/events") as stream:
         await eventually_async(lambda: bool(face.events.listeners), 5, "nobody listens")
         (listener,) = face.events.listeners
         for number in range(10):
             face.events.note(EventKind.LEASE_TAKEN, "pg-main", 3, str(number))
-        assert listener.lost
+        assert listener.dropped
         first, second = await read_events(stream, 2)
-    assert (first["event"], json.loads(first["data"])["lost"]) == ("events.lost", listener.lost)
+    assert (first["event"], json.loads(first["data"])["lost"]) == ("events.lost", listener.dropped)
     assert second["event"] == "lease.taken"
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from agent.decision.situation import SentinelSituation, Situation
 from agent.reporting.status import StatusDocument
-from agent.web.health import ALL, LEADERSHIP, LEADS, health_of
+from agent.web.health import ALL, LEADERSHIP_PART, SITUATIONS_BY_STATUS, health_of
 from checks.base import Status
 from tests.unit.agent.reporting.samples import check_status, document
 
@@ -42,23 +42,23 @@ def test_the_worst_counts_and_who_cannot_tell_is_never_unhealthy(statuses: list[
 
 
 def test_every_situation_has_its_health() -> None:
-    judged = [(situation, status) for status, situations in LEADERSHIP.items() for situation in situations]
+    judged = [(situation, status) for status, situations in SITUATIONS_BY_STATUS.items() for situation in situations]
     assert sorted(situation.value for situation, _ in judged) == sorted([*Situation, *SentinelSituation])
     for situation, status in judged:
-        assert status_of(with_situation(situation.value), LEADS) is status
+        assert status_of(with_situation(situation.value), LEADERSHIP_PART) is status
 
 
 def test_no_failover_possible_is_degraded_and_says_why() -> None:
-    health = health_of(with_situation("leading", "the group is paused"), LEADS)
+    health = health_of(with_situation("leading", "the group is paused"), LEADERSHIP_PART)
     assert health is not None
     assert health.status is Status.DEGRADED
     assert "not possible: the group is paused" in health.checks[0].sentence
-    assert status_of(with_situation("crashed", "nobody"), LEADS) is Status.UNHEALTHY
+    assert status_of(with_situation("crashed", "nobody"), LEADERSHIP_PART) is Status.UNHEALTHY
 
 
 def test_parts_hold_their_own_checks_only() -> None:
     database = health_of(document(), "database")
-    leadership = health_of(document(), LEADS)
+    leadership = health_of(document(), LEADERSHIP_PART)
     assert database is not None
     assert leadership is not None
     assert [item.name for item in database.checks] == ["pg-alive"]
@@ -75,7 +75,7 @@ def test_a_check_belongs_to_the_part_that_its_kind_says() -> None:
 def test_a_part_that_is_not_configured_is_none_but_the_whole_never_is() -> None:
     bare = replace(document(), checks=(), groups=())
     assert health_of(bare, "database") is None
-    assert health_of(bare, LEADS) is None
+    assert health_of(bare, LEADERSHIP_PART) is None
     assert status_of(bare) is Status.HEALTHY
 
 

@@ -19,8 +19,8 @@ async def told(stream: aiohttp.ClientResponse) -> bytes:
 
 
 async def test_a_page_hears_at_once_and_when_something_changed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live, "AT_LEAST_EVERY_S", 600.0)
-    monkeypatch.setattr(live, "LOOK_S", 0.01)
+    monkeypatch.setattr(live, "KEEPALIVE_INTERVAL_S", 600.0)
+    monkeypatch.setattr(live, "POLL_INTERVAL_S", 0.01)
     face = Face()
     async with serving(face) as port, aiohttp.ClientSession() as session, session.get(f"http://127.0.0.1:{port}/api/v1/live") as stream:
         assert stream.content_type == "text/event-stream"
@@ -30,7 +30,7 @@ async def test_a_page_hears_at_once_and_when_something_changed(monkeypatch: pyte
 
 
 async def test_nobody_listens_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live, "STAYS_S", 0.1)
+    monkeypatch.setattr(live, "MAX_STREAM_S", 0.1)
     async with serving(Face()) as port, aiohttp.ClientSession() as session, session.get(f"http://127.0.0.1:{port}/api/v1/live") as stream:
         async with asyncio.timeout(10):
             assert (await stream.content.read()).startswith(b"data: look")
@@ -38,7 +38,7 @@ async def test_nobody_listens_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def test_only_so_many_pages_listen_and_one_that_goes_makes_room(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(live, "MAX_PAGES", 2)
-    monkeypatch.setattr(live, "AT_LEAST_EVERY_S", 0.05)
+    monkeypatch.setattr(live, "KEEPALIVE_INTERVAL_S", 0.05)
     async with serving(Face()) as port, aiohttp.ClientSession() as session:
         url = f"http://127.0.0.1:{port}/api/v1/live"
         pages = [await session.get(url) for _ in range(2)]
@@ -55,7 +55,7 @@ async def test_only_so_many_pages_listen_and_one_that_goes_makes_room(monkeypatc
 
 
 async def test_while_nobody_listens_nobody_looks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(live, "AT_LEAST_EVERY_S", 0.05)
+    monkeypatch.setattr(live, "KEEPALIVE_INTERVAL_S", 0.05)
     async with serving(Face()) as port, aiohttp.ClientSession() as session:
         (await session.get(f"http://127.0.0.1:{port}/api/v1/live")).close()
         await eventually_async(lambda: not [t for t in asyncio.all_tasks() if t.get_name() == "look for pages"], 10, "it looks no more")

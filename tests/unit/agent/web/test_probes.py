@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.reporting.serving import ServesAs
+from agent.reporting.serving import UsableRoles
 from checks.loading import load_kind
 from tests.unit.agent.reporting.samples import check_status, document
 from tests.unit.agent.web.face import FOLLOWS, LEADS, Face, ask, serving
@@ -41,7 +41,7 @@ async def test_the_agent_itself() -> None:
     ],
 )
 @pytest.mark.parametrize("method", ["GET", "HEAD", "OPTIONS"])
-async def test_what_a_load_balancer_asks(serves: ServesAs, path: str, status: int, method: str) -> None:
+async def test_what_a_load_balancer_asks(serves: UsableRoles, path: str, status: int, method: str) -> None:
     async with serving(Face(as_what=serves)) as port:
         said = await ask(port, f"/groups/pg-main/{path}", method)
     assert said.status == status

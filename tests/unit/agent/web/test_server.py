@@ -89,7 +89,7 @@ async def ends_within(reader: asyncio.StreamReader, seconds: float) -> None:
 
 @pytest.mark.parametrize("sent", [b"", b"GET /livez HT", b"GET /livez HTTP/1.1\r\nHost: 127.0.0.1\r\nX-Slow: "])
 async def test_who_sends_no_whole_request_is_cut_off(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connections, "IDLE_S", 0.2)
+    monkeypatch.setattr(connections, "IDLE_TIMEOUT_S", 0.2)
     async with serving(Face()) as port:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(sent)
@@ -98,7 +98,7 @@ async def test_who_sends_no_whole_request_is_cut_off(sent: bytes, monkeypatch: p
 
 
 async def test_who_sends_no_whole_body_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "REQUEST_S", 0.2)
+    monkeypatch.setattr(server, "REQUEST_TIMEOUT_S", 0.2)
     async with serving(Face()) as port:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(b"POST /api/v1/intents HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\nContent-Length: 100\r\n\r\n{")
@@ -107,7 +107,7 @@ async def test_who_sends_no_whole_body_is_cut_off(monkeypatch: pytest.MonkeyPatc
 
 
 async def test_who_does_not_read_its_answer_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "REQUEST_S", 0.3)
+    monkeypatch.setattr(server, "REQUEST_TIMEOUT_S", 0.3)
     face = Face()
     face.entries *= 100_000  # some ten megabytes: more than the kernel keeps for whoever does not read
     async with serving(face) as port:

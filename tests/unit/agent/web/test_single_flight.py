@@ -10,7 +10,7 @@ import pytest
 
 from agent.reporting.status import StatusDocument
 from agent.web import api
-from agent.web.single_flight import LONG_BYTES
+from agent.web.single_flight import CHUNK_BYTES
 from tests.polling import eventually_async
 from tests.unit.agent.web.face import Face, ask, serving
 
@@ -41,7 +41,7 @@ async def test_who_asks_at_the_same_moment_gets_the_same_answer(path: str) -> No
 
 
 async def test_metrics_are_written_once_a_second_and_then_anew(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(api, "METRICS_KEPT_S", 0.2)
+    monkeypatch.setattr(api, "METRICS_CACHE_S", 0.2)
     face = Counting()
     async with serving(face) as port:
         first = await ask(port, "/metrics")
@@ -76,7 +76,7 @@ async def test_a_long_answer_is_packed_for_those_who_understand_it_and_whole_for
             assert (answer.status, int(answer.headers["Content-Length"])) == (200, len(plain))
         async with session.get(f"http://127.0.0.1:{port}/livez") as answer:  # the connection is whole after all that
             assert answer.status == 200
-    assert len(plain) > LONG_BYTES
+    assert len(plain) > CHUNK_BYTES
     assert encoding == "gzip"
     assert gzip.decompress(packed) == plain
     assert len(packed) * 5 < len(plain)

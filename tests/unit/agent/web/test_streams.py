@@ -15,10 +15,10 @@ async def fetched(send: Send, stays_s: float | None = None) -> bytes | None:
     streams = Streams()
 
     async def handle(request: web.Request) -> web.StreamResponse:
-        return await streams.answer(request, send, stays_s)
+        return await streams.stream(request, send, stays_s)
 
     app.router.add_get("/", handle)
-    app.on_shutdown.append(streams.end)
+    app.on_shutdown.append(streams.close_all)
     async with TestServer(app) as server, aiohttp.ClientSession() as session:
         try:
             async with asyncio.timeout(10), session.get(server.make_url("/")) as answer:

@@ -38,13 +38,13 @@ def test_a_token_is_known_by_its_hash_or_plain(tmp_path: Path) -> None:
     anna = tokens.bearer_of("0123456789012345")
     assert grafana is not None
     assert anna is not None
-    assert (grafana.name, grafana.may(Role.READ), grafana.may(Role.OPERATOR)) == ("grafana", True, False)
-    assert (anna.name, anna.may(Role.READ), anna.may(Role.OPERATOR)) == ("anna", True, True)
+    assert (grafana.name, grafana.has_role(Role.READ), grafana.has_role(Role.OPERATOR)) == ("grafana", True, False)
+    assert (anna.name, anna.has_role(Role.READ), anna.has_role(Role.OPERATOR)) == ("anna", True, True)
     assert tokens.bearer_of(TOKEN + " ") is None
     assert tokens.bearer_of("") is None
     assert tokens.bearer_of(HASH) is None, "the hash is not the token"
     assert HASH not in repr(tokens)
-    assert TOKEN not in repr(Tokens(tokens.known))
+    assert TOKEN not in repr(Tokens(tokens.entries))
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,7 @@ async def test_a_commands_credentials_are_kept_until_a_minute_before_their_end(t
     assert runs.read_text() == "x"
     await token_at(way, 3541.0)
     assert runs.read_text() == "xx"
-    assert way.forget()
+    assert way.discard_rejected()
     await token_at(way, None)
     assert runs.read_text() == "xxx"
 

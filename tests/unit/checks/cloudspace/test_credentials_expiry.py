@@ -9,7 +9,7 @@ import trustme
 from hypothesis import given
 from hypothesis import strategies as st
 
-from checks.cloudspace.credentials import end_of_certificate, end_of_token, is_forgotten
+from checks.cloudspace.credentials import expiry_of_certificate, expiry_of_token, is_near_expiry
 
 
 def token(claims: object) -> str:
@@ -18,14 +18,14 @@ def token(claims: object) -> str:
 
 @pytest.mark.parametrize(("claims", "end"), [({"exp": 1790000000}, 1.79e9), ({"exp": 1790000000.5, "a": "é"}, 1790000000.5)])
 def test_a_token_says_when_it_ends(claims: object, end: float) -> None:
-    assert end_of_token(token(claims)) == end
+    assert expiry_of_token(token(claims)) == end
 
 
 @pytest.mark.parametrize(
     "other", ["", "opaque", "a.b.c", token({}), token([1]), token({"exp": "noon"}), token({"exp": True}), token({"exp": 1e300})]
 )
 def test_other_tokens_have_no_end_that_is_known(other: str) -> None:
-    assert end_of_token(other) is None
+    assert expiry_of_token(other) is None
 
 
 @pytest.mark.parametrize(
@@ -33,18 +33,18 @@ def test_other_tokens_have_no_end_that_is_known(other: str) -> None:
 )
 def test_a_certificate_says_when_it_ends(ends: datetime) -> None:
     pem = trustme.CA().issue_cert("a.example.test", not_after=ends).cert_chain_pems[0].bytes()
-    assert end_of_certificate(b"words before\n" + pem + pem) == ends.timestamp()
-    assert end_of_certificate(pem[:300] + pem[-30:]) is None
+    assert expiry_of_certificate(b"words before\n" + pem + pem) == ends.timestamp()
+    assert expiry_of_certificate(pem[:300] + pem[-30:]) is None
 
 
 @given(st.binary(max_size=200), st.text(max_size=60))
 def test_garbage_has_no_end(data: bytes, text: str) -> None:
     pem = b"-----BEGIN CERTIFICATE-----\n" + base64.b64encode(b"\x30" + data) + b"\n-----END CERTIFICATE-----"
-    for said in (end_of_certificate(data), end_of_certificate(pem), end_of_token(f"a.{text}.c"), end_of_token(text)):
+    for said in (expiry_of_certificate(data), expiry_of_certificate(pem), expiry_of_token(f"a.{text}.c"), expiry_of_token(text)):
         assert said is None or said > 0
 
 
 def test_a_token_in_its_last_tenth_is_renewed_by_nobody() -> None:
     hour = token({"iat": 10000, "exp": 13600})
-    assert [is_forgotten(hour, now_wall_s) for now_wall_s in (10000, 13239, 13241, 14000)] == [False, False, True, True]
-    assert not is_forgotten(token({"exp": 13600}), 13599), "nobody knows for how long it was meant"
+    assert [is_near_expiry(hour, now_wall_s) for now_wall_s in (10000, 13239, 13241, 14000)] == [False, False, True, True]
+    assert not is_near_expiry(token({"exp": 13600}), 13599), "nobody knows for how long it was meant"

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from checks.cloudspace.facts import REST, Cluster, Node, ProviderFacts, ProviderPool, pools_of
+from checks.cloudspace.facts import DEFAULT_POOL, Cluster, Node, ProviderFacts, ProviderPool, pools_of
 
 TWO = Cluster(0.0, (Node("a", "id-1"), Node("b", "id-1", is_ready=False), Node("c", "other")))
 
@@ -27,7 +27,7 @@ def test_a_pool_says_what_is_paid_for_what() -> None:
 
 def test_nodes_without_a_label() -> None:
     plain = Cluster(0.0, (Node("a"), Node("b")))
-    assert counts(None, plain) == {REST: (2, 2)}
+    assert counts(None, plain) == {DEFAULT_POOL: (2, 2)}
     assert counts(ProviderFacts(pools=(ProviderPool("runners", 2),)), plain) == {"runners": (2, 2)}
 
 

@@ -6,8 +6,8 @@ import pytest
 
 from checks.base import Level, Status
 from checks.cloudspace.facts import CloudspaceFacts, Cluster, Leaving, Node, ProviderFacts, ProviderPool, Waiting, pools_of
-from checks.cloudspace.judging import Reading, judge, lasting
-from checks.cloudspace.provider import Known
+from checks.cloudspace.judging import Reading, evaluate, format_duration
+from checks.cloudspace.provider import ProviderState
 from checks.network import Failure, Reason
 
 NOW = 1_790_000_000.0
@@ -32,7 +32,7 @@ def reading(
 ) -> Reading:
     facts = CloudspaceFacts("alpha-east", service_answers=service, pools=pools_of(provider, cluster), cluster=cluster, provider=provider)
     failure = SILENT if cluster is None else None
-    given: dict[str, object] = {"api_failure": failure, "known": Known(provider), **more}
+    given: dict[str, object] = {"api_failure": failure, "known": ProviderState(provider), **more}
     return Reading(facts, **given)  # type: ignore[arg-type]  # each test names its own
 
 
@@ -99,7 +99,7 @@ SITUATIONS = [
         "alpha-east reports an error right after creation; this often clears by itself",
     ),
     (
-        reading(new("Error", 49, reason="ClusterConfigureError"), None, known=Known(errors=3)),
+        reading(new("Error", 49, reason="ClusterConfigureError"), None, known=ProviderState(errors=3)),
         "unhealthy",
         "alpha-east has had no working cluster for 49 min (the provider reports ClusterConfigureError)",
     ),
@@ -109,17 +109,17 @@ SITUATIONS = [
         "the access has expired",
     ),
     (
-        reading(known=Known(READY, Failure(Reason.LOGIN, "the provider rejects the token"))),
+        reading(known=ProviderState(READY, Failure(Reason.LOGIN, "the provider rejects the token"))),
         "unknown",
         "the provider rejects the token",
     ),
     (
-        reading(known=Known(READY, SILENT, silent_s=3 * MIN)),
+        reading(known=ProviderState(READY, SILENT, unreachable_s=3 * MIN)),
         "unknown",
         "the provider's API has been failing for 3 min; last known state: ready",
     ),
     (
-        reading(None, known=Known(None, Failure(Reason.LOCAL, "there is no cloudspace alpha-east"))),
+        reading(None, known=ProviderState(None, Failure(Reason.LOCAL, "there is no cloudspace alpha-east"))),
         "unknown",
         "there is no cloudspace alpha-east",
     ),
@@ -127,7 +127,7 @@ SITUATIONS = [
     (reading(replace(READY, phase="Rebalancing")), "unknown", 'alpha-east reports the unrecognised state "Rebalancing"'),
     (reading(cluster=LOST_NODE), "degraded", "alpha-east has 2 of 3 nodes ready; node-2 stopped reporting 11 min ago"),
     (
-        reading(cluster=None, service=False, known=Known(None, SILENT)),
+        reading(cluster=None, service=False, known=ProviderState(None, SILENT)),
         "unhealthy",
         (
             "the provider itself may be down: alpha-east, its service and the provider's API are unreachable,"
@@ -144,21 +144,21 @@ SITUATIONS = [
 
 @pytest.mark.parametrize(("found", "status", "sentence"), SITUATIONS, ids=[f"{number:02}" for number in range(1, 26)])
 def test_the_situations_that_must_be_told_apart(found: Reading, status: str, sentence: str) -> None:
-    result = judge(found)
+    result = evaluate(found)
     assert (result.status, result.sentence, bool(result.causes)) == (Status(status), sentence, status != "healthy")
 
 
 @pytest.mark.parametrize(
     ("found", "status", "words"),
     [
-        (reading(known=Known(READY, SILENT, silent_s=MIN)), "healthy", "is ready"),
-        (reading(None, known=Known(None, SILENT)), "unknown", "cannot query the provider: it gave no answer"),
+        (reading(known=ProviderState(READY, SILENT, unreachable_s=MIN)), "healthy", "is ready"),
+        (reading(None, known=ProviderState(None, SILENT)), "unknown", "cannot query the provider: it gave no answer"),
         (reading(replace(READY, phase="Rebalancing"), WAITS), "unhealthy", "cannot start new pods"),
         (reading(replace(READY, phase="Rebalancing"), None), "unhealthy", "gave no answer"),
-        (reading(replace(READY, phase="Error"), known=Known(errors=9)), "degraded", "reports Error, but 3 nodes are still ready"),
+        (reading(replace(READY, phase="Error"), known=ProviderState(errors=9)), "degraded", "reports Error, but 3 nodes are still ready"),
         (reading(replace(READY, phase="Provisioning")), "healthy", "is ready"),
-        (reading(new("Error", 49), None, known=Known(errors=2)), "unknown", "if the error persists"),
-        (reading(replace(READY, phase="Error"), None, known=Known(errors=3, failing_s=4 * MIN)), "unhealthy", "for 4 min"),
+        (reading(new("Error", 49), None, known=ProviderState(errors=2)), "unknown", "if the error persists"),
+        (reading(replace(READY, phase="Error"), None, known=ProviderState(errors=3, failing_s=4 * MIN)), "unhealthy", "for 4 min"),
         (reading(bid(won=3, created_wall_s=NOW - 8 * MIN), nodes(0)), "unhealthy", "no nodes yet after 8 min"),
         (reading(None, Cluster(NOW)), "unhealthy", "has no nodes"),
         (
@@ -167,11 +167,15 @@ def test_the_situations_that_must_be_told_apart(found: Reading, status: str, sen
             "could not be probed either: no name",
         ),
         (reading(None, replace(THREE, nodes=LOST_NODE.nodes[2:])), "unhealthy", "has no ready node; node-2 stopped reporting 11 min ago"),
-        (reading(replace(READY, phase="Deleting"), known=Known(READY, SILENT, silent_s=9 * MIN)), "unknown", "last known state: ready"),
+        (
+            reading(replace(READY, phase="Deleting"), known=ProviderState(READY, SILENT, unreachable_s=9 * MIN)),
+            "unknown",
+            "last known state: ready",
+        ),
     ],
 )
 def test_what_counts_more(found: Reading, status: str, words: str) -> None:
-    said = judge(found)
+    said = evaluate(found)
     assert said.status is Status(status)
     assert words in said.sentence
 
@@ -179,21 +183,21 @@ def test_what_counts_more(found: Reading, status: str, words: str) -> None:
 def test_the_region_that_the_provider_names_is_believed() -> None:
     found = reading(replace(READY, region="us-east-1"))
     elsewhere = replace(found, facts=replace(found.facts, region="us-west-1"))
-    result = judge(elsewhere)
+    result = evaluate(elsewhere)
     assert (result.status, result.sentence) == (Status.UNKNOWN, "alpha-east is in region us-east-1, not us-west-1; correct `region`")
-    assert judge(found).status is Status.HEALTHY
+    assert evaluate(found).status is Status.HEALTHY
 
 
 def test_deep_looks_at_pressure_and_at_the_end_of_the_access() -> None:
     pressed = replace(THREE, nodes=(replace(THREE.nodes[0], pressure=("DiskPressure",)), *THREE.nodes[1:]))
     found = reading(cluster=pressed, warn_before_expiry_s=7200)
     deep = replace(found, level=Level.DEEP, facts=replace(found.facts, access_ends_wall_s=NOW + 3600))
-    assert judge(found).status is Status.HEALTHY
+    assert evaluate(found).status is Status.HEALTHY
     words = (
         "node-0 reports DiskPressure; the credentials for cluster alpha-east expire in 60 min (warn_before_expiry: 120 "
         "min); renew the kubeconfig"
     )
-    result = judge(deep)
+    result = evaluate(deep)
     assert (result.status, result.sentence, result.causes) == (Status.DEGRADED, words, ("node_under_pressure", "credentials_expire_soon"))
 
 
@@ -201,17 +205,17 @@ def test_deep_looks_at_pressure_and_at_the_end_of_the_access() -> None:
     ("duration_s", "words"), [(0, "0 s"), (119, "119 s"), (125, "2 min"), (5700, "95 min"), (14400, "4 h"), (2e5, "2 days")]
 )
 def test_durations(duration_s: float, words: str) -> None:
-    assert lasting(duration_s) == words
+    assert format_duration(duration_s) == words
 
 
 def test_a_notice_whose_time_is_long_over_says_nothing() -> None:
     for at_wall_s, status in ((NOW + 60, Status.DEGRADED), (NOW - 60, Status.DEGRADED), (NOW - 3600, Status.HEALTHY)):
-        assert judge(reading(replace(READY, leaving=(Leaving("node-1", at_wall_s),)))).status is status
+        assert evaluate(reading(replace(READY, leaving=(Leaving("node-1", at_wall_s),)))).status is status
 
 
 def test_of_several_pools_the_one_that_lacks_nodes_is_named() -> None:
     found = reading(None, Cluster(NOW, (Node("a", "one"), Node("b", "two", is_ready=False, since_wall_s=NOW))))
-    assert judge(found).sentence.startswith("alpha-east has 1 of 2 nodes ready (two: 0 of 1)")
+    assert evaluate(found).sentence.startswith("alpha-east has 1 of 2 nodes ready (two: 0 of 1)")
 
 
 @pytest.mark.parametrize(
@@ -221,4 +225,4 @@ def test_of_several_pools_the_one_that_lacks_nodes_is_named() -> None:
 def test_a_pool_of_five_passes_at_its_minimum(minimum: int | None, ready: int, expected: str) -> None:
     cluster = Cluster(NOW, tuple(Node(f"node-{number}", "runners", is_ready=number < ready) for number in range(5)))
     found = reading(replace(READY, pools=(ProviderPool("runners", min=minimum),)), cluster)
-    assert (judge(found).status, found.facts.parts["runners"]) == (expected, expected)
+    assert (evaluate(found).status, found.facts.parts["runners"]) == (expected, expected)

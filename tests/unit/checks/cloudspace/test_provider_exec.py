@@ -13,7 +13,7 @@ from checks.network import ProbeFailed, Progress
 
 async def ask(script: str, **options: object) -> ProviderFacts:
     given = {"type": "exec", "command": [sys.executable, "-c", script], **options}
-    return await ExecOptions.model_validate(given).connect("alpha-east").ask(Progress(RunLog()))
+    return await ExecOptions.model_validate(given).connect("alpha-east").query(Progress(RunLog()))
 
 
 async def test_it_is_told_which_cloudspace_and_prints_its_facts() -> None:

@@ -10,7 +10,7 @@ from checks.network import Progress
 
 async def test_it_says_what_is_configured() -> None:
     options = KubernetesOptions.model_validate({"pools": {"a": {"nodes": 4}, "b": {"min": 4, "max": 25}}})
-    facts = await options.connect("alpha-east").ask(Progress(RunLog()))
+    facts = await options.connect("alpha-east").query(Progress(RunLog()))
     assert [(pool.name, pool.wanted, pool.min, pool.max) for pool in facts.pools] == [("a", 4, None, None), ("b", None, 4, 25)]
     assert "eks.amazonaws.com/nodegroup" in options.labels
     assert KubernetesOptions(pool_label="mine").labels == ("mine",)

@@ -10,7 +10,7 @@ from pydantic import ValidationError
 
 from checks.base import RunLog
 from checks.cloudspace.facts import Phase, ProviderFacts
-from checks.cloudspace.provider_spot import NOTICES_BYTES, SpotOptions, read_notices
+from checks.cloudspace.provider_spot import NOTICES_TAIL_BYTES, SpotOptions, read_notices
 from checks.network import ProbeFailed, Progress
 from tests.servers.spot import ORGANISATION, REFRESH_TOKEN, Spot, spot
 
@@ -19,7 +19,7 @@ NOTICE = {"cloudspace": "alpha-east", "Server": "b2e1", "IP": "192.0.2.12", "Tim
 
 async def ask(provider: Spot, **options: object) -> ProviderFacts:
     given = {"type": "spot", "organisation": ORGANISATION, "token": REFRESH_TOKEN, "api_url": provider.url, "login_url": provider.url}
-    return await SpotOptions.model_validate({**given, **options}).connect("alpha-east").ask(Progress(RunLog()))
+    return await SpotOptions.model_validate({**given, **options}).connect("alpha-east").query(Progress(RunLog()))
 
 
 async def test_a_scaled_pool_wants_what_it_has_and_a_win_may_stand_in_the_cloudspace_alone() -> None:
@@ -61,7 +61,7 @@ def test_of_each_server_the_last_notice_counts_however_long_the_file_is(tmp_path
     file = tmp_path / "notices"
     assert read_notices(None) == read_notices(file) == ()
     later = {**NOTICE, "Time": "2026-10-05T10:00:00Z"}
-    file.write_text("\n".join([json.dumps(NOTICE)] * (2 * NOTICES_BYTES // 80) + [json.dumps(later)]), encoding="utf-8")
+    file.write_text("\n".join([json.dumps(NOTICE)] * (2 * NOTICES_TAIL_BYTES // 80) + [json.dumps(later)]), encoding="utf-8")
     assert [notice.time.hour for notice in read_notices(file)] == [10]
     with pytest.raises(ProbeFailed, match=r"notices_file .*: Is a directory"):
         read_notices(tmp_path)

@@ -151,7 +151,7 @@ async def test_a_primary_where_a_lost_name_led_may_be_a_stranger(
     names = NameService(monkeypatch)
     target = parse_target("host=db.example.test user=u")
     monkeypatch.setattr("checks.postgres.client._connect_once", AsyncMock())
-    monkeypatch.setattr("checks.postgres.client.ask", AsyncMock(return_value=in_recovery))
+    monkeypatch.setattr("checks.postgres.client.query_value", AsyncMock(return_value=in_recovery))
     before = await is_writable(target, 5.0)
     names.is_away = True
     after = await is_writable(target, 5.0)

@@ -35,4 +35,4 @@ async def test_it_is_known_whether_a_server_ever_said_a_word(server: object, awa
         with pytest.raises((TimeoutError, psycopg.OperationalError)):
             async with asyncio.timeout(0.3):
                 await log_in(f"host=127.0.0.1 port={port} user=u sslmode=disable", progress)
-    assert progress.awaits == awaits
+    assert progress.awaited_protocol == awaits

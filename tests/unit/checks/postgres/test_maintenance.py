@@ -2,7 +2,7 @@ from dataclasses import replace
 
 import pytest
 
-from checks.postgres.maintenance import HELD_BYTES, IdleSlot, MaintenanceFacts, complaints
+from checks.postgres.maintenance import MAX_RETAINED_BYTES, IdleSlot, MaintenanceFacts, maintenance_warnings
 
 WELL = MaintenanceFacts(
     archive_fails=False,
@@ -15,7 +15,7 @@ WELL = MaintenanceFacts(
 
 
 def test_nothing_is_wrong_with_a_server_that_is_well() -> None:
-    assert list(complaints(WELL)) == []
+    assert list(maintenance_warnings(WELL)) == []
 
 
 @pytest.mark.parametrize(
@@ -23,12 +23,12 @@ def test_nothing_is_wrong_with_a_server_that_is_well() -> None:
     [
         (replace(WELL, archive_fails=True, archive_waits_s=99), "archive_command is failing"),
         (replace(WELL, archive_waits_s=99), "archived for 99 s"),
-        (replace(WELL, idle_slots=(IdleSlot("dr", HELD_BYTES, "extended"),)), "slot dr retains 128.0 MiB"),
+        (replace(WELL, idle_slots=(IdleSlot("dr", MAX_RETAINED_BYTES, "extended"),)), "slot dr retains 128.0 MiB"),
         (replace(WELL, idle_slots=(IdleSlot("dr", 0, "lost"),)), "slot dr has lost WAL"),
         (replace(WELL, oldest_transaction=2_100_000_000), "46 million transaction IDs"),
         (replace(WELL, connections=90), "90 of 97 non-reserved connections"),
     ],
 )
 def test_what_may_stop_it_tomorrow_is_told_with_what_to_do(facts: MaintenanceFacts, words: str) -> None:
-    (said,) = complaints(facts)
+    (said,) = maintenance_warnings(facts)
     assert words in said

@@ -17,11 +17,11 @@ async def never(_: Connection) -> int:
 
 
 async def test_a_failed_login_keeps_nothing_and_closing_twice_is_harmless() -> None:
-    kept = PooledConnection(knocks=True)
+    kept = PooledConnection(tests_new_connections=True)
     with refused() as port:
         target = parse_target(f"host=127.0.0.1 port={port} user=quorate", SecretStr("x"))
         with pytest.raises(ProbeFailed, match="refuses connections"):
-            await kept.ask(target, Progress(RunLog()), never)
+            await kept.run(target, Progress(RunLog()), never)
     assert _POOL.take(target) is None
     await kept.close()
     await kept.close()

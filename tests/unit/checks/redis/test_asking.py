@@ -10,7 +10,7 @@ import pytest
 from pydantic import SecretStr
 
 from checks.network import ProbeFailed, Reason
-from checks.redis.asking import PooledConnection, Server, ask, is_writable
+from checks.redis.asking import PooledConnection, Server, execute_once, is_writable
 from checks.redis.client import Login, network_target
 from tests.servers.lost_names import NameService
 from tests.servers.streams import serving
@@ -34,7 +34,7 @@ async def answering(answer: bytes) -> AsyncIterator[Server]:
 async def test_an_answer_of_a_gigabyte_is_not_read(login: Login) -> None:
     async with answering(b"$1000000000\r\n" + b"x" * (9 << 20)) as server:
         with pytest.raises(ProbeFailed, match=r"^Redis at .* limit of 8 MiB") as failed:
-            await ask(replace(server, login=login), 10.0, "INFO")
+            await execute_once(replace(server, login=login), 10.0, "INFO")
     assert failed.value.failure.reason is Reason.GARBAGE
 
 
@@ -95,9 +95,9 @@ async def test_a_leader_that_cannot_be_reached_takes_no_writes(monkeypatch: pyte
 
 async def test_an_answer_or_why_there_is_none() -> None:
     async with answering(b"$2\r\nhi\r\n") as server:
-        assert await ask(server, 5.0, "INFO") == "hi"
+        assert await execute_once(server, 5.0, "INFO") == "hi"
     with pytest.raises(ProbeFailed) as failed:
-        await ask(server, 5.0, "INFO")
+        await execute_once(server, 5.0, "INFO")
     assert failed.value.failure.reason is Reason.REFUSED
 
 
@@ -115,13 +115,15 @@ async def test_a_kept_connection_is_used_again_and_opened_anew_when_it_has_ended
     async with serving(serve) as port:
         target = network_target("127.0.0.1", port, tls=False, db=0)
         connection = PooledConnection(lambda: Server(target, Login()))
-        assert [await connection.ask(5.0, "INFO") for _ in range(3)] == ["1", "1", "1"]
-        assert await asyncio.gather(connection.ask(5.0, "INFO"), connection.ask(5.0, "INFO")) == ["1", "2"], "one question at a time"
+        assert [await connection.execute(5.0, "INFO") for _ in range(3)] == ["1", "1", "1"]
+        assert await asyncio.gather(connection.execute(5.0, "INFO"), connection.execute(5.0, "INFO")) == ["1", "2"], (
+            "one question at a time"
+        )
         for writer in opened:
             writer.close()
-        assert await connection.ask(5.0, "INFO") == "3"
+        assert await connection.execute(5.0, "INFO") == "3"
         with pytest.raises(ProbeFailed, match="did not respond"):
-            await connection.ask(0.2, "WAIT")
-        assert await connection.ask(5.0, "INFO") == "4", "the late answer would be taken for this one's"
+            await connection.execute(0.2, "WAIT")
+        assert await connection.execute(5.0, "INFO") == "4", "the late answer would be taken for this one's"
         await connection.close()
         await connection.close()

@@ -28,7 +28,7 @@ def check(**options: object) -> RedisCheck:
 
 
 def judged(facts: MeasuredFacts, **options: object) -> tuple[Status, str]:
-    result = check(**options)._judge(facts)
+    result = check(**options)._readiness_finding(facts)
     return result.status, result.sentence.removeprefix("Redis at 192.0.2.1:6379 ")
 
 

@@ -20,7 +20,7 @@ def options_at(host: str, port: int) -> dict[str, object]:
 
 
 def judged(facts: SentinelFacts, level: Level = Level.DEEP) -> tuple[Status, str]:
-    result = SentinelCheck(level, SentinelOptions(host="h"))._judge(facts)
+    result = SentinelCheck(level, SentinelOptions(host="h"))._evaluate(facts)
     return result.status, result.sentence.removeprefix("Sentinel at h:26379 ")
 
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from checks.sentinel.facts import SentinelFacts, address_of, facts_of, named
+from checks.sentinel.facts import SentinelFacts, address_of, parse_facts, parse_pairs
 
 COMMON = {"ip": "192.0.2.1", "port": "6379", "flags": "master", "last-ok-ping-reply": "250"}
 MASTER = {**COMMON, "config-epoch": "3", "num-other-sentinels": "2", "quorum": "2", "down-after-milliseconds": "500"}
@@ -16,7 +16,7 @@ def flat(said: dict[str, str]) -> list[str]:
 def facts(
     master: dict[str, str] = MASTER, replica: dict[str, str] = REPLICA, info: str = "# Sentinel\r\nsentinel_tilt:0\r\n"
 ) -> SentinelFacts:
-    return facts_of(["192.0.2.9", "6379"], flat(master), [flat(replica)], info, "")
+    return parse_facts(["192.0.2.9", "6379"], flat(master), [flat(replica)], info, "")
 
 
 def test_who_is_master_is_not_what_is_monitored() -> None:
@@ -53,14 +53,14 @@ def test_flags_and_tilt() -> None:
 @pytest.mark.parametrize("answer", [None, "text", ["odd"], [1, 2], [["a", "b"]]])
 def test_what_is_no_list_of_names_and_values(answer: object) -> None:
     with pytest.raises(ValueError, match="no list"):
-        named(answer)
+        parse_pairs(answer)
 
 
 def test_answers_of_something_else() -> None:
     with pytest.raises(ValueError, match="no answers of a Sentinel"):
-        facts_of(None, flat(MASTER), [], "", "")
+        parse_facts(None, flat(MASTER), [], "", "")
     with pytest.raises(KeyError):
-        facts_of(["a", "1"], flat(COMMON), [], "", "")
+        parse_facts(["a", "1"], flat(COMMON), [], "", "")
 
 
 def test_addresses() -> None:

@@ -4,8 +4,8 @@ import pytest
 from pydantic import TypeAdapter
 
 from checks.http_client import HttpResponse
-from checks.network import ProbeFailed, Reason, some
-from checks.traefik.api import of_named, of_servers, parse
+from checks.network import ProbeFailed, Reason, join_some
+from checks.traefik.api import entry_findings, parse, server_findings
 from checks.traefik.facts import Router, Service, State
 
 NUMBERS = TypeAdapter(tuple[int, ...])
@@ -28,10 +28,10 @@ def test_what_is_no_answer_says_why(code: int, reason: Reason, words: str) -> No
 
 
 def test_what_is_well_is_not_told() -> None:
-    assert list(of_named("router", "a", (Router("a@file", State.ENABLED),))) == []
-    assert list(of_servers(Service("a@file", State.ENABLED), must_serve=True)) == []
+    assert list(entry_findings("router", "a", (Router("a@file", State.ENABLED),))) == []
+    assert list(server_findings(Service("a@file", State.ENABLED), must_serve=True)) == []
 
 
 def test_a_list_is_told_in_part() -> None:
-    assert some("abc") == "a, b, c"
-    assert some("abcdefg", "; ") == "a; b; c; d; e; and 2 more"
+    assert join_some("abc") == "a, b, c"
+    assert join_some("abcdefg", "; ") == "a; b; c; d; e; and 2 more"

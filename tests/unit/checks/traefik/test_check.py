@@ -6,7 +6,7 @@ from pydantic import ValidationError
 from checks.base import Level, Status
 from checks.findings import Cause, degraded, unhealthy, unknown
 from checks.http_client import HttpResponse
-from checks.traefik.check import TraefikCheck, TraefikOptions, _conclude, _drains
+from checks.traefik.check import TraefikCheck, TraefikOptions, _conclude, _is_draining
 from checks.traefik.facts import Count, LoadBalancer, Overview, Router, Section, Service, State, TraefikFacts
 
 CALM = Overview(http=Section(routers=Count(4), services=Count(5)))
@@ -112,7 +112,7 @@ def test_the_worst_finding_is_the_status_and_what_cannot_be_told_is_worse_than_d
     ],
 )
 def test_traefik_drains_when_it_says_so_itself(code: int, body: bytes, drains: bool) -> None:
-    assert _drains(HttpResponse(code, body, {}, 0.0), 503) is drains
+    assert _is_draining(HttpResponse(code, body, {}, 0.0), 503) is drains
 
 
 def test_every_certificate_of_a_name_is_looked_at_once() -> None:

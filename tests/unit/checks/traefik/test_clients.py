@@ -6,7 +6,7 @@ from agent.toolkit.tls import Tls
 from checks.base import RunLog, Status
 from checks.http_client import HttpClient
 from checks.network import Progress
-from checks.traefik.clients import all_served, expiring, server_name
+from checks.traefik.clients import expiry_findings, fetch_certificates, parse_server_name
 from checks.traefik.facts import Certificate
 from tests.servers.misbehaving import GARBAGE, answering, refused
 
@@ -16,7 +16,7 @@ HOUR_S = 3600.0
 
 @pytest.mark.parametrize(("written", "kept"), [("a.test", ("a.test", 443)), ("a.test:5432", ("a.test", 5432))])
 def test_a_name_may_have_a_port(written: str, kept: tuple[str, int]) -> None:
-    assert server_name(written) == kept
+    assert parse_server_name(written) == kept
 
 
 @pytest.mark.parametrize(
@@ -30,20 +30,20 @@ def test_a_name_may_have_a_port(written: str, kept: tuple[str, int]) -> None:
     ],
 )
 def test_how_long_it_lasts(left_h: int, status: Status | None, words: str) -> None:
-    found = list(expiring([Certificate("a.test", 1, NOW_S + left_h * HOUR_S)], NOW_S, 240 * HOUR_S, 48 * HOUR_S))
+    found = list(expiry_findings([Certificate("a.test", 1, NOW_S + left_h * HOUR_S)], NOW_S, 240 * HOUR_S, 48 * HOUR_S))
     cause = "certificate_expired" if left_h < 0 else "certificate_expires_soon"
     assert found == ([] if status is None else [(status, f"the certificate for a.test {words}", cause, False)])
 
 
 def test_without_a_second_limit_it_is_degraded_at_most() -> None:
-    assert [status for status, *_ in expiring([Certificate("a.test", 1, 0.0)], NOW_S, HOUR_S)] == [Status.DEGRADED]
+    assert [status for status, *_ in expiry_findings([Certificate("a.test", 1, 0.0)], NOW_S, HOUR_S)] == [Status.DEGRADED]
 
 
 async def test_one_that_does_not_answer_does_not_hide_another() -> None:
-    client = HttpClient("it", "https:", Tls(), at="127.0.0.1")
+    client = HttpClient("it", "https:", Tls(), connect_to="127.0.0.1")
     with refused() as nobody:
         async with answering(GARBAGE) as other:
-            certificates, findings = await all_served([("a.test", nobody), ("b.test", other)], client, Progress(RunLog()))
+            certificates, findings = await fetch_certificates([("a.test", nobody), ("b.test", other)], client, Progress(RunLog()))
     assert certificates == ()
     assert [(each.status, each.is_alert_only) for each in findings] == [(Status.UNHEALTHY, False), (Status.UNHEALTHY, True)]
     assert "refuses connections" in findings[0][1]

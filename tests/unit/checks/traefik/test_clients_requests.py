@@ -6,14 +6,14 @@ from agent.toolkit.tls import Tls
 from checks.base import RunLog, Status
 from checks.http_client import HttpClient, HttpResponse
 from checks.network import Progress
-from checks.traefik.clients import OWN_ANSWERS, RequestOptions, ask, judge
+from checks.traefik.clients import TRAEFIK_ERROR_RESPONSES, RequestOptions, evaluate, probe_request
 from tests.servers.misbehaving import answering, refused
 
 URL = "http://web.test/health"
 
 
 def judged(code: int, body: bytes, **options: object) -> str:
-    finding = judge(RequestOptions.model_validate({"url": URL, **options}), HttpResponse(code, body, {}, 0.0))
+    finding = evaluate(RequestOptions.model_validate({"url": URL, **options}), HttpResponse(code, body, {}, 0.0))
     assert finding is None or finding[0] is Status.UNHEALTHY
     return "" if finding is None else finding[1].removeprefix(f"{URL} ")
 
@@ -26,16 +26,16 @@ def test_an_answer_of_the_service_is_one_as_expected() -> None:
     assert judged(200, b"hm", expect_text="well") == "returned HTTP 200, but the body does not contain expect_text"
 
 
-@pytest.mark.parametrize(("code", "body"), OWN_ANSWERS)
+@pytest.mark.parametrize(("code", "body"), TRAEFIK_ERROR_RESPONSES)
 def test_what_traefik_says_itself_never_passes(code: int, body: str) -> None:
     assert judged(code, f"{body}\n".encode(), expect_status=code).startswith(f"returned HTTP {code} from Traefik itself (")
 
 
 async def test_it_is_asked_where_the_entry_point_is_and_by_the_name_of_the_url() -> None:
-    client = HttpClient("the entry point", "http:", Tls(), at="127.0.0.1")
+    client = HttpClient("the entry point", "http:", Tls(), connect_to="127.0.0.1")
     async with answering(b"HTTP/1.1 204 No Content\r\n\r\n", after_bytes=20) as port:
-        assert await ask(RequestOptions(url=f"http://web.test:{port}/"), client, Progress(RunLog())) is None
+        assert await probe_request(RequestOptions(url=f"http://web.test:{port}/"), client, Progress(RunLog())) is None
     with refused() as port:
         url = f"http://web.test:{port}/"
         expected = (Status.UNHEALTHY, f"{url}: the entry point refuses connections", "connection_refused")
-        assert await ask(RequestOptions(url=url), client, Progress(RunLog())) == (*expected, False)
+        assert await probe_request(RequestOptions(url=url), client, Progress(RunLog())) == (*expected, False)

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
-from checks.traefik.facts import LoadBalancer, Overview, Router, Service, State, found
+from checks.traefik.facts import LoadBalancer, Overview, Router, Service, State, entries_named
 
 SERVICE = TypeAdapter(Service)
 URLS = '{"url": "http://192.0.2.1"}, {"url": "http://192.0.2.2"}'
@@ -45,7 +45,7 @@ def test_errors_and_warnings_are_counted_over_all() -> None:
 
 def test_a_name_without_a_provider_is_that_of_any() -> None:
     entries = (Router("web@file", State.ENABLED), Router("web@consul", State.ENABLED), Router("web2@file", State.ENABLED))
-    assert [entry.name for entry in found(entries, "web")] == ["web@file", "web@consul"]
-    assert [entry.name for entry in found(entries, "web@consul")] == ["web@consul"]
-    assert found(entries, "we") == ()
+    assert [entry.name for entry in entries_named(entries, "web")] == ["web@file", "web@consul"]
+    assert [entry.name for entry in entries_named(entries, "web@consul")] == ["web@consul"]
+    assert entries_named(entries, "we") == ()
     assert LoadBalancer().health_check is None

@@ -8,7 +8,7 @@ import pytest
 from checks.base import Status
 from checks.network import ProbeFailed, Reason
 from checks.traefik.facts import Certificate
-from checks.traefik.metrics import not_taken, parse
+from checks.traefik.metrics import parse, reload_findings
 
 RELOADED = "traefik_config_last_reload_success 1.797545262e+09\n"
 
@@ -45,15 +45,15 @@ def changed(file: Path, at_s: float) -> None:
 def test_only_a_file_that_waits_for_too_long_is_told(tmp_path: Path) -> None:
     for name, at_s in (("old.yaml", 100.9), ("refused.yml", 102.0), ("fresh.toml", 195.0), ("notes.txt", 102.0)):
         changed(tmp_path / name, at_s)
-    found = list(not_taken([tmp_path], reloaded_wall_s=100, now_wall_s=200, patience_s=10))
+    found = list(reload_findings([tmp_path], reloaded_wall_s=100, now_wall_s=200, reload_within_s=10))
     assert [status for status, *_ in found] == [Status.DEGRADED]
     assert f"{tmp_path}/refused.yml changed" in found[0][1]
     (tmp_path / "below.d" / "deeper").mkdir(parents=True)
     changed(tmp_path / "below.d" / "deeper" / "lost.yaml", 102.0)
-    assert len(list(not_taken([tmp_path], 100, 200, 10))) == 2, "Traefik reads folders in folders, too"
-    assert list(not_taken([tmp_path / "notes.txt"], 100, 200, 10))  # a file that is named is one of Traefik's
+    assert len(list(reload_findings([tmp_path], 100, 200, 10))) == 2, "Traefik reads folders in folders, too"
+    assert list(reload_findings([tmp_path / "notes.txt"], 100, 200, 10))  # a file that is named is one of Traefik's
 
 
 def test_a_file_that_cannot_be_read_is_our_fault(tmp_path: Path) -> None:
-    found = list(not_taken([tmp_path / "none.yaml"], 100, 200, 10))
+    found = list(reload_findings([tmp_path / "none.yaml"], 100, 200, 10))
     assert found == [(Status.UNKNOWN, f"cannot read {tmp_path}/none.yaml (config_files): No such file or directory", "probe_failed", False)]

@@ -8,15 +8,15 @@ import json
 import pytest
 
 from agent.coordination.consul.requests import (
-    NO_ANSWER_OF_CONSUL,
+    PARSE_ERRORS,
     ConsulResponse,
-    KnownSession,
-    Repeat,
-    cleans_up,
+    RetryPolicy,
+    SessionInfo,
+    cleanup_dead_servers,
     create_session,
     destroy_session,
     get_key,
-    list_folder,
+    list_keys,
     list_sessions,
     raft_multiplier,
     renew_session,
@@ -35,70 +35,70 @@ def answer(body: object, status: int = 200) -> ConsulResponse:
 
 
 def test_a_folder() -> None:
-    request = list_folder("quorate/dc", "pg/")
-    assert (request.method, request.path, request.repeat) == ("GET", "/v1/kv/quorate/dc/pg/?recurse=1&consistent=1", Repeat.SAFE)
+    request = list_keys("quorate/dc", "pg/")
+    assert (request.method, request.path, request.repeat) == ("GET", "/v1/kv/quorate/dc/pg/?recurse=1&consistent=1", RetryPolicy.SAFE)
     items = [
         {"Key": "quorate/dc/pg/lease", "Value": base64.b64encode(b"\x00record").decode(), "ModifyIndex": 9, "Session": "s1"},
         {"Key": "quorate/dc/pg/empty", "Value": None, "ModifyIndex": 3},
     ]
-    snapshot = request.read(answer(items))
+    snapshot = request.parse(answer(items))
     assert snapshot.index == 12
     assert snapshot.entries == {"pg/lease": Entry(b"\x00record", 9, "s1"), "pg/empty": Entry(b"", 3)}
-    assert list_folder("quorate", "pg/").read(answer("", 404)).entries == {}
+    assert list_keys("quorate", "pg/").parse(answer("", 404)).entries == {}
 
 
 def test_waiting_for_a_folder() -> None:
-    assert list_folder("q", "pg/", 12, 0.9).path == "/v1/kv/q/pg/?index=12&wait=900ms&recurse=1&consistent=1"
-    assert "wait=1ms" in list_folder("q", "pg/", 12, 0.0).path, "without a time Consul would wait for 5 minutes"
+    assert list_keys("q", "pg/", 12, 0.9).path == "/v1/kv/q/pg/?index=12&wait=900ms&recurse=1&consistent=1"
+    assert "wait=1ms" in list_keys("q", "pg/", 12, 0.0).path, "without a time Consul would wait for 5 minutes"
 
 
 def test_a_key_with_odd_characters_is_asked_for_as_it_is() -> None:
     assert get_key("q", "a b?c#d%/é").path == "/v1/kv/q/a%20b%3Fc%23d%25/%C3%A9?consistent=1"
-    assert get_key("q", "k").read(answer([{"Key": "q/k", "Value": "MQ==", "ModifyIndex": 1}])) == b"1"
-    assert get_key("q", "k").read(answer("", 404)) is None
+    assert get_key("q", "k").parse(answer([{"Key": "q/k", "Value": "MQ==", "ModifyIndex": 1}])) == b"1"
+    assert get_key("q", "k").parse(answer("", 404)) is None
 
 
 def test_a_transaction() -> None:
     request = transaction(
         "q", (Operation(Verb.CHECK_INDEX, "pg/lease", index=7), Operation(Verb.LOCK, "pg/lease", session="s", value=b"\xff")), 2**64 - 1
     )
-    assert (request.method, request.path, request.repeat) == ("PUT", "/v1/txn", Repeat.NEVER)
+    assert (request.method, request.path, request.repeat) == ("PUT", "/v1/txn", RetryPolicy.NEVER)
     assert json.loads(request.body) == [
         {"KV": {"Verb": "check-index", "Key": "q/pg/lease", "Index": 7}},
         {"KV": {"Verb": "lock", "Key": "q/pg/lease", "Session": "s", "Value": "/w==", "Flags": 2**64 - 1}},
     ]
     done = {"Results": [{"KV": {"ModifyIndex": 7}}, {"KV": {"ModifyIndex": 21}}], "Errors": None}
-    assert request.read(answer(done)) == Committed(21)
-    assert request.read(answer({"Results": None, "Errors": None})) == Committed(0)
+    assert request.parse(answer(done)) == Committed(21)
+    assert request.parse(answer({"Results": None, "Errors": None})) == Committed(0)
     failed = {"Results": None, "Errors": [{"OpIndex": 1, "What": "invalid session"}, {"OpIndex": 2, "What": "else"}]}
-    assert request.read(answer(failed, 409)) == Refused(1, "invalid session")
+    assert request.parse(answer(failed, 409)) == Refused(1, "invalid session")
     with pytest.raises(CoordinationRefused, match="Permission denied: lacks key:write"):
-        request.read(answer({"Errors": [{"OpIndex": 0, "What": "Permission denied: lacks key:write"}]}, 409))
+        request.parse(answer({"Errors": [{"OpIndex": 0, "What": "Permission denied: lacks key:write"}]}, 409))
 
 
 @pytest.mark.parametrize("body", ["", "{}", "[]", '{"Results": [{}]}', '{"Errors": []}', "null", "1"])
 @pytest.mark.parametrize("status", [200, 409])
 def test_an_answer_that_is_none(body: str, status: int) -> None:
     request = transaction("q", (Operation(Verb.SET, "k", value=b""),), 1)
-    with pytest.raises(NO_ANSWER_OF_CONSUL):
-        request.read(ConsulResponse(status, {}, body))
+    with pytest.raises(PARSE_ERRORS):
+        request.parse(ConsulResponse(status, {}, body))
 
 
 def test_sessions() -> None:
     create = create_session("quorate x")
-    assert (create.method, create.path, create.repeat) == ("PUT", "/v1/session/create", Repeat.NEVER)
+    assert (create.method, create.path, create.repeat) == ("PUT", "/v1/session/create", RetryPolicy.NEVER)
     assert json.loads(create.body) == {"name": "quorate x", "checks": [], "lockdelay": "0s", "ttl": "10s"}
-    assert create.read(answer({"ID": "s1"})) == "s1"
-    assert destroy_session("s1").repeat is renew_session("s1").repeat is Repeat.SAFE
-    assert destroy_session("s1").read(answer("true")) is True
-    assert renew_session("s1").read(answer([{"ID": "s1"}])) is True
-    assert renew_session("s1").read(answer("Session id 's1' not found", 404)) is False
-    assert session_exists("s1").read(answer([{"ID": "s1"}])) is True
-    assert session_exists("s1").read(answer("[]")) is False
+    assert create.parse(answer({"ID": "s1"})) == "s1"
+    assert destroy_session("s1").repeat is renew_session("s1").repeat is RetryPolicy.SAFE
+    assert destroy_session("s1").parse(answer("true")) is True
+    assert renew_session("s1").parse(answer([{"ID": "s1"}])) is True
+    assert renew_session("s1").parse(answer("Session id 's1' not found", 404)) is False
+    assert session_exists("s1").parse(answer([{"ID": "s1"}])) is True
+    assert session_exists("s1").parse(answer("[]")) is False
     assert "consistent=1" in session_exists("s1").path
     assert "consistent=1" in list_sessions().path
-    assert list_sessions().read(answer([{"ID": "s1", "Name": "n"}, {"ID": "s2"}])) == (KnownSession("s1", "n"), KnownSession("s2", ""))
-    assert list_sessions().read(answer("null")) == ()
+    assert list_sessions().parse(answer([{"ID": "s1", "Name": "n"}, {"ID": "s2"}])) == (SessionInfo("s1", "n"), SessionInfo("s2", ""))
+    assert list_sessions().parse(answer("null")) == ()
 
 
 @pytest.mark.parametrize(
@@ -107,10 +107,10 @@ def test_sessions() -> None:
 )
 def test_how_slow_elections_are(said: str, server: bool, multiplier: int | None) -> None:
     body = {"Config": {"Server": server}, "DebugConfig": {"ConsulRaftElectionTimeout": said}}
-    assert raft_multiplier().read(answer(body)) == multiplier
-    assert raft_multiplier().read(answer({})) is None
+    assert raft_multiplier().parse(answer(body)) == multiplier
+    assert raft_multiplier().parse(answer({})) is None
 
 
 @pytest.mark.parametrize(("told", "expected"), [({"CleanupDeadServers": True}, True), ({"CleanupDeadServers": False}, False), ({}, False)])
 def test_whether_dead_servers_lose_their_vote(told: dict[str, bool], expected: bool) -> None:
-    assert cleans_up().read(answer(told)) is expected
+    assert cleanup_dead_servers().parse(answer(told)) is expected

@@ -14,11 +14,11 @@ from agent.coordination.consul.access import Access, ConsulConfig
 from agent.coordination.consul.client import ConsulClient
 from agent.coordination.consul.coordinator import ConsulCoordinator
 from agent.coordination.consul.requests import create_session, session_exists
-from agent.coordination.consul.sessions import MARK, Sessions
+from agent.coordination.consul.sessions import NAME_PREFIX, Sessions
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from agent.toolkit.machine import machine_id
-from agent.toolkit.processes import Life, own_life
+from agent.toolkit.processes import ProcessIdentity, current_process
 from tests.lab.servers.consul.consul import ConsulCluster, loopback_cluster
 from tests.plugins.left_out import require_part
 from tests.polling import eventually_async, holds_async
@@ -56,11 +56,11 @@ async def connect() -> AsyncIterator[Connect]:
         await client.close()
 
 
-def full_name(name: str = NAME, machine: str | None = None, nonce: str = "n1", life: Life | None = None) -> str:
-    return MARK + json.dumps([name, machine_id() if machine is None else machine, nonce, *astuple(life or own_life())])
+def full_name(name: str = NAME, machine: str | None = None, nonce: str = "n1", life: ProcessIdentity | None = None) -> str:
+    return NAME_PREFIX + json.dumps([name, machine_id() if machine is None else machine, nonce, *astuple(life or current_process())])
 
 
-DEAD = replace(own_life(), started=own_life().started - 1)
+DEAD = replace(current_process(), started=current_process().started - 1)
 """Our pid, at another time."""
 
 
@@ -77,34 +77,34 @@ async def test_a_session_has_no_lock_delay_and_depends_on_no_check(cluster: Cons
     [
         (full_name(), True),  # of this very client, which does not know it: its answer was lost
         (full_name(life=DEAD), True),
-        (full_name(life=replace(own_life(), boot="another boot")), True),
+        (full_name(life=replace(current_process(), boot="another boot")), True),
         (full_name(nonce="n2"), False),  # of another client of this process
-        (full_name(life=replace(own_life(), namespace="another")), False),  # nobody can tell
+        (full_name(life=replace(current_process(), namespace="another")), False),  # nobody can tell
         (full_name(machine="another machine", life=DEAD), False),
         (full_name(machine="", life=DEAD), False),
         (full_name("quorate-pg-pg2", life=DEAD), False),
-        (full_name(life=DEAD).removeprefix(MARK), False),
-        (MARK + "[]", False),
-        (MARK + "{", False),
-        (MARK + "7", False),
+        (full_name(life=DEAD).removeprefix(NAME_PREFIX), False),
+        (NAME_PREFIX + "[]", False),
+        (NAME_PREFIX + "{", False),
+        (NAME_PREFIX + "7", False),
         ("somebody else's", False),
     ],
 )
 async def test_only_what_nobody_owns_is_swept(cluster: ConsulCluster, connect: Connect, left_behind: str, swept: bool) -> None:
     client, sessions = await connect(cluster.urls[0])
-    other = await client.ask(create_session(left_behind), TIMEOUT_S)
+    other = await client.send(create_session(left_behind), TIMEOUT_S)
     session = await sessions.open(NAME, TIMEOUT_S)
-    assert await client.ask(session_exists(other), TIMEOUT_S) is not swept
-    assert await client.ask(session_exists(session), TIMEOUT_S)
+    assert await client.send(session_exists(other), TIMEOUT_S) is not swept
+    assert await client.send(session_exists(session), TIMEOUT_S)
     await sessions.close_session(other, TIMEOUT_S)
 
 
 async def test_a_machine_without_a_name_sweeps_nothing(cluster: ConsulCluster, connect: Connect, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(consul_session, "machine_id", lambda: "")
     client, sessions = await connect(cluster.urls[0])
-    other = await client.ask(create_session(full_name(machine="", life=DEAD)), TIMEOUT_S)
+    other = await client.send(create_session(full_name(machine="", life=DEAD)), TIMEOUT_S)
     await sessions.open(NAME, TIMEOUT_S)
-    assert await client.ask(session_exists(other), TIMEOUT_S)
+    assert await client.send(session_exists(other), TIMEOUT_S)
 
 
 async def test_sessions_of_another_prefix_are_somebody_elses(cluster: ConsulCluster, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -115,7 +115,7 @@ async def test_sessions_of_another_prefix_are_somebody_elses(cluster: ConsulClus
         return ConsulCoordinator(place, Access(place), SystemClock())
 
     with monkeypatch.context() as elsewhere:
-        elsewhere.setattr(consul_session, "own_life", lambda: replace(own_life(), boot="another boot"))
+        elsewhere.setattr(consul_session, "current_process", lambda: replace(current_process(), boot="another boot"))
         theirs = coordinator("staging")
         before = coordinator("quorate")
     ours = coordinator("quorate")
@@ -131,7 +131,7 @@ async def test_sessions_of_another_prefix_are_somebody_elses(cluster: ConsulClus
 async def test_a_second_session_of_a_name_leaves_the_first(cluster: ConsulCluster, connect: Connect) -> None:
     client, sessions = await connect(cluster.urls[0])
     both = await asyncio.gather(*(sessions.open(NAME, TIMEOUT_S) for _ in range(2)))
-    assert [await client.ask(session_exists(each), TIMEOUT_S) for each in both] == [True, True]
+    assert [await client.send(session_exists(each), TIMEOUT_S) for each in both] == [True, True]
 
 
 @pytest.mark.parametrize("name", ["", "x" * 201])
@@ -160,8 +160,8 @@ async def test_a_sweep_that_fails_costs_nothing_but_itself(connect: Connect) -> 
 
 @pytest.fixture
 def fast(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(consul_session, "RENEW_EVERY_S", 0.05)
-    monkeypatch.setattr(consul_session, "RENEW_AGAIN_S", 0.02)
+    monkeypatch.setattr(consul_session, "RENEW_INTERVAL_S", 0.05)
+    monkeypatch.setattr(consul_session, "RENEW_RETRY_S", 0.02)
     monkeypatch.setattr(consul_session, "RENEW_TIMEOUT_S", 0.2)
 
 
@@ -196,5 +196,7 @@ async def test_a_session_that_was_closed_or_has_ended_is_renewed_no_more(connect
 
 
 async def test_three_renewals_fit_into_a_sessions_time() -> None:
-    assert consul_session.RENEW_EVERY_S * 3 <= consul_session.SESSION_TTL_S
-    assert consul_session.RENEW_EVERY_S + 2 * (consul_session.RENEW_AGAIN_S + consul_session.RENEW_TIMEOUT_S) < consul_session.SESSION_TTL_S
+    assert consul_session.RENEW_INTERVAL_S * 3 <= consul_session.SESSION_TTL_S
+    assert (
+        consul_session.RENEW_INTERVAL_S + 2 * (consul_session.RENEW_RETRY_S + consul_session.RENEW_TIMEOUT_S) < consul_session.SESSION_TTL_S
+    )

@@ -14,7 +14,7 @@ import pytest
 from agent.coordination.coordinator import Committed, Coordinator, Snapshot
 from agent.coordination.local import coordinator as local
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.coordination.local.file import make_if_absent
+from agent.coordination.local.file import create_if_absent
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
@@ -104,7 +104,7 @@ async def test_a_hung_store_does_not_stop_the_loop(coordinator: LocalCoordinator
 @pytest.mark.parametrize("ticks", range(5))
 async def test_a_cancel_that_meets_a_ringing_bell_is_not_lost(coordinator: LocalCoordinator, ticks: int) -> None:
     task = await begin_wait(coordinator)
-    next(iter(coordinator._watcher._bells))[1].set()
+    next(iter(coordinator._watcher._waiters))[1].set()
     for _ in range(ticks):
         await asyncio.sleep(0)
     task.cancel()
@@ -115,12 +115,12 @@ async def test_a_cancel_that_meets_a_ringing_bell_is_not_lost(coordinator: Local
 
 async def test_a_wait_on_a_cancelled_task_leaves_no_bell(coordinator: LocalCoordinator) -> None:
     task = await begin_wait(coordinator)
-    assert coordinator._watcher._bells
+    assert coordinator._watcher._waiters
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task
-    assert not coordinator._watcher._bells
-    assert not coordinator._watcher._wanted.is_set(), "it looks though nobody waits"
+    assert not coordinator._watcher._waiters
+    assert not coordinator._watcher._has_waiters.is_set(), "it looks though nobody waits"
 
 
 async def test_a_change_right_after_a_look_is_not_missed(
@@ -134,7 +134,7 @@ async def test_a_change_right_after_a_look_is_not_missed(
         snapshot = await read(folder, timeout_s)
         if not snapshot.entries:
             await writer.transact(PUT, 5)
-            await next(iter(coordinator._watcher._bells))[1].wait()
+            await next(iter(coordinator._watcher._waiters))[1].wait()
         return snapshot
 
     monkeypatch.setattr(coordinator, "read", read_then_change)
@@ -151,7 +151,7 @@ async def test_a_file_that_is_taken_away_is_an_error_for_every_call(coordinator:
     if how == "deleted":
         path.unlink()
     else:
-        make_if_absent(path.with_name("other.db"), "other", "draft")
+        create_if_absent(path.with_name("other.db"), "other", "draft")
         path.with_name("other.db").replace(path)
     with pytest.raises(CoordinationError, match="deleted or replaced"):
         async with asyncio.timeout(60):
@@ -189,7 +189,7 @@ async def test_closing_under_a_wait_ends_the_watching_thread(coordinator: LocalC
 
 
 async def test_a_disk_that_hangs_at_the_start_is_one_sentence(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(local, "OWN_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(local, "DEFAULT_TIMEOUT_S", 0.0)
     with pytest.raises(CoordinationError, match="timed out after 0 s opening"):
         await LocalCoordinator.open(path, SystemClock())
 

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from agent.coordination.local import file as local_file
-from agent.coordination.local.file import FileGuard, connect, file_system, make_if_absent, refuse_network, sentence
+from agent.coordination.local.file import FileGuard, connect, create_if_absent, describe_error, file_system_type, require_local_disk
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
     path = tmp_path / "store.db"
-    make_if_absent(path, "identity", "draft")
+    create_if_absent(path, "identity", "draft")
     return path
 
 
@@ -26,7 +26,7 @@ def identity(path: Path) -> str:
 
 
 def test_a_store_is_made_once_for_this_user_only_and_leaves_no_draft(path: Path) -> None:
-    make_if_absent(path, "another", "draft")
+    create_if_absent(path, "another", "draft")
     assert identity(path) == "identity"
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert [file.name for file in path.parent.iterdir()] == ["store.db"]
@@ -39,7 +39,7 @@ def test_of_many_who_make_it_at_once_all_find_one_store(tmp_path: Path) -> None:
 
     def make(number: int) -> None:
         start.wait()
-        make_if_absent(path, f"identity-{number}", f"draft-{number}")
+        create_if_absent(path, f"identity-{number}", f"draft-{number}")
         seen.append(identity(path))
 
     threads = [threading.Thread(target=make, args=(number,)) for number in range(8)]
@@ -59,20 +59,20 @@ def test_wal_and_full_fsync_are_on(path: Path) -> None:
 
 def test_a_missing_directory_is_created_for_this_user_only(tmp_path: Path) -> None:
     path = tmp_path / "quorate" / "_coordination" / "store.db"
-    make_if_absent(path, "identity", "draft")
+    create_if_absent(path, "identity", "draft")
     assert path.is_file()
     assert path.parent.stat().st_mode & 0o777 == 0o700
 
 
 def test_a_folder_that_takes_no_files_is_one_sentence() -> None:
     with pytest.raises(CoordinationRefused, match=r"cannot create"):
-        make_if_absent(Path("/proc/store.db"), "identity", "draft")
+        create_if_absent(Path("/proc/store.db"), "identity", "draft")
 
 
 def test_a_full_disk_is_one_sentence_and_leaves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_file, "SCHEMA", "PRAGMA max_page_count = 2;" + local_file.SCHEMA)
     with pytest.raises(CoordinationRefused, match=r"the disk .*store\.db is full"):
-        make_if_absent(tmp_path / "store.db", "identity", "draft")
+        create_if_absent(tmp_path / "store.db", "identity", "draft")
     assert [file.name for file in tmp_path.iterdir()] == []
 
 
@@ -80,7 +80,7 @@ def test_a_full_disk_is_one_sentence_and_leaves_nothing(tmp_path: Path, monkeypa
 def test_a_file_that_is_no_store_is_refused_and_left_alone(tmp_path: Path, content: bytes) -> None:
     path = tmp_path / "store.db"
     path.write_bytes(content)
-    make_if_absent(path, "identity", "draft")
+    create_if_absent(path, "identity", "draft")
     with pytest.raises(CoordinationRefused, match="not a quorate store"):
         connect(path, 5)
     assert path.read_bytes() == content
@@ -114,31 +114,31 @@ def test_a_store_that_is_gone_is_not_made_by_connecting(tmp_path: Path) -> None:
 def test_each_error_of_sqlite_has_its_sentence(code: int, expected: str) -> None:
     error = sqlite3.OperationalError("boom")
     error.sqlite_errorcode = code
-    assert expected in sentence(error, Path("/x"))
+    assert expected in describe_error(error, Path("/x"))
 
 
 # ---------------------------------------------------------------------------------------------------- network
 
 
 def test_a_disk_of_this_host_is_accepted(tmp_path: Path) -> None:
-    refuse_network(tmp_path)
-    assert file_system(Path("/proc")) == 0x9FA0
+    require_local_disk(tmp_path)
+    assert file_system_type(Path("/proc")) == 0x9FA0
     with pytest.raises(FileNotFoundError):
-        file_system(tmp_path / "absent")
+        file_system_type(tmp_path / "absent")
 
 
 @pytest.mark.parametrize(("magic", "name"), sorted(local_file.NETWORK_FILE_SYSTEMS.items()))
 def test_a_network_file_system_is_refused_by_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, magic: int, name: str) -> None:
-    monkeypatch.setattr(local_file, "file_system", lambda _: magic)
+    monkeypatch.setattr(local_file, "file_system_type", lambda _: magic)
     with pytest.raises(CoordinationRefused, match=rf"network file system \({name}\)"):
-        make_if_absent(tmp_path / "store.db", "identity", "draft")
+        create_if_absent(tmp_path / "store.db", "identity", "draft")
     assert [file.name for file in tmp_path.iterdir()] == []
 
 
 def test_a_file_system_is_told_by_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(local_file.NETWORK_FILE_SYSTEMS, 0x9FA0, "procfs")
     with pytest.raises(CoordinationRefused, match=r"\(procfs\)"):
-        refuse_network(Path("/proc"))
+        require_local_disk(Path("/proc"))
 
 
 # ---------------------------------------------------------------------------------------------------- the guard
@@ -165,7 +165,7 @@ def test_the_guard_notices_a_file_that_was_deleted(path: Path, suffix: str) -> N
 def test_the_guard_notices_a_file_that_was_replaced(path: Path, tmp_path: Path) -> None:
     with closing(connect(path, 5)):
         guard = FileGuard.of(path)
-        make_if_absent(tmp_path / "other.db", "other", "draft")
+        create_if_absent(tmp_path / "other.db", "other", "draft")
         (tmp_path / "other.db").replace(path)
         with pytest.raises(CoordinationError, match="deleted or replaced"):
             guard.check()

@@ -12,7 +12,7 @@ import pytest
 
 from agent.coordination.coordinator import Committed, Refused
 from agent.coordination.local import store as local_store
-from agent.coordination.local.file import make_if_absent
+from agent.coordination.local.file import create_if_absent
 from agent.coordination.local.store import Store
 from agent.decision.transaction import Operation, Verb
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
@@ -22,7 +22,7 @@ from agent.toolkit.threads import Withdrawn
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
     path = tmp_path / "store.db"
-    make_if_absent(path, "identity", "draft")
+    create_if_absent(path, "identity", "draft")
     return path
 
 
@@ -202,7 +202,7 @@ def test_a_change_holds_the_write_lock_from_its_first_reading_on(store: Store, p
         looked.append(True)
         return False
 
-    monkeypatch.setattr(local_store, "is_over", look)
+    monkeypatch.setattr(local_store, "has_exited", look)
     put(store, "pg/key")
     assert looked
 

@@ -14,40 +14,40 @@ import trustme
 from aiohttp import web
 
 from agent.configuration.model import ApiTls
-from agent.coordination.peers.client import PeerClient, tls_to_peers
-from agent.coordination.peers.keys import KnownKeys, PeerKeyFile, PeerKeys
-from agent.coordination.peers.signing import STAMP_S, PeerVerifier
-from agent.decision.failsafe import PromiseReply, Question
+from agent.coordination.peers.client import PeerClient, peer_tls_context
+from agent.coordination.peers.keys import AcceptedKeys, PeerKeyFile, PeerKeys
+from agent.coordination.peers.signing import STAMP_TTL_S, PeerVerifier
+from agent.decision.failsafe import PromiseReply, PromiseRequest
 from agent.reporting.metrics import Metrics
 from agent.toolkit.codec import dumps
 from agent.toolkit.errors import ConfigurationError, PeerError
 from agent.web.access import Access
-from agent.web.peers import PeerEdge
+from agent.web.peers import PeerHandlers
 from agent.web.server import make_app, serve
 from tests.unit.agent.stage import ShiftedClock
 from tests.unit.agent.web.face import Face
 
 KEYS = PeerKeys((b"k" * 32, b"o" * 32))
-QUESTION = Question("pg", 7, "round", "pg1", 2.0)
+QUESTION = PromiseRequest("pg", 7, "round", "pg1", 2.0)
 PROMISED = PromiseReply("pg2", "pg", 7, "round", promised=True)
 
 
 @dataclass
 class Desk:
-    asked: list[Question] = field(default_factory=list)
+    asked: list[PromiseRequest] = field(default_factory=list)
     wait: asyncio.Event | None = None
 
-    async def answer(self, question: Question) -> PromiseReply:
-        self.asked.append(question)
+    async def handle_request(self, request: PromiseRequest) -> PromiseReply:
+        self.asked.append(request)
         if self.wait is not None:
             await self.wait.wait()
         return PROMISED
 
 
 @asynccontextmanager
-async def agent(desk: Desk, keys: KnownKeys = KEYS, node: str = "pg2", tls: ApiTls | None = None) -> AsyncIterator[str]:
+async def agent(desk: Desk, keys: AcceptedKeys = KEYS, node: str = "pg2", tls: ApiTls | None = None) -> AsyncIterator[str]:
     """A real agent's edge; its HOST:PORT."""
-    app = make_app(Face().sources, Metrics(), Access(None), PeerEdge(PeerVerifier(node, keys, ShiftedClock()), {"pg": desk}))
+    app = make_app(Face().sources, Metrics(), Access(None), PeerHandlers(PeerVerifier(node, keys, ShiftedClock()), {"pg": desk}))
     serving = await serve(app, "127.0.0.1", 0, tls)
     try:
         yield f"127.0.0.1:{serving.port}"
@@ -72,9 +72,9 @@ async def pretender(handle: Callable[[web.Request], Awaitable[web.StreamResponse
 
 @asynccontextmanager
 async def client(
-    address: str, keys: KnownKeys = KEYS, tls: ApiTls | None = None, clock: ShiftedClock | None = None
+    address: str, keys: AcceptedKeys = KEYS, tls: ApiTls | None = None, clock: ShiftedClock | None = None
 ) -> AsyncIterator[PeerClient]:
-    line = PeerClient("pg1", {"pg2": address}, keys, clock or ShiftedClock(), None if tls is None else tls_to_peers(tls))
+    line = PeerClient("pg1", {"pg2": address}, keys, clock or ShiftedClock(), None if tls is None else peer_tls_context(tls))
     try:
         yield line
     finally:
@@ -85,7 +85,7 @@ async def test_it_asks_and_believes_a_signed_answer() -> None:
     desk = Desk()
     async with agent(desk) as address, client(address) as line:
         for _ in range(3):
-            assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+            assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
     assert desk.asked == [QUESTION] * 3
 
 
@@ -93,34 +93,34 @@ async def test_one_that_is_closed_opens_nothing_anew() -> None:
     async with agent(Desk()) as address, client(address) as line:
         await line.close()
         with pytest.raises(PeerError, match="this agent is stopping"):
-            await line.ask_promise("pg2", QUESTION, 5.0)
+            await line.request_promise("pg2", QUESTION, 5.0)
 
 
 async def test_a_voter_that_restarted_is_asked_once_more_with_its_new_stamp() -> None:
     async with agent(Desk()) as address, client(address) as line:
-        await line.ask_promise("pg2", QUESTION, 5.0)
+        await line.request_promise("pg2", QUESTION, 5.0)
         line._stamps["pg2"] = "an-earlier-life"
-        assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+        assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
 
 
 async def test_no_proxy_of_the_environment_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"):
         monkeypatch.setenv(name, "http://127.0.0.1:1")
     async with agent(Desk()) as address, client(address) as line:
-        assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+        assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
 
 
 async def test_a_wall_clock_that_is_an_hour_off_changes_nothing() -> None:
     clock = ShiftedClock()
-    clock.shift_s = 60 * STAMP_S
+    clock.shift_s = 60 * STAMP_TTL_S
     async with agent(Desk()) as address, client(address, clock=clock) as line:
-        assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+        assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
 
 
 async def test_while_the_key_is_being_changed_both_sides_understand_each_other() -> None:
     old_first = PeerKeys((b"o" * 32, b"k" * 32))
     async with agent(Desk(), old_first) as address, client(address) as line:
-        assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+        assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
 
 
 @pytest.mark.parametrize("first", ["asked.key", "asking.key"])
@@ -135,18 +135,18 @@ async def test_a_key_may_be_changed_on_one_host_after_the_other(tmp_path: Path, 
     asked, asking = (PeerKeyFile(write(name, "k"), ShiftedClock()) for name in ("asked.key", "asking.key"))
     async with agent(Desk(), asked) as address, client(address, asking) as line:
         for name in (first, *{"asked.key", "asking.key"} - {first}):
-            assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+            assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
             write(name, "new")
-            assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+            assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
         async with client(address, PeerKeys((b"new" * 32,))) as restarted:
-            assert await restarted.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+            assert await restarted.request_promise("pg2", QUESTION, 5.0) == PROMISED
 
 
 async def test_another_key_is_refused_by_both_sides() -> None:
     desk = Desk()
     async with agent(desk, PeerKeys((b"x" * 32,))) as address, client(address) as line:
         with pytest.raises(PeerError, match=r"HTTP 401.* pg2.*peer key"):
-            await line.ask_promise("pg2", QUESTION, 5.0)
+            await line.request_promise("pg2", QUESTION, 5.0)
     assert desk.asked == []
 
 
@@ -154,7 +154,7 @@ async def test_an_address_that_is_another_nodes_today_is_not_believed() -> None:
     desk = Desk()
     async with agent(desk, node="pg3") as address, client(address) as line:
         with pytest.raises(PeerError, match="not from the agent of pg2"):
-            await line.ask_promise("pg2", QUESTION, 5.0)
+            await line.request_promise("pg2", QUESTION, 5.0)
     assert desk.asked == []
 
 
@@ -174,7 +174,7 @@ async def test_who_only_repeats_a_signed_answer_is_not_believed() -> None:
 
         async with pretender(repeat) as middle, client(middle) as line:
             with pytest.raises(PeerError, match="not from the agent of pg2"):
-                await line.ask_promise("pg2", QUESTION, 5.0)
+                await line.request_promise("pg2", QUESTION, 5.0)
     assert kept[0][0] == 409, "the first one was believed: it was the answer to that question"
 
 
@@ -198,17 +198,17 @@ async def test_what_is_no_agent_is_not_believed(response: web.Response, complain
 
     async with pretender(handle) as address, client(address) as line:
         with pytest.raises(PeerError, match=complaint):
-            await line.ask_promise("pg2", QUESTION, 5.0)
+            await line.request_promise("pg2", QUESTION, 5.0)
 
 
 async def test_a_voter_that_does_not_answer_costs_its_time_and_no_more() -> None:
     desk = Desk(wait=asyncio.Event())
     async with agent(desk) as address, client(address) as line:
         with pytest.raises(PeerError, match=r"no response within 0.3 s"):
-            await line.ask_promise("pg2", QUESTION, 0.3)
+            await line.request_promise("pg2", QUESTION, 0.3)
         assert desk.wait is not None
         desk.wait.set()
-        assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+        assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
 
 
 async def test_a_voter_that_is_gone_is_a_sentence() -> None:
@@ -216,15 +216,15 @@ async def test_a_voter_that_is_gone_is_a_sentence() -> None:
         pass
     async with client(address) as line:
         with pytest.raises(PeerError, match="unreachable"):
-            await line.ask_promise("pg2", QUESTION, 5.0)
+            await line.request_promise("pg2", QUESTION, 5.0)
         with pytest.raises(PeerError, match="not configured"):
-            await line.ask_promise("pg9", QUESTION, 5.0)
+            await line.request_promise("pg9", QUESTION, 5.0)
 
 
 async def test_a_group_that_it_does_not_vote_in() -> None:
     async with agent(Desk()) as address, client(address) as line:
         with pytest.raises(PeerError, match="HTTP 404"):
-            await line.ask_promise("pg2", Question("other", 7, "round", "pg1", 2.0), 5.0)
+            await line.request_promise("pg2", PromiseRequest("other", 7, "round", "pg1", 2.0), 5.0)
 
 
 # ------------------------------------------------------------------ TLS
@@ -246,7 +246,7 @@ async def test_over_tls_with_and_without_certificates_of_both(tmp_path: Path, cl
     ca = trustme.CA()
     theirs, ours = (certificate(ca, tmp_path, name, client_ca=client_ca) for name in ("pg2.example.test", "pg1.example.test"))
     async with agent(Desk(), tls=theirs) as address, client(address, tls=ours) as line:
-        assert await line.ask_promise("pg2", QUESTION, 5.0) == PROMISED
+        assert await line.request_promise("pg2", QUESTION, 5.0) == PROMISED
 
 
 async def test_a_certificate_of_another_authority_is_refused(tmp_path: Path) -> None:
@@ -256,10 +256,10 @@ async def test_a_certificate_of_another_authority_is_refused(tmp_path: Path) -> 
     ours = certificate(trustme.CA(), tmp_path / "b", "pg1.example.test", client_ca=True)
     async with agent(Desk(), tls=theirs) as address, client(address, tls=ours) as line:
         with pytest.raises(PeerError, match="unreachable"):
-            await line.ask_promise("pg2", QUESTION, 5.0)
+            await line.request_promise("pg2", QUESTION, 5.0)
 
 
 def test_a_bad_certificate_is_one_line(tmp_path: Path) -> None:
     (tmp_path / "x").write_text("nothing")
     with pytest.raises(ConfigurationError, match=r"api\.tls"):
-        tls_to_peers(ApiTls(cert=tmp_path / "x", key=tmp_path / "x"))
+        peer_tls_context(ApiTls(cert=tmp_path / "x", key=tmp_path / "x"))

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.coordination.peers.keys import FORMER_S, PeerKeyFile, load_peer_keys
+from agent.coordination.peers.keys import KEY_GRACE_S, PeerKeyFile, load_peer_keys
 from agent.toolkit.errors import ConfigurationError
 from tests.unit.agent.stage import ShiftedClock
 
@@ -22,7 +22,7 @@ def file(tmp_path: Path) -> Path:
 def test_one_key_a_line_the_first_signs(file: Path) -> None:
     file.write_text(f"# of 2026\n{A}\n\n  {B}\r\n")
     keys = load_peer_keys(file)
-    assert (keys.signing, keys.keys) == (A.encode(), (A.encode(), B.encode()))
+    assert (keys.signing_key, keys.keys) == (A.encode(), (A.encode(), B.encode()))
     assert A not in repr(keys)
 
 
@@ -63,11 +63,11 @@ def test_a_changed_file_counts_at_once_and_the_old_key_for_a_while(file: Path) -
     keys = PeerKeyFile(file, clock)
     assert keys.keys == (A.encode(),)
     file.write_text(B)
-    assert (keys.signing, keys.keys) == (B.encode(), (B.encode(), A.encode()))
-    clock.shift_s = FORMER_S / 2
+    assert (keys.signing_key, keys.keys) == (B.encode(), (B.encode(), A.encode()))
+    clock.shift_s = KEY_GRACE_S / 2
     file.write_text("half")
     assert keys.keys == (B.encode(), A.encode()), "half a key changes nothing"
     file.write_text(A)
     assert keys.keys == (A.encode(), B.encode()), "back again"
-    clock.shift_s = FORMER_S * 1.6
+    clock.shift_s = KEY_GRACE_S * 1.6
     assert keys.keys == (A.encode(),)

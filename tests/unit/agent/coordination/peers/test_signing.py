@@ -6,15 +6,15 @@ import pytest
 
 from agent.coordination.peers import signing as peer_auth
 from agent.coordination.peers.keys import PeerKeys
-from agent.coordination.peers.signing import MAX_NONCES, STAMP_S, Answered, Asked, PeerVerifier, Verdict, signed_with
-from agent.watchdog.protocol import MOST_GROUPS
+from agent.coordination.peers.signing import MAX_NONCES, STAMP_TTL_S, PeerVerifier, SignedReply, SignedRequest, Verdict, find_signing_key
+from agent.watchdog.protocol import MAX_GROUPS
 from tests.unit.agent.stage import ShiftedClock
 
 NEW = b"n" * 32
 OLD = b"o" * 32
 KEYS = PeerKeys((NEW, OLD))
-ASKED = Asked("POST", "/api/v1/peers/pg/promise", "pg1", "pg2", "stamp", "n1", b"{}")
-ANSWERED = Answered(200, "pg1", "pg2", "stamp", "n1", b"{}")
+ASKED = SignedRequest("POST", "/api/v1/peers/pg/promise", "pg1", "pg2", "stamp", "n1", b"{}")
+ANSWERED = SignedReply(200, "pg1", "pg2", "stamp", "n1", b"{}")
 
 
 class WallOff(ShiftedClock):
@@ -34,12 +34,12 @@ def door(clock: ShiftedClock) -> PeerVerifier:
     return PeerVerifier("pg2", KEYS, clock)
 
 
-def asked(door: PeerVerifier, **changes: object) -> Asked:
+def asked(door: PeerVerifier, **changes: object) -> SignedRequest:
     return replace(ASKED, stamp=door.stamp(), **changes)  # type: ignore[arg-type]
 
 
-def judge(door: PeerVerifier, question: Asked, key: bytes = NEW) -> Verdict:
-    return door.judge(question, question.mac(key))[0]
+def judge(door: PeerVerifier, question: SignedRequest, key: bytes = NEW) -> Verdict:
+    return door.verify(question, question.mac(key))[0]
 
 
 def test_who_knows_the_key_comes_in_once(door: PeerVerifier) -> None:
@@ -49,19 +49,19 @@ def test_who_knows_the_key_comes_in_once(door: PeerVerifier) -> None:
     assert judge(door, replace(question, nonce="n2")) is Verdict.ADMITTED, "a stamp is good for more than one question"
 
 
-@pytest.mark.parametrize("name", [f.name for f in fields(Asked)])
+@pytest.mark.parametrize("name", [f.name for f in fields(SignedRequest)])
 def test_everything_that_is_said_is_signed(door: PeerVerifier, name: str) -> None:
     question = asked(door)
     value = getattr(question, name)
     forged = replace(question, **{name: value + (b"x" if isinstance(value, bytes) else "x")})
-    assert door.judge(forged, question.mac(NEW))[0] is Verdict.STRANGER
+    assert door.verify(forged, question.mac(NEW))[0] is Verdict.STRANGER
 
 
-@pytest.mark.parametrize("name", [f.name for f in fields(Answered)])
+@pytest.mark.parametrize("name", [f.name for f in fields(SignedReply)])
 def test_everything_in_an_answer_is_signed(name: str) -> None:
     value = getattr(ANSWERED, name)
     other = replace(ANSWERED, **{name: value + (1 if isinstance(value, int) else b"x" if isinstance(value, bytes) else "x")})
-    assert signed_with(other, ANSWERED.mac(NEW), KEYS) is None
+    assert find_signing_key(other, ANSWERED.mac(NEW), KEYS) is None
 
 
 def test_no_two_questions_look_alike() -> None:
@@ -69,8 +69,8 @@ def test_no_two_questions_look_alike() -> None:
 
 
 def test_a_question_is_no_answer() -> None:
-    plain = Asked("200", "pg1", "pg2", "stamp", "n1", "", b"")
-    assert plain.mac(NEW) != Answered(200, "pg1", "pg2", "stamp", "n1", b"").mac(NEW)
+    plain = SignedRequest("200", "pg1", "pg2", "stamp", "n1", "", b"")
+    assert plain.mac(NEW) != SignedReply(200, "pg1", "pg2", "stamp", "n1", b"").mac(NEW)
 
 
 @pytest.mark.parametrize("changes", [{"receiver": "pg3"}, {"nonce": ""}, {"sender": ""}])
@@ -80,7 +80,7 @@ def test_what_is_meant_for_another_or_says_too_little_does_not_come_in(door: Pee
 
 @pytest.mark.parametrize("mac", ["", "0" * 64, "\udcff", "ß"])
 def test_a_wrong_signature_does_not_come_in(door: PeerVerifier, mac: str) -> None:
-    assert door.judge(asked(door), mac)[0] is Verdict.STRANGER
+    assert door.verify(asked(door), mac)[0] is Verdict.STRANGER
 
 
 def test_a_stranger_makes_it_remember_nothing(door: PeerVerifier) -> None:
@@ -98,9 +98,9 @@ def test_an_old_stamp_and_one_of_the_future_are_stale(door: PeerVerifier, clock:
     question = asked(door)
     clock.shift_s = -1.0
     assert judge(door, question) is Verdict.STALE
-    clock.shift_s = STAMP_S + 1
+    clock.shift_s = STAMP_TTL_S + 1
     assert judge(door, question) is Verdict.STALE
-    clock.shift_s = STAMP_S - 1
+    clock.shift_s = STAMP_TTL_S - 1
     assert judge(door, question) is Verdict.ADMITTED
 
 
@@ -110,7 +110,7 @@ def test_a_record_of_an_earlier_life_is_worth_nothing(door: PeerVerifier, clock:
 
 def test_both_keys_are_believed_and_the_answer_is_signed_with_the_askers(door: PeerVerifier) -> None:
     question = asked(door)
-    assert door.judge(question, question.mac(OLD)) == (Verdict.ADMITTED, OLD)
+    assert door.verify(question, question.mac(OLD)) == (Verdict.ADMITTED, OLD)
 
 
 def test_what_is_remembered_is_bounded_and_forgotten_in_time(
@@ -119,8 +119,8 @@ def test_what_is_remembered_is_bounded_and_forgotten_in_time(
     monkeypatch.setattr(peer_auth, "MAX_NONCES", 8)
     first = [asked(door, nonce=f"a{number}") for number in range(9)]
     assert [judge(door, question) for question in first] == [Verdict.ADMITTED] * 8 + [Verdict.STALE]
-    clock.shift_s = STAMP_S + 1
+    clock.shift_s = STAMP_TTL_S + 1
     assert judge(door, asked(door, nonce="b")) is Verdict.ADMITTED
     assert judge(door, first[0]) is Verdict.STALE
     assert len(door._nonces) == 1
-    assert MAX_NONCES > STAMP_S * MOST_GROUPS / 0.2, "all groups of a node, each asking every 200 ms, for as long as Consul is away"
+    assert MAX_NONCES > STAMP_TTL_S * MAX_GROUPS / 0.2, "all groups of a node, each asking every 200 ms, for as long as Consul is away"

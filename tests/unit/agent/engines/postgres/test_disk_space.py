@@ -8,27 +8,27 @@ from types import SimpleNamespace
 
 import pytest
 
-from agent.engines.postgres.disk_space import LEAST_BYTES, DiskSpace
+from agent.engines.postgres.disk_space import MIN_FREE_BYTES, DiskSpace
 
 
 def test_a_folder_without_room_is_named_until_there_is_room_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
-    free = {"/data": 10 * LEAST_BYTES, "/wal": LEAST_BYTES}
+    free = {"/data": 10 * MIN_FREE_BYTES, "/wal": MIN_FREE_BYTES}
     monkeypatch.setattr(os, "statvfs", lambda folder: SimpleNamespace(f_bavail=free[str(folder)], f_frsize=1))
     room = DiskSpace((Path("/data"), Path("/wal")))
     assert room.shortage() == ""
     free["/wal"] -= 1
     assert room.shortage() == "the file system of /wal is nearly full (32.0 MiB free)"
-    free["/wal"] = 2 * LEAST_BYTES - 1
+    free["/wal"] = 2 * MIN_FREE_BYTES - 1
     assert room.shortage() == "the file system of /wal is nearly full (64.0 MiB free)"
     free["/wal"] += 1
     assert room.shortage() == ""
-    free["/wal"] = LEAST_BYTES
+    free["/wal"] = MIN_FREE_BYTES
     assert room.shortage() == ""
 
 
 def test_only_one_without_a_block_left_is_said_to_fail_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """A leader that nobody can take over from goes on with its last 30 MB; who is woken then is woken for nothing."""
-    free = LEAST_BYTES - 1
+    free = MIN_FREE_BYTES - 1
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=free, f_frsize=1))
     assert DiskSpace((Path("/data"),)).exhausted() == ""
     free = 0

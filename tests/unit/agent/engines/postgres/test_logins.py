@@ -2,7 +2,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from actions.instance import Login
 from actions.postgres.instance import Upstream
-from agent.engines.postgres.logins import login_target, refusal, standby_logins
+from agent.engines.postgres.logins import login_rejection, login_target, standby_logins
 from tests.servers.misbehaving import hung
 from tests.unit.actions.examples import instance
 
@@ -19,6 +19,6 @@ def test_a_follower_needs_replication_and_its_rewind_role_at_each_other_member()
 
 
 async def test_who_is_not_there_or_says_nothing_refuses_nobody() -> None:
-    assert await refusal(login_target("n2", Login("r"), "replication", "host=127.0.0.1 port=1 user=r")) == ""
+    assert await login_rejection(login_target("n2", Login("r"), "replication", "host=127.0.0.1 port=1 user=r")) == ""
     async with hung() as port:
-        assert await refusal(login_target("n2", Login("r"), "replication", f"host=127.0.0.1 port={port} user=r")) == ""
+        assert await login_rejection(login_target("n2", Login("r"), "replication", f"host=127.0.0.1 port={port} user=r")) == ""

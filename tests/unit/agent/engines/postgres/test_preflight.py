@@ -1,7 +1,7 @@
 from pathlib import Path
 
 from agent.configuration.loader import load
-from agent.engines.postgres.preflight import judge
+from agent.engines.postgres.preflight import validate
 
 FILE = """
 state_dir: {folder}/state
@@ -19,6 +19,6 @@ groups:
 async def test_servers_that_do_not_run_are_no_fault(tmp_path: Path) -> None:
     file = tmp_path / "quorate.yaml"
     file.write_text(FILE.format(folder=tmp_path))
-    found = await judge(load(file, {}), "main", "pg1")
-    assert found.faults == ()
-    assert found.cautions == ("group main: Postgres is not running on this node, so its settings were not checked",)
+    found = await validate(load(file, {}), "main", "pg1")
+    assert found.errors == ()
+    assert found.warnings == ("group main: Postgres is not running on this node, so its settings were not checked",)

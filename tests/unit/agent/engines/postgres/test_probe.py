@@ -62,20 +62,20 @@ async def test_a_port_that_refuses_takes_no_writes(tmp_path: Path) -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         port = unused.getsockname()[1]
-    writable, sentence = await probe_of(tmp_path, port).ask("pg1", 5.0)
+    writable, sentence = await probe_of(tmp_path, port).probe_writable("pg1", 5.0)
     assert (writable, sentence) == (False, f"Postgres at 127.0.0.1:{port} refuses connections")
 
 
 async def test_a_silent_one_ends_in_time(tmp_path: Path, silent: socket.socket) -> None:
     async with asyncio.timeout(60):
-        writable, sentence = await probe_of(tmp_path, silent.getsockname()[1]).ask("pg1", 0.1)
+        writable, sentence = await probe_of(tmp_path, silent.getsockname()[1]).probe_writable("pg1", 0.1)
     assert writable is False
     assert sentence
 
 
 async def test_of_a_member_that_this_file_does_not_name_nobody_can_tell(tmp_path: Path) -> None:
     """The lease names its holder; this node's file may be older than the group."""
-    writable, sentence = await probe_of(tmp_path, 5433).ask("pg9", 1.0)
+    writable, sentence = await probe_of(tmp_path, 5433).probe_writable("pg9", 1.0)
     assert (writable, sentence) == (None, "pg9 is not a member of group pg-main in this node's configuration")
 
 

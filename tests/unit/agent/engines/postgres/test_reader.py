@@ -18,7 +18,7 @@ from actions.postgres.instance import Upstream
 from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
 from agent.engines.postgres import reader as postgres_reader
-from agent.engines.postgres.reader import Offline, PostgresReader, parse_sync_names
+from agent.engines.postgres.reader import OfflineStatus, PostgresReader, parse_sync_names
 from checks.network import ProbeFailed, Reason
 from checks.postgres.client import Connection
 from checks.postgres.facts import PostgresFacts, ReceiverFacts, ReplicaFacts
@@ -41,7 +41,7 @@ FACTS = PostgresFacts(
     default_read_only=False,
     sees_all=True,
 )
-OFFLINE = Offline(Position(2, 480), (Branch(1, 90),), "7")
+OFFLINE = OfflineStatus(Position(2, 480), (Branch(1, 90),), "7")
 
 
 @dataclass
@@ -51,7 +51,7 @@ class Server:
     data_dir: Path
     answer: PostgresFacts | Exception = FACTS
     oldest_s: float | None = None
-    offline: Offline = OFFLINE
+    offline: OfflineStatus = OFFLINE
     offline_asked: int = 0
     newest_timeline: int = 0
     is_ours: bool | None = True
@@ -67,7 +67,7 @@ class Server:
         self.reader = PostgresReader(instance(node="pg1", data_dir=self.data_dir), upstreams, lambda _: self.found, self.clock)
         for name in ("_connect", "_floors", "_read_files"):
             setattr(self.reader, name, getattr(self, name))
-        self.reader._oldest_s = lambda: self.oldest_s
+        self.reader._oldest_process_age_s = lambda: self.oldest_s
         self.reader._history = lambda t: (Branch(t - 1, 90),)
 
     async def _connect(self) -> Connection:
@@ -83,7 +83,7 @@ class Server:
     async def _floors(self) -> dict[str, int]:
         return {"max_connections": 100, "max_wal_senders": 10}
 
-    async def _read_files(self) -> Offline:
+    async def _read_files(self) -> OfflineStatus:
         self.offline_asked += 1
         return self.offline
 
@@ -113,7 +113,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
         return {name: connection.settings[name] for name in names}
 
     monkeypatch.setattr(postgres_reader, "read_facts", read_facts)
-    monkeypatch.setattr(postgres_reader, "read_numbers", read_numbers)
+    monkeypatch.setattr(postgres_reader, "read_integer_settings", read_numbers)
     monkeypatch.setattr(postgres_reader, "reachable_timeline", lambda _, timeline, _lsn: max(timeline, one.newest_timeline))
     monkeypatch.setattr(postgres_reader, "was_started_with", lambda *_: one.is_ours)
     yield one
@@ -165,17 +165,17 @@ async def test_a_stopped_server_is_read_from_its_files_once(server: Server, tmp_
 
 async def test_data_that_a_rewind_left_half_done_is_none(server: Server) -> None:
     """(Lab: an agent that died at the end of a rewind left its member down for ever: nothing ordered the copy that alone mends it.)"""
-    server.offline = Offline(None, (), None, initialised=False)
+    server.offline = OfflineStatus(None, (), None, initialised=False)
     seen = await server.reader.read(1.0)
     assert (seen.state, seen.initialised, seen.position) == (ServiceState.DOWN, False, None)
 
 
-def vars_of(offline: Offline) -> tuple[object, ...]:
+def vars_of(offline: OfflineStatus) -> tuple[object, ...]:
     return offline.position, offline.history, offline.system_identifier
 
 
 async def test_files_that_could_not_be_read_are_asked_again(server: Server) -> None:
-    server.offline = Offline(None, (), None)
+    server.offline = OfflineStatus(None, (), None)
     assert (await server.reader.read(1.0)).position is None
     server.offline = OFFLINE
     assert (await server.reader.read(1.0)).position == OFFLINE.position
@@ -252,9 +252,9 @@ async def test_a_standby_is_what_it_says(server: Server, tmp_path: Path) -> None
 async def test_a_full_disk_is_told_whether_it_runs_or_not(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=1, f_frsize=4096))
     full = f"the file system of {server.data_dir} is full (4.0 KiB free)"
-    assert (await server.reader.read(1)).unwell == full
+    assert (await server.reader.read(1)).unhealthy_reason == full
     server.run()
-    assert (await server.reader.read(1)).unwell == full
+    assert (await server.reader.read(1)).unhealthy_reason == full
 
 
 @pytest.mark.parametrize(("newest", "timeline"), [(0, 2), (2, 2), (3, 3)])
@@ -319,18 +319,18 @@ async def test_a_primary_shows_its_standbys_and_whom_commits_wait_for(server: Se
         ("pg3", False, 0, False),
         ("pg4", True, 7, True),
     ]
-    assert {(r.sender, r.reply, r.heard) for r in seen.replicas} == {(100, "12:00", None)}
+    assert {(r.sender_pid, r.reply_stamp, r.last_alive_at) for r in seen.replicas} == {(100, "12:00", None)}
     assert (seen.sync_names, seen.sync_effective_lsn) == (("pg2",), None)
-    server.reader.effective = (("pg2",), 77)
+    server.reader.effective_sync = (("pg2",), 77)
     assert (await server.reader.read(1.0)).sync_effective_lsn == 77
-    server.reader.effective = (("pg3",), 77)
+    server.reader.effective_sync = (("pg3",), 77)
     assert (await server.reader.read(1.0)).sync_effective_lsn is None
-    assert seen.strangers == ("pg4 from this host", "walreceiver from this host"), "a copy of a member's data is no member"
+    assert seen.unknown_replicas == ("pg4 from this host", "walreceiver from this host"), "a copy of a member's data is no member"
 
 
 async def test_a_member_whose_agent_is_of_an_older_version_streams_as_its_node(server: Server) -> None:
     server.run()
-    server.reader.streams = replace(server.reader.streams, said={"pg2": "", "pg3": "quorate/pg3"})
+    server.reader.streams = replace(server.reader.streams, reported_names={"pg2": "", "pg3": "quorate/pg3"})
     streams = (replica("pg2", "streaming", "sync"), replica("pg3", "streaming", "async"))
     server.answer = replace(FACTS, in_recovery=False, receiver=None, replicas=streams, synchronous_standby_names="pg2, pg3")
     seen = await server.reader.read(1.0)
@@ -348,27 +348,27 @@ async def test_a_standby_whose_settings_are_too_low_has_to_be_started_anew(serve
     server.answer = replace(FACTS, is_replay_paused=True)
     server.settings["max_connections"] = 50
     seen = await server.reader.read(1.0)
-    assert seen.must_restart == seen.unwell == "max_connections is 50, lower than the primary's 100"
+    assert seen.restart_reason == seen.unhealthy_reason == "max_connections is 50, lower than the primary's 100"
     server.settings["max_connections"] = 100
     server.run()
     seen = await server.reader.read(1.0)
-    assert (seen.must_restart, seen.unwell) == ("", "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
+    assert (seen.restart_reason, seen.unhealthy_reason) == ("", "WAL replay is paused. To resume it, run SELECT pg_wal_replay_resume()")
 
 
 @pytest.mark.parametrize(("is_ours", "must"), [(True, False), (False, True), (None, False)])
 async def test_a_standby_that_somebody_else_started_has_no_name_that_counts(server: Server, is_ours: bool | None, must: bool) -> None:
     server.run()
     server.is_ours = is_ours
-    assert bool((await server.reader.read(1.0)).must_restart) is must
+    assert bool((await server.reader.read(1.0)).restart_reason) is must
     server.answer = replace(FACTS, in_recovery=False, receiver=None)
-    assert not (await server.reader.read(1.0)).must_restart, "a primary needs none"
+    assert not (await server.reader.read(1.0)).restart_reason, "a primary needs none"
 
 
 async def test_what_somebody_should_look_at_lets_nobody_else_lead(server: Server) -> None:
     server.run()
     server.found = "it could not follow pg2"
     seen = await server.reader.read(1.0)
-    assert (seen.caution, seen.unwell) == ("it could not follow pg2", "")
+    assert (seen.warning, seen.unhealthy_reason) == ("it could not follow pg2", "")
 
 
 async def test_a_connection_that_somebody_ended_says_nothing_of_the_server(server: Server) -> None:
@@ -427,7 +427,7 @@ async def stalls(server: Server, *looks: tuple[float, PostgresFacts]) -> list[bo
     for seconds, answer in looks:
         server.clock.instant = server.clock.instant.after(seconds)
         server.answer = answer
-        seen.append(bool((await server.reader.read(1.0)).unwell))
+        seen.append(bool((await server.reader.read(1.0)).unhealthy_reason))
     return seen
 
 
@@ -436,7 +436,10 @@ async def test_a_primary_whose_wal_disk_hangs_had_better_not_lead(server: Server
     server.run()
     assert await stalls(server, (0, WAITS), (5, WAITS), (4.9, WAITS), (0.1, WAITS), (1, WAITS)) == [False, False, False, True, True]
     seen = await server.reader.read(1.0)
-    assert (seen.state, seen.unwell) == (ServiceState.PRIMARY, "WAL writes have been stalled for 10 s while sessions are waiting for them")
+    assert (seen.state, seen.unhealthy_reason) == (
+        ServiceState.PRIMARY,
+        "WAL writes have been stalled for 10 s while sessions are waiting for them",
+    )
     assert await stalls(server, (0, replace(WAITS, lsn=501)), (9, replace(WAITS, lsn=501))) == [False, False], "it goes on"
 
 
@@ -490,7 +493,7 @@ async def test_a_crashed_primary_has_at_least_what_it_was_seen_to_have(
     server.run()
     await server.reader.read(1.0)
     server.stop()
-    server.offline = Offline(offline, (), "7")
+    server.offline = OfflineStatus(offline, (), "7")
     assert (await server.reader.read(1.0)).position == shown
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from agent.decision.engine_contract import Rejoin
+from agent.decision.engine_contract import RejoinStep
 from agent.engines.postgres.rules import PostgresEngine
 from tests.scenarios.building import context
 from tests.scenarios.words import merge
@@ -16,32 +16,32 @@ ENGINE = PostgresEngine()
 @pytest.mark.parametrize(
     ("change", "rejoin"),
     [
-        ({}, Rejoin.FOLLOW),
-        ({"service": {"position": [2, 3000]}}, Rejoin.FOLLOW),
-        ({"service": {"position": [2, 3001]}}, Rejoin.REWIND),
-        ({"service": {"position": [4, 3000]}}, Rejoin.REWIND),
-        ({"service": {"history": [[1, 1000], [2, 2999]]}}, Rejoin.COPY),
-        ({"service": {"history": []}}, Rejoin.FOLLOW),
-        ({"members": {"pg1": {"history": []}}}, Rejoin.FOLLOW),
-        ({"service": {"own_timelines": [[6, 3]]}}, Rejoin.COPY),
-        ({"service": {"own_timelines": [[6, 3]]}, "members": {"pg1": {"state": "standby"}}}, Rejoin.WAIT),
-        ({"service": {"own_timelines": [[6, 2]]}}, Rejoin.FOLLOW),
-        ({"service": {"own_timelines": [[6, 9]], "position": [9, 1]}}, Rejoin.REWIND),
-        ({"service": {"initialised": False}}, Rejoin.COPY),
-        ({"service": {"initialised": False}, "members": {"pg1": {"state": "standby"}}}, Rejoin.WAIT),
-        ({"service": {"position": "none"}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"position": "none"}}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"system_identifier": "other"}}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"system_identifier": None}}}, Rejoin.FOLLOW),
-        ({"service": {"system_identifier": None}}, Rejoin.FOLLOW),
-        ({"members": {"pg1": {"state": "down"}}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"state": "standby"}}}, Rejoin.FOLLOW),
-        ({"members": {"pg1": {"state": "standby"}}, "service": {"position": [3, 5001]}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"state": "standby"}}, "service": {"position": [2, 100]}}, Rejoin.WAIT),
-        ({"lease": {"promotions": [[7, "pg2", 3, 2, 3000]]}, "service": {"own_timelines": [[7, 3]]}}, Rejoin.FOLLOW),
+        ({}, RejoinStep.FOLLOW),
+        ({"service": {"position": [2, 3000]}}, RejoinStep.FOLLOW),
+        ({"service": {"position": [2, 3001]}}, RejoinStep.REWIND),
+        ({"service": {"position": [4, 3000]}}, RejoinStep.REWIND),
+        ({"service": {"history": [[1, 1000], [2, 2999]]}}, RejoinStep.COPY),
+        ({"service": {"history": []}}, RejoinStep.FOLLOW),
+        ({"members": {"pg1": {"history": []}}}, RejoinStep.FOLLOW),
+        ({"service": {"own_timelines": [[6, 3]]}}, RejoinStep.COPY),
+        ({"service": {"own_timelines": [[6, 3]]}, "members": {"pg1": {"state": "standby"}}}, RejoinStep.WAIT),
+        ({"service": {"own_timelines": [[6, 2]]}}, RejoinStep.FOLLOW),
+        ({"service": {"own_timelines": [[6, 9]], "position": [9, 1]}}, RejoinStep.REWIND),
+        ({"service": {"initialised": False}}, RejoinStep.COPY),
+        ({"service": {"initialised": False}, "members": {"pg1": {"state": "standby"}}}, RejoinStep.WAIT),
+        ({"service": {"position": "none"}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"position": "none"}}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"system_identifier": "other"}}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"system_identifier": None}}}, RejoinStep.FOLLOW),
+        ({"service": {"system_identifier": None}}, RejoinStep.FOLLOW),
+        ({"members": {"pg1": {"state": "down"}}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"state": "standby"}}}, RejoinStep.FOLLOW),
+        ({"members": {"pg1": {"state": "standby"}}, "service": {"position": [3, 5001]}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"state": "standby"}}, "service": {"position": [2, 100]}}, RejoinStep.WAIT),
+        ({"lease": {"promotions": [[7, "pg2", 3, 2, 3000]]}, "service": {"own_timelines": [[7, 3]]}}, RejoinStep.FOLLOW),
     ],
 )
-def test_how_a_member_becomes_the_leaders_standby(change: Mapping[str, Any], rejoin: Rejoin) -> None:
+def test_how_a_member_becomes_the_leaders_standby(change: Mapping[str, Any], rejoin: RejoinStep) -> None:
     ctx = context(merge({"service": {"upstream": "none"}}, change))
     assert ctx.record is not None
     assert ctx.leader is not None

@@ -11,14 +11,14 @@ def test_a_name_is_a_members_or_a_strangers() -> None:
     names = ["quorate/PG2", "pg2", "quorate/pg3", "pg3", "walreceiver"]
     assert [STREAMS.member_of(name) for name in names] == ["pg2", "?pg2", "?quorate/pg3", "pg3", "?walreceiver"]
     assert [STREAMS.name_of(member) for member in ("pg2", "pg3")] == ["quorate/pg2", "pg3"], "the agent of pg3 is of an older version"
-    assert (STREAMS.knows("pg2"), STREAMS.knows("pg3")) == (True, False)
+    assert (STREAMS.uses_stream_name("pg2"), STREAMS.uses_stream_name("pg3")) == (True, False)
 
 
 def test_two_that_stream_as_one_member_are_told() -> None:
     one, other, again = (replace(COPY, address=f"192.0.2.{at}") for at in (12, 13, 12))
-    assert STREAMS.strangers((one, again)) == ()
-    assert STREAMS.strangers((one, other)) == ("pg2 from 192.0.2.12 and 192.0.2.13",)
-    assert STREAMS.strangers((replace(one, application_name="dr", address=None),)) == ("dr from this host",)
+    assert STREAMS.unexpected_replicas((one, again)) == ()
+    assert STREAMS.unexpected_replicas((one, other)) == ("pg2 from 192.0.2.12 and 192.0.2.13",)
+    assert STREAMS.unexpected_replicas((replace(one, application_name="dr", address=None),)) == ("dr from this host",)
 
 
 def test_stored_text_never_becomes_a_name_in_synchronous_standby_names() -> None:

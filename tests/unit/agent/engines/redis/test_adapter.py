@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from actions.base import ActionError
-from actions.redis.files import Line
-from actions.redis.instance import NOBODY, Upstream
+from actions.redis.files import HistoryEntry
+from actions.redis.instance import NO_UPSTREAM, Upstream
 from agent.configuration.loader import parse
 from agent.decision.view import ServiceState
-from agent.engines.redis.adapter import Copied, RedisAdapter, redis_service
+from agent.engines.redis.adapter import RedisAdapter, SyncSource, redis_service
 from checks.redis.facts import LinkFacts
 from tests.guards import GUARD
 
@@ -57,9 +57,9 @@ def link_to(host: str, port: int) -> LinkFacts:
 
 def test_whose_data_a_replica_has_when_the_leader_died_right_after_the_copy() -> None:
     life = (17, 4711)
-    copied = Copied(life, "aa", Upstream("r2", "192.0.2.2", 6379), Line("xx", 4, 3, 500))
-    assert copied.line_of("bb", link_to("192.0.2.2", 6379), life) == Line("bb", 4, 3, 500)
-    assert copied.line_of("bb", link_to(*NOBODY), life) == Line("bb", 4, 3, 500)
-    assert copied.line_of("bb", link_to("192.0.2.9", 6379), life) is None, "somebody sent it elsewhere"
-    assert copied.line_of("aa", link_to("192.0.2.2", 6379), life) is None, "nothing came"
-    assert copied.line_of("bb", link_to(*NOBODY), (18, 4712)) is None, "it was started anew, perhaps empty"
+    copied = SyncSource(life, "aa", Upstream("r2", "192.0.2.2", 6379), HistoryEntry("xx", 4, 3, 500))
+    assert copied.entry_for("bb", link_to("192.0.2.2", 6379), life) == HistoryEntry("bb", 4, 3, 500)
+    assert copied.entry_for("bb", link_to(*NO_UPSTREAM), life) == HistoryEntry("bb", 4, 3, 500)
+    assert copied.entry_for("bb", link_to("192.0.2.9", 6379), life) is None, "somebody sent it elsewhere"
+    assert copied.entry_for("aa", link_to("192.0.2.2", 6379), life) is None, "nothing came"
+    assert copied.entry_for("bb", link_to(*NO_UPSTREAM), (18, 4712)) is None, "it was started anew, perhaps empty"

@@ -8,7 +8,7 @@ import pytest
 
 from actions.redis.aof_position import AofPosition
 from agent.decision.lease import Position
-from agent.engines.redis.aof_position import NOTED_EVERY_S, AofTracker
+from agent.engines.redis.aof_position import RECORD_INTERVAL_S, AofTracker
 from agent.toolkit.instant import Instant
 from checks.redis.facts import Role, parse_info
 from tests.polling import eventually_async
@@ -44,15 +44,15 @@ class Hand:
 async def test_one_note_at_a_time_and_once_a_second() -> None:
     hand = Hand()
     dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
-    dates.keep(FACTS, 3)
-    hand.at = hand.at.after(2 * NOTED_EVERY_S)
-    dates.keep(replace(FACTS, history_bytes=600), 3)
+    dates.record_position(FACTS, 3)
+    hand.at = hand.at.after(2 * RECORD_INTERVAL_S)
+    dates.record_position(replace(FACTS, history_bytes=600), 3)
     await asyncio.sleep(0)
     hand.hangs.set()
     await eventually_async(lambda: hand.noted == [(3, 500, 7)], 5, "the first is noted; for the second the disk was busy")
-    dates.keep(replace(FACTS, role=Role.REPLICA, unappended_bytes=None, history_bytes=700), 3)
-    dates.keep(replace(FACTS, history_bytes=800), 3)
-    dates.keep(replace(FACTS, history_bytes=900), 3)
+    dates.record_position(replace(FACTS, role=Role.REPLICA, unappended_bytes=None, history_bytes=700), 3)
+    dates.record_position(replace(FACTS, history_bytes=800), 3)
+    dates.record_position(replace(FACTS, history_bytes=900), 3)
     await eventually_async(lambda: len(hand.noted) == 2, 5, "the next is noted, unless a replica rewrites its file")
     assert hand.noted[1] == (3, 800, 7)
 
@@ -61,13 +61,13 @@ async def test_a_primary_is_noted_during_a_rewrite_and_when_it_has_exited() -> N
     hand = Hand()
     hand.hangs.set()
     dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
-    dates.keep(FACTS, 3)
+    dates.record_position(FACTS, 3)
     await eventually_async(lambda: len(asyncio.all_tasks()) == 1, 5, "the first is noted")
-    hand.at = hand.at.after(2 * NOTED_EVERY_S)
-    dates.keep(replace(FACTS, unappended_bytes=None, history_bytes=700), 3)
-    dates.keep(replace(FACTS, unappended_bytes=None, history_bytes=800), 3)
-    dates.note_exit()
-    dates.note_exit()
+    hand.at = hand.at.after(2 * RECORD_INTERVAL_S)
+    dates.record_position(replace(FACTS, unappended_bytes=None, history_bytes=700), 3)
+    dates.record_position(replace(FACTS, unappended_bytes=None, history_bytes=800), 3)
+    dates.record_exit()
+    dates.record_exit()
     await eventually_async(lambda: hand.noted == [(3, 500, 7), (3, 700, 7), (3, 793, 0)], 5, "the last position is noted once")
 
 
@@ -84,12 +84,12 @@ async def test_what_was_loaded_is_found_once() -> None:
 
 
 async def test_the_end_is_noted_last_and_only_for_a_server_that_appends(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.engines.redis.aof_position.END_WITHIN_S", 60.0)
+    monkeypatch.setattr("agent.engines.redis.aof_position.WRITE_TIMEOUT_S", 60.0)
     hand = Hand()
     dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
     hand.hangs.set()
-    dates.keep(parse_info(INFO), 3)
-    await dates.end(lambda: hand.note(3, 400, 0))
-    dates.keep(FACTS, 3)
-    await dates.end(lambda: hand.note(3, 600, 0))
+    dates.record_position(parse_info(INFO), 3)
+    await dates.record_stop(lambda: hand.note(3, 400, 0))
+    dates.record_position(FACTS, 3)
+    await dates.record_stop(lambda: hand.note(3, 600, 0))
     assert hand.noted == [(3, 500, 7), (3, 600, 0)]

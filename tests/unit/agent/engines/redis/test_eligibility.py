@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.engines.redis.eligibility import IN_VAIN, STEADY_S, AclProbe, FullSyncTracker
+from agent.engines.redis.eligibility import MAX_UNFINISHED_SYNCS, STABLE_LINK_S, AclProbe, FullSyncTracker
 from agent.toolkit.instant import Instant
 from checks.network import Failure, ProbeFailed, Reason
 from checks.redis.client import Refused
@@ -23,23 +23,23 @@ def after(*links: LinkFacts | None) -> str:
     copies = FullSyncTracker()
     said = ""
     for at_s, link in enumerate(links):
-        said = copies.hear(link, NOW.after(at_s))
+        said = copies.observe(link, NOW.after(at_s))
     return said
 
 
 def test_one_copy_after_another_is_in_vain() -> None:
-    assert "started 3 times" in after(*(COPYING, DOWN) * IN_VAIN)
-    assert "started 3 times" in after(*(COPYING, UP) * IN_VAIN), "the link is up for a moment in between"
-    assert "started 3 times" in after(*(COPYING, None) * (IN_VAIN - 1), COPYING), "it was told again to follow"
+    assert "started 3 times" in after(*(COPYING, DOWN) * MAX_UNFINISHED_SYNCS)
+    assert "started 3 times" in after(*(COPYING, UP) * MAX_UNFINISHED_SYNCS), "the link is up for a moment in between"
+    assert "started 3 times" in after(*(COPYING, None) * (MAX_UNFINISHED_SYNCS - 1), COPYING), "it was told again to follow"
 
 
 @pytest.mark.parametrize(
     "links",
     [
         (COPYING,) * 60,
-        (COPYING, DOWN) * (IN_VAIN - 1),
-        (*(COPYING, DOWN) * IN_VAIN, *(UP,) * (int(STEADY_S) + 1)),
-        (*(COPYING, DOWN) * IN_VAIN, replace(COPYING, host="192.0.2.2")),
+        (COPYING, DOWN) * (MAX_UNFINISHED_SYNCS - 1),
+        (*(COPYING, DOWN) * MAX_UNFINISHED_SYNCS, *(UP,) * (int(STABLE_LINK_S) + 1)),
+        (*(COPYING, DOWN) * MAX_UNFINISHED_SYNCS, replace(COPYING, host="192.0.2.2")),
     ],
     ids=["a long one", "few", "one ended", "of another leader"],
 )
@@ -60,11 +60,11 @@ async def test_a_server_is_asked_once_in_its_life_while_it_refuses_nothing() -> 
 
     rights = AclProbe(ask, "quorate-admin")
     answers["SHUTDOWN"] = "User quorate-admin has no permissions to run the 'shutdown' command"
-    assert "user quorate-admin (`admin`) may not run SHUTDOWN" in await rights.refusal((1, 1), 1.0)
+    assert "user quorate-admin (`admin`) may not run SHUTDOWN" in await rights.denied_command((1, 1), 1.0)
     answers["SHUTDOWN"] = ProbeFailed(Reason.TIMEOUT, "it is late")
-    assert await rights.refusal((1, 1), 1.0) == ""
+    assert await rights.denied_command((1, 1), 1.0) == ""
     answers["SHUTDOWN"] = Refused(Failure(Reason.LOGIN, "no"), "NOPERM", "no permissions to run the 'acl|dryrun' command")
     for life, more in (((1, 1), True), ((1, 1), False), ((2, 2), True)):
         before = len(asked)
-        assert await rights.refusal(life, 1.0) == "", "who may not ask cannot tell"
+        assert await rights.denied_command(life, 1.0) == "", "who may not ask cannot tell"
         assert (len(asked) > before) is more

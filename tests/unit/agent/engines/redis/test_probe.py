@@ -26,5 +26,5 @@ async def test_whom_it_can_ask(tmp_path: Path) -> None:
         RedisProbe(parse(text, "f", {}), "cache")
     file.write_text("hunter2\n")
     probe = RedisProbe(parse(text, "f", {}), "cache")
-    assert await probe.ask("r1", 1.0) == (False, "Redis at 127.0.0.1:1 refuses connections")
-    assert await probe.ask("r9", 1.0) == (None, "r9 is not a member of group cache in this node's configuration")
+    assert await probe.probe_writable("r1", 1.0) == (False, "Redis at 127.0.0.1:1 refuses connections")
+    assert await probe.probe_writable("r9", 1.0) == (None, "r9 is not a member of group cache in this node's configuration")

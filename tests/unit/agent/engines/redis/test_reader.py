@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from actions.redis.aof_position import AofPosition
-from actions.redis.files import Line
+from actions.redis.files import HistoryEntry
 from agent.decision.lease import Position
 from agent.decision.view import Branch, ServiceState
 from agent.engines.redis.aof_position import AofTracker
@@ -60,7 +60,7 @@ class Server:
     answer: str | Exception = REPLICA
     life: tuple[int, int] | None = (7, 70)
     oldest_s: float | None = None
-    known: dict[str, Line] = field(default_factory=lambda: {"aa": Line("aa", 3, 2, 90)})
+    known: dict[str, HistoryEntry] = field(default_factory=lambda: {"aa": HistoryEntry("aa", 3, 2, 90)})
     learnt: list[str] = field(default_factory=list)
     refusal: str = ""
     noted: list[tuple[int, int, int]] = field(default_factory=list)
@@ -70,12 +70,12 @@ class Server:
     def __post_init__(self) -> None:
         self.reader = RedisReader(redis(Path("/nowhere")), {("192.0.2.1", 6379): "r1"}, self._learn)
         self.reader.info = self._info
-        self.reader._connection.ask = self._write
-        self.reader._life = lambda: self.life
-        self.reader._oldest_s = lambda: self.oldest_s
+        self.reader._connection.execute = self._write
+        self.reader._find_server = lambda: self.life
+        self.reader._oldest_process_age_s = lambda: self.oldest_s
         self.reader._is_sealed = lambda: True
-        self.reader._dates = AofTracker(lambda *place: self.noted.append(place), lambda: self.date, ShiftedClock())
-        self.reader._rights = SimpleNamespace(refusal=self._refusal)
+        self.reader._aof = AofTracker(lambda *place: self.noted.append(place), lambda: self.date, ShiftedClock())
+        self.reader._acl_probe = SimpleNamespace(refusal=self._refusal)
 
     async def _info(self, timeout_s: float) -> str:
         assert timeout_s == 1.0
@@ -90,7 +90,7 @@ class Server:
         assert (life, timeout_s) == (self.life, 1.0)
         return self.refusal
 
-    async def _learn(self, facts: RedisFacts) -> Line | None:
+    async def _learn(self, facts: RedisFacts) -> HistoryEntry | None:
         self.learnt.append(facts.replication_id)
         return self.known.get(facts.replication_id)
 
@@ -100,7 +100,7 @@ class Server:
     [(MASTER, ""), (MASTER + "rdb_last_bgsave_status:err\n", "cannot_save"), (REPLICA + "rdb_last_bgsave_status:err\n", "")],
 )
 async def test_only_a_master_that_could_not_save_is_asked_whether_it_takes_writes(answer: str, refuses: str) -> None:
-    assert (await Server(answer, known={"bb": Line("bb", 3, 2, 90)}).reader.read(1.0)).refusal_cause == refuses
+    assert (await Server(answer, known={"bb": HistoryEntry("bb", 3, 2, 90)}).reader.read(1.0)).refusal_cause == refuses
 
 
 async def test_a_master_that_dies_while_its_timeline_is_asked_is_none() -> None:
@@ -108,12 +108,12 @@ async def test_a_master_that_dies_while_its_timeline_is_asked_is_none() -> None:
     server = Server(MASTER)
     assert (await server.reader.read(1.0)).state is ServiceState.PRIMARY, "it lives: somebody else made it master"
 
-    async def die(_: RedisFacts) -> Line | None:
+    async def die(_: RedisFacts) -> HistoryEntry | None:
         server.answer = ProbeFailed(Reason.REFUSED, "it refuses connections")
         return None
 
-    server.reader._learn = die
-    server.reader._known = None
+    server.reader._resolve_timeline = die
+    server.reader._history_entry = None
     assert (await server.reader.read(1.0)).state is ServiceState.STARTING
 
 
@@ -131,8 +131,8 @@ async def test_a_master_and_its_replicas() -> None:
     seen = await server.reader.read(1.0)
     assert (seen.state, seen.position, seen.sentence) == (ServiceState.PRIMARY, Position(0, 0), "accepts writes")
     assert [(r.name, r.streaming, r.flushed_lsn) for r in seen.replicas] == [("r1", True, 490)]
-    assert seen.strangers == ("[::1]:1",), "no member: it is told, and never counted"
-    server.known["bb"] = Line("bb", 4, 3, 400)
+    assert seen.unknown_replicas == ("[::1]:1",), "no member: it is told, and never counted"
+    server.known["bb"] = HistoryEntry("bb", 4, 3, 400)
     assert (await server.reader.read(1.0)).position == Position(4, 500)
 
 
@@ -253,7 +253,7 @@ async def test_nonsense_is_no_reason_to_act() -> None:
 async def test_one_that_does_not_run() -> None:
     server = Server(life=None)
     assert (await server.reader.read(1.0)).state is ServiceState.DOWN
-    server.reader.ended_at = Position(3, 600)
+    server.reader.final_position = Position(3, 600)
     assert (await server.reader.read(1.0)).position == Position(3, 600)
     server.oldest_s = 0.5
     assert (await server.reader.read(1.0)).state is ServiceState.STARTING
@@ -261,4 +261,4 @@ async def test_one_that_does_not_run() -> None:
     assert (await server.reader.read(1.0)).state is ServiceState.CRASHED
     server.life = (7, 70)
     await server.reader.read(1.0)
-    assert server.reader.ended_at is None
+    assert server.reader.final_position is None

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from agent.decision.engine_contract import Rejoin
-from agent.engines.redis.rules import UNDATED, RedisEngine
+from agent.decision.engine_contract import RejoinStep
+from agent.engines.redis.rules import UNKNOWN_POSITION, RedisEngine
 from tests.scenarios.building import context
 from tests.scenarios.words import merge
 
@@ -17,27 +17,27 @@ LINE = [[3, "pg3", 2, 1, 1000], [7, "pg1", 3, 2, 3000]]
 @pytest.mark.parametrize(
     ("change", "rejoin"),
     [
-        ({}, Rejoin.FOLLOW),
-        ({"service": {"position": [2, 3000]}}, Rejoin.FOLLOW),
-        ({"service": {"position": [2, 3001]}}, Rejoin.COPY),
-        ({"service": {"is_reloaded": True}}, Rejoin.COPY),
-        ({"service": {"position": [2, 3000], "is_reloaded": True}}, Rejoin.COPY),
-        ({"service": {"is_reloaded": True}, "members": {"pg1": {"state": "standby"}}}, Rejoin.WAIT),
-        ({"service": {"position": [4, 3000]}}, Rejoin.COPY),
-        ({"service": {"position": [0, 0]}}, Rejoin.COPY),
-        ({"service": {"position": [0, 9], "upstream": "pg1", "receiving": True}}, Rejoin.FOLLOW),
-        ({"service": {"position": [0, 9]}, "members": {"pg1": {"history": [[0, 10]]}}}, Rejoin.COPY),
-        ({"service": {"position": "none"}}, Rejoin.WAIT),
-        ({"service": {"position": "none", "state": "down"}}, Rejoin.COPY),
-        ({"service": {"position": "none", "state": "down"}, "members": {"pg1": {"state": "standby"}}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"position": "none"}}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"state": "down"}}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"state": "standby"}}}, Rejoin.FOLLOW),
-        ({"members": {"pg1": {"state": "standby"}}, "service": {"position": [3, 5001]}}, Rejoin.WAIT),
-        ({"members": {"pg1": {"state": "standby", "position": [0, 0]}}, "service": {"position": [0, 0]}}, Rejoin.WAIT),
+        ({}, RejoinStep.FOLLOW),
+        ({"service": {"position": [2, 3000]}}, RejoinStep.FOLLOW),
+        ({"service": {"position": [2, 3001]}}, RejoinStep.COPY),
+        ({"service": {"is_reloaded": True}}, RejoinStep.COPY),
+        ({"service": {"position": [2, 3000], "is_reloaded": True}}, RejoinStep.COPY),
+        ({"service": {"is_reloaded": True}, "members": {"pg1": {"state": "standby"}}}, RejoinStep.WAIT),
+        ({"service": {"position": [4, 3000]}}, RejoinStep.COPY),
+        ({"service": {"position": [0, 0]}}, RejoinStep.COPY),
+        ({"service": {"position": [0, 9], "upstream": "pg1", "receiving": True}}, RejoinStep.FOLLOW),
+        ({"service": {"position": [0, 9]}, "members": {"pg1": {"history": [[0, 10]]}}}, RejoinStep.COPY),
+        ({"service": {"position": "none"}}, RejoinStep.WAIT),
+        ({"service": {"position": "none", "state": "down"}}, RejoinStep.COPY),
+        ({"service": {"position": "none", "state": "down"}, "members": {"pg1": {"state": "standby"}}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"position": "none"}}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"state": "down"}}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"state": "standby"}}}, RejoinStep.FOLLOW),
+        ({"members": {"pg1": {"state": "standby"}}, "service": {"position": [3, 5001]}}, RejoinStep.WAIT),
+        ({"members": {"pg1": {"state": "standby", "position": [0, 0]}}, "service": {"position": [0, 0]}}, RejoinStep.WAIT),
     ],
 )
-def test_how_a_member_becomes_the_leaders_standby(change: Mapping[str, Any], rejoin: Rejoin) -> None:
+def test_how_a_member_becomes_the_leaders_standby(change: Mapping[str, Any], rejoin: RejoinStep) -> None:
     ctx = context(merge({"service": {"upstream": "none", "receiving": False}}, change))
     assert ctx.record is not None
     assert ctx.leader is not None
@@ -51,7 +51,7 @@ def test_how_a_member_becomes_the_leaders_standby(change: Mapping[str, Any], rej
         ([2, 3000], LINE, ""),
         ([2, 3001], LINE, "it has diverged: it is past the point where the group left timeline 2"),
         ([0, 0], LINE, "it is empty: Redis started without its data, or has never replicated from a primary"),
-        ([0, 9], LINE, UNDATED),
+        ([0, 9], LINE, UNKNOWN_POSITION),
         ([0, 9], [], ""),
         ("none", LINE, "its replication position is unknown"),
     ],
@@ -117,7 +117,7 @@ def test_what_a_restart_has_lost(service: Mapping[str, Any], other: Mapping[str,
     assert ctx.record is not None
     loss = ENGINE.loss(ctx.view.service, {"pg3": ctx.view.members["pg3"]}, ctx.record)
     assert ("" if loss is None else loss.sentence) == sentence
-    assert loss is None or loss.may_pass is ("may have more" in sentence)
+    assert loss is None or loss.is_inconclusive is ("may have more" in sentence)
 
 
 @pytest.mark.parametrize("position", [[0, 0], [2, 3000]])

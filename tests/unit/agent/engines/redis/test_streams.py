@@ -1,4 +1,4 @@
-from agent.engines.redis.streams import members_at, strangers
+from agent.engines.redis.streams import members_at, unexpected_replicas
 
 
 async def test_an_address_is_a_members_whatever_the_file_calls_it() -> None:
@@ -6,4 +6,4 @@ async def test_an_address_is_a_members_whatever_the_file_calls_it() -> None:
     replicas = ("192.0.2.1:6379", "127.0.0.1:6380", "[::1]:6382", "127.0.0.1:6379", "192.0.2.1:6380")
     members = await members_at((*replicas, "192.0.2.1:0"), nodes)
     assert members == {"192.0.2.1:6379": "r1", "127.0.0.1:6380": "r2", "[::1]:6382": "r4"}
-    assert strangers((*replicas, "192.0.2.1:0"), members) == ("127.0.0.1:6379", "192.0.2.1", "192.0.2.1:6380")
+    assert unexpected_replicas((*replicas, "192.0.2.1:0"), members) == ("127.0.0.1:6379", "192.0.2.1", "192.0.2.1:6380")

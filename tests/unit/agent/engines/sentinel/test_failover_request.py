@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from agent.configuration.instances import Sentinel
-from agent.engines.sentinel.failover_request import ask_for_failover
+from agent.engines.sentinel.failover_request import request_failover
 from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from tests.servers.misbehaving import answering, refused
 
@@ -14,17 +14,17 @@ async def test_the_first_that_answers_decides() -> None:
     async with answering(b"-NOQUORUM 1 usable Sentinels.\r\n") as port, answering(b"+OK\r\n+OK\r\n") as other:
         with refused() as dead:
             with pytest.raises(CoordinationRefused, match=f"Sentinel 127.0.0.1:{port} refused the failover: NOQUORUM 1 usable"):
-                await ask_for_failover(SETTINGS, (f"127.0.0.1:{dead}", f"127.0.0.1:{port}"))
-            assert await ask_for_failover(SETTINGS, (f"127.0.0.1:{dead}", f"127.0.0.1:{other}")) == f"127.0.0.1:{other}"
+                await request_failover(SETTINGS, (f"127.0.0.1:{dead}", f"127.0.0.1:{port}"))
+            assert await request_failover(SETTINGS, (f"127.0.0.1:{dead}", f"127.0.0.1:{other}")) == f"127.0.0.1:{other}"
 
 
 async def test_nobody_answers() -> None:
     with refused() as dead, pytest.raises(CoordinationError, match=r"no Sentinel is available .*\(Sentinel .* refuses connections"):
-        await ask_for_failover(SETTINGS, (f"127.0.0.1:{dead}",))
+        await request_failover(SETTINGS, (f"127.0.0.1:{dead}",))
     with pytest.raises(CoordinationError, match="none reports the master"):
-        await ask_for_failover(SETTINGS, ())
+        await request_failover(SETTINGS, ())
 
 
 async def test_a_request_whose_reply_is_lost_is_not_sent_to_another_sentinel() -> None:
     async with answering(b"+OK\r\n") as port, answering(b"+OK\r\n+OK\r\n") as other:
-        assert await ask_for_failover(SETTINGS, (f"127.0.0.1:{port}", f"127.0.0.1:{other}")) == f"127.0.0.1:{port}"
+        assert await request_failover(SETTINGS, (f"127.0.0.1:{port}", f"127.0.0.1:{other}")) == f"127.0.0.1:{port}"

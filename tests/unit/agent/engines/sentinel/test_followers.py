@@ -11,10 +11,10 @@ import pytest
 from actions.base import ActionError, ActionTooLate, Guard
 from agent.decision.command import HookRole
 from agent.decision.situation import SentinelSituation
-from agent.engines.sentinel.followers import MAX_FAILED_HOOKS, Place, SentinelFollower
+from agent.engines.sentinel.followers import MAX_FAILED_HOOKS, FollowerSettings, SentinelFollower
 from agent.engines.sentinel.rules import Choice, Verdict
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateFolder
+from agent.group.disk.state_folder import StateDirectory
 from agent.routing.hooks import HookSpec
 from agent.routing.vips import Vips
 from tests.polling import eventually_async
@@ -31,11 +31,11 @@ class Posts:
     said: list[int | str] = field(default_factory=list)
     guard: Guard | None = None
 
-    def point(self, epoch: int, guard: Guard) -> None:
+    def point_here(self, epoch: int, guard: Guard) -> None:
         self.guard = guard
         self.said.append(epoch)
 
-    def rest(self) -> None:
+    def release(self) -> None:
         self.said.append("rest")
 
     async def close(self) -> None:
@@ -47,8 +47,8 @@ class Following:
 
     def __init__(self, folder: Path, *, broken: bool = False) -> None:
         self.clock = ShiftedClock()
-        self.states = StateFolder.open(folder / "state", WRITER)
-        self.remembered = PersistentGroupState(self.states, "cache")
+        self.states = StateDirectory.open(folder / "state", WRITER)
+        self.persistent_state = PersistentGroupState(self.states, "cache")
         self.file = folder / "said"
         self.file.touch()
         words = "/bin/false" if broken else "/bin/sh", *(() if broken else ("-c", f'echo "$QUORATE_ROLE $QUORATE_EPOCH" >> {self.file}'))
@@ -56,26 +56,26 @@ class Following:
         self.arrived: list[int] = []
         self.ended: list[str] = []
         self.it = SentinelFollower(
-            Place("cache", "r1", HOLD_S, 1.0),
+            FollowerSettings("cache", "r1", HOLD_S, 1.0),
             self.clock,
-            self.remembered,
+            self.persistent_state,
             hooks,
             self.arrived.append,
             lambda _, done, problem: self.ended.append(problem or done),
         )
         self.route = StandInFollower()
         self.posts = Posts()
-        self.it.vips, self.it.signposts = Vips((self.route,), self.clock, lambda _: None), self.posts
+        self.it.vips, self.it.endpoints = Vips((self.route,), self.clock, lambda _: None), self.posts
 
     async def hears(self, leader: str | None, epoch: int = 1) -> float:
         """The sentinels agree on this node now; one pass, and how long to the next."""
         choice = Choice(f"{leader}:1", epoch, self.clock.now(), self.clock.now())
-        self.it.take(Verdict(SentinelSituation.AGREED, "", choice, leader))
-        return await self.it._settle()
+        self.it.set_verdict(Verdict(SentinelSituation.AGREED, "", choice, leader))
+        return await self.it._reconcile()
 
     async def cannot_tell(self) -> None:
-        self.it.take(Verdict(SentinelSituation.UNHEARD, ""))
-        await self.it._settle()
+        self.it.set_verdict(Verdict(SentinelSituation.UNHEARD, ""))
+        await self.it._reconcile()
 
 
 @asynccontextmanager
@@ -91,9 +91,9 @@ async def following(folder: Path, *, broken: bool = False) -> AsyncIterator[Foll
 async def test_all_of_it_goes_with_the_choice(tmp_path: Path) -> None:
     async with following(tmp_path) as one:
         await one.hears("r2")
-        assert (one.route.here, one.it.leads) == (False, False)
+        assert (one.route.here, one.it.is_leader) == (False, False)
         await one.hears("r1", 2)
-        assert (one.route.here, one.it.leads, one.arrived, one.posts.said) == (True, True, [2], [2])
+        assert (one.route.here, one.it.is_leader, one.arrived, one.posts.said) == (True, True, [2], [2])
         assert all(0 < left_s <= HOLD_S for left_s in one.route.lifetimes_s if left_s is not None)
         await eventually_async(lambda: one.ended == ["ran the hooks for elected"])
         await one.hears("r1", 2)
@@ -108,7 +108,7 @@ async def test_whoever_cannot_tell_touches_nothing_and_renews_nothing(tmp_path: 
         await one.hears("r1")
         renewed = len(one.route.lifetimes_s)
         await one.cannot_tell()
-        assert (one.route.here, len(one.route.lifetimes_s), one.it.leads) == (True, renewed, False)
+        assert (one.route.here, len(one.route.lifetimes_s), one.it.is_leader) == (True, renewed, False)
         assert one.posts.guard is not None
         with pytest.raises(ActionTooLate, match="do not report this node"):
             one.posts.guard.permit()
@@ -118,10 +118,10 @@ async def test_permission_ends_when_the_sentinels_were_not_heard_for_long(tmp_pa
     async with following(tmp_path) as one:
         await one.hears("r1")
         one.clock.shift_s += HOLD_S - 1
-        assert 0 < one.it.left_s() < 1.01
+        assert 0 < one.it.remaining_s() < 1.01
         one.clock.shift_s += 1
         with pytest.raises(ActionTooLate, match="in the last 5 s"):
-            one.it.left_s()
+            one.it.remaining_s()
 
 
 async def test_an_address_that_answers_elsewhere_is_asked_for_again_soon(tmp_path: Path) -> None:
@@ -130,7 +130,7 @@ async def test_an_address_that_answers_elsewhere_is_asked_for_again_soon(tmp_pat
         assert await one.hears("r1") < 0.1
         assert (one.route.here, one.arrived) == (False, [])
         one.route.other = None
-        await one.it._settle()
+        await one.it._reconcile()
         assert (one.route.here, one.arrived) == (True, [1])
 
 
@@ -148,14 +148,14 @@ async def test_a_hook_that_fails_is_left_alone_in_the_end(tmp_path: Path) -> Non
             await eventually_async(lambda count=count: len(one.ended) == count)  # type: ignore[misc]
             await asyncio.sleep(0)
         await one.hears("r1")
-        assert one.it._hooking is None or one.it._hooking.done()
-        assert (len(one.ended), one.remembered.state.told) == (MAX_FAILED_HOOKS, None)
+        assert one.it._hook_task is None or one.it._hook_task.done()
+        assert (len(one.ended), one.persistent_state.state.told) == (MAX_FAILED_HOOKS, None)
 
 
 async def test_who_was_never_told_that_it_leads_is_told_nothing(tmp_path: Path) -> None:
     async with following(tmp_path) as one:
         await one.hears("r2")
-        assert one.it._hooking is None
+        assert one.it._hook_task is None
 
 
 async def test_it_settles_at_once_when_the_choice_changes(tmp_path: Path) -> None:
@@ -163,7 +163,7 @@ async def test_it_settles_at_once_when_the_choice_changes(tmp_path: Path) -> Non
         running = asyncio.create_task(one.it.run())
         await asyncio.sleep(0)
         choice = Choice("r1:1", 1, one.clock.now(), one.clock.now())
-        one.it.take(Verdict(SentinelSituation.AGREED, "", choice, "r1"))
+        one.it.set_verdict(Verdict(SentinelSituation.AGREED, "", choice, "r1"))
         await eventually_async(lambda: one.route.here, 0.9, "long before the next look")
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)

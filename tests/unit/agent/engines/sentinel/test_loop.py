@@ -13,10 +13,10 @@ from agent.configuration.loader import parse
 from agent.decision.event_kind import EventKind
 from agent.decision.situation import SentinelSituation
 from agent.decision.view import IntentKind, VipView
-from agent.engines.sentinel.loop import RESTLESS_S, SentinelLoop, members_of
-from agent.engines.sentinel.rules import Hearing
+from agent.engines.sentinel.loop import FAILOVER_POLL_S, SentinelLoop, members_of
+from agent.engines.sentinel.rules import PollOutcome
 from agent.group.disk.persistent_state import PersistentGroupState
-from agent.group.disk.state_folder import StateFolder
+from agent.group.disk.state_folder import StateDirectory
 from agent.reporting.events import EventLog
 from agent.toolkit.errors import CoordinationRefused
 from tests.unit.agent.stage import WRITER, ShiftedClock
@@ -41,7 +41,7 @@ R2 = "redis2.example.test:6380"
 class Played:
     """The loop of node r1, not started: what its Sentinels say is set by hand."""
 
-    def __init__(self, states: StateFolder) -> None:
+    def __init__(self, states: StateDirectory) -> None:
         self.clock = ShiftedClock()
         self.audit = EventLog(self.clock, structlog.get_logger())
         self.loop = SentinelLoop(parse(FILE, "f", {}), "cache", "r1", self.clock, self.audit, PersistentGroupState(states, "cache"), ())
@@ -50,12 +50,12 @@ class Played:
         """What each of them names; None: it is silent."""
         now = self.clock.now()
         for watch, master in zip(self.loop._watches, masters, strict=True):
-            hearing = Hearing.SILENT if master is None else Hearing.ANSWERS
+            hearing = PollOutcome.UNREACHABLE if master is None else PollOutcome.RESPONDED
             problem = "no answer" if master is None else ""
             watch.view = replace(
-                watch.view, hearing=hearing, problem=problem, asked=now, since=now, master=master or "", epoch=epoch, sentinels=3
+                watch.view, outcome=hearing, problem=problem, queried_at=now, since=now, master=master or "", epoch=epoch, sentinels=3
             )
-        self.loop._judge()
+        self.loop._update_verdict()
 
     def told(self, kind: EventKind) -> list[str]:
         return [event.sentence for event in self.audit.recent() if event.kind is kind]
@@ -63,7 +63,7 @@ class Played:
 
 @pytest.fixture
 def played(tmp_path: Path) -> Iterator[Played]:
-    states = StateFolder.open(tmp_path, WRITER)
+    states = StateDirectory.open(tmp_path, WRITER)
     yield Played(states)
     states.close()
 
@@ -84,18 +84,18 @@ def test_it_tells_what_changes_once(played: Played) -> None:
 
 def test_during_a_failover_it_asks_more_often(played: Played) -> None:
     played.say(R1, R1, R1)
-    assert played.loop._pause_s() == played.loop.settings.every
+    assert played.loop._poll_interval_s() == played.loop.settings.every
     played.say(R2, R1, None, epoch=2)
-    assert (played.loop.verdict.situation, played.loop._pause_s()) == (SentinelSituation.SWITCHING, RESTLESS_S)
+    assert (played.loop.verdict.situation, played.loop._poll_interval_s()) == (SentinelSituation.SWITCHING, FAILOVER_POLL_S)
 
 
 def test_it_says_how_long_everything_took_to_follow(played: Played) -> None:
-    played.loop._switched("s", R1)
-    played.loop._switched("other", R1)
-    assert all(watch._woken.is_set() for watch in played.loop._watches)
+    played.loop._on_switch_master("s", R1)
+    played.loop._on_switch_master("other", R1)
+    assert all(watch._wakeup.is_set() for watch in played.loop._watches)
     played.say(R1, R1, R1)
     played.clock.shift_s += 0.25
-    played.loop._arrived(1)
+    played.loop._on_routed(1)
     (sentence,) = played.told(EventKind.LEADER_FOLLOWED)
     where, _, took = sentence.partition(", ")
     assert (where, float(took.removesuffix(" s after +switch-master")) >= 0.25) == ("all client routing points to r1", True)
@@ -105,7 +105,7 @@ def test_it_says_how_long_everything_took_to_follow(played: Played) -> None:
 def test_each_change_of_a_route_is_an_event(played: Played) -> None:
     played.loop.vips_changed((VipView("vip x", present=True),))
     played.loop.vips_changed((VipView("vip x", present=True),))
-    played.loop.vips_changed((VipView("vip x", present=True, rival="m", sentence="answers elsewhere"),))
+    played.loop.vips_changed((VipView("vip x", present=True, conflicting_mac="m", sentence="answers elsewhere"),))
     assert played.told(EventKind.ROUTE_CHANGED) == ["vip x: unknown -> present", "vip x: present -> conflict: answers elsewhere"]
 
 
@@ -115,6 +115,6 @@ async def test_a_switchover_needs_somebody_to_relieve(played: Played) -> None:
 
 
 def test_a_sentinels_script_brings_the_next_question_forward(played: Played) -> None:
-    played.loop.hear_of("Sentinel: +odown master m")
+    played.loop.on_script_event("Sentinel: +odown master m")
     assert played.told(EventKind.SENTINEL_SPOKE) == ["Sentinel: +odown master m"]
-    assert all(watch._woken.is_set() for watch in played.loop._watches)
+    assert all(watch._wakeup.is_set() for watch in played.loop._watches)

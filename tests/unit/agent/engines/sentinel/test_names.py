@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from agent.engines.sentinel.names import MemberNames
-from agent.toolkit.names import LastKnown
+from agent.toolkit.names import FallbackResolver
 
 HOSTS = {"redis1": ["192.0.2.1"], "redis1.example.test": ["192.0.2.1", "2001:db8::1"], "redis2": ["192.0.2.2"]}
 
@@ -29,11 +29,11 @@ def look_up(host: str) -> list[str]:
     ],
 )
 async def test_a_member_is_known_by_any_of_its_names(members: list[str], said: str, listed: str) -> None:
-    assert await MemberNames(members, LastKnown(0.1, look_up)).listed(said) == listed
+    assert await MemberNames(members, FallbackResolver(0.1, look_up)).normalise(said) == listed
 
 
 async def test_a_name_service_that_hangs_keeps_no_answer_away() -> None:
-    resolver = LastKnown(0.1)
+    resolver = FallbackResolver(0.1)
 
     async def hang(host: str) -> list[str]:
         del host
@@ -41,4 +41,4 @@ async def test_a_name_service_that_hangs_keeps_no_answer_away() -> None:
         return []
 
     resolver.resolve = hang  # type: ignore[method-assign]
-    assert await MemberNames(["redis1:6379"], resolver).listed("192.0.2.1:6379") == "192.0.2.1:6379"
+    assert await MemberNames(["redis1:6379"], resolver).normalise("192.0.2.1:6379") == "192.0.2.1:6379"

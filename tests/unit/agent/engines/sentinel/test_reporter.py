@@ -24,12 +24,12 @@ class Listening:
         self.clock = clock
         self.coordinator = coordinator
         self.metrics = Metrics()
-        self.metrics.keep([], ["cache"])
+        self.metrics.set_subjects([], ["cache"])
         self.it = SentinelReporter("cache", "r2", clock, EventLog(clock, structlog.get_logger()), self.metrics, coordinator)
 
     def hears(self, leader: str | None, epoch: int = 1, situation: SentinelSituation = SentinelSituation.AGREED) -> None:
         choice = None if leader is None else Choice(f"{leader}:1", epoch, self.clock.now(), self.clock.now())
-        self.it.judged(Verdict(situation, "", choice, leader))
+        self.it.on_verdict(Verdict(situation, "", choice, leader))
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ async def test_each_change_is_written_with_how_long_nobody_led(listening: Listen
     listening.hears("r2", 4, SentinelSituation.SWITCHING)
     listening.hears("r2", 4)
     listening.hears("r3", 6)
-    await eventually_async(lambda: not listening.it._writing)
+    await eventually_async(lambda: not listening.it._write_tasks)
     first, second = await read_history(listening.coordinator, "cache")
     assert (first.epoch, first.leader, first.previous_leader, first.reason) == (4, "r2", "r1", HistoryReason.SENTINEL)
     assert 3 <= first.duration_s < 4
@@ -62,5 +62,5 @@ async def test_whoever_leads_at_first_is_no_change(listening: Listening) -> None
     listening.hears(None, situation=SentinelSituation.UNHEARD)
     listening.hears("r2", 7)
     listening.hears("r2", 8)
-    assert not listening.it._writing
+    assert not listening.it._write_tasks
     assert await read_history(listening.coordinator, "cache") == ()

@@ -12,8 +12,8 @@ import pytest
 
 from agent.configuration.instances import Sentinel
 from agent.engines.sentinel.names import MemberNames
-from agent.engines.sentinel.rules import Hearing, SentinelView
-from agent.engines.sentinel.watch import SentinelWatch, login_of, switched_to, view_of
+from agent.engines.sentinel.rules import PollOutcome, SentinelView
+from agent.engines.sentinel.watch import SentinelWatch, login_of, parse_switch_master, view_of
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import Instant
 from checks.redis.client import Login
@@ -31,13 +31,13 @@ FACTS = SentinelFacts("a:1", 4, is_down=True, is_failing_over=False, is_tilted=F
     [("m 192.0.2.1 1 192.0.2.2 2", "192.0.2.2:2"), ("other 192.0.2.1 1 192.0.2.2 2", None), ("m 1", None), (7, None)],
 )
 def test_where_a_master_went(text: object, address: str | None) -> None:
-    assert switched_to(text, "m") == address
+    assert parse_switch_master(text, "m") == address
 
 
 def test_since_when_it_names_this_master() -> None:
-    first = view_of(FACTS, SentinelView("s", Hearing.SILENT, NOW, NOW, "no answer"), NOW.after(1))
-    assert (first.hearing, first.problem, first.master, first.epoch, first.sentinels, first.is_down) == (
-        Hearing.ANSWERS,
+    first = view_of(FACTS, SentinelView("s", PollOutcome.UNREACHABLE, NOW, NOW, "no answer"), NOW.after(1))
+    assert (first.outcome, first.problem, first.master, first.epoch, first.sentinels, first.is_down) == (
+        PollOutcome.RESPONDED,
         "",
         "a:1",
         4,
@@ -70,16 +70,16 @@ async def watched(port: int) -> AsyncIterator[SentinelWatch]:
 async def test_a_process_that_is_gone_refuses() -> None:
     with refused() as port:
         async with watched(port) as watch:
-            await eventually_async(lambda: watch.view.hearing is Hearing.REFUSES)
+            await eventually_async(lambda: watch.view.outcome is PollOutcome.REJECTED)
             assert "refuses connections" in watch.view.problem
 
 
 async def test_whoever_says_nothing_is_silent() -> None:
     async with hung() as port, watched(port) as watch:
         await eventually_async(lambda: "did not respond within" in watch.view.problem)
-        assert watch.view.hearing is Hearing.SILENT
+        assert watch.view.outcome is PollOutcome.UNREACHABLE
 
 
 async def test_something_else_refuses_too() -> None:
     async with answering(b"HTTP/1.1 400 Bad Request\r\n\r\n") as port, watched(port) as watch:
-        await eventually_async(lambda: watch.view.hearing is Hearing.REFUSES)
+        await eventually_async(lambda: watch.view.outcome is PollOutcome.REJECTED)

@@ -15,10 +15,10 @@ from agent.configuration.instances import Service as Section
 from agent.decision.view import ServiceState, ServiceView
 from agent.engines.contract import SupportsHealthChecks
 from agent.engines.service.adapter import ServiceAdapter
-from agent.engines.service.place import place_of
-from agent.engines.service.rules import NOWHERE
+from agent.engines.service.place import target_of
+from agent.engines.service.rules import FIXED_POSITION
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 from agent.watchdog.places import pids_of
 from checks.base import Status
 from tests.polling import eventually
@@ -37,7 +37,7 @@ def made() -> Iterator[list[ServiceAdapter]]:
     services: list[ServiceAdapter] = []
     yield services
     for service in services:
-        place = service._place
+        place = service._target
         for pid in () if place is None else pids_of(place):
             os.kill(pid, signal.SIGKILL)
         for child in service._children:
@@ -48,7 +48,7 @@ def service_of(tmp_path: Path, made: list[ServiceAdapter], runs: str, **keys: ob
     folder = tmp_path / "own"
     folder.mkdir(exist_ok=True)
     section = Section.model_validate({"runs": runs, "program": ["/bin/sleep", "60"], "directory": folder, **keys})
-    made.append(ServiceAdapter(section, place_of(section, 0.5), tmp_path / "g.leads", SystemClock()))
+    made.append(ServiceAdapter(section, target_of(section, 0.5), tmp_path / "g.leads", SystemClock()))
     return made[-1]
 
 
@@ -74,18 +74,18 @@ async def test_alone_it_stands_by_without_a_process_and_a_crash_is_told(tmp_path
 async def test_alone_it_is_stopped_cleanly_and_fenced(tmp_path: Path, made: list[ServiceAdapter]) -> None:
     service = service_of(tmp_path, made, "leader")
     await service.promote(None, (), GUARD)
-    assert await service.stop(GUARD) == NOWHERE
+    assert await service.stop(GUARD) == FIXED_POSITION
     await service.promote(None, (), GUARD)
     await service.fence(GUARD)
     assert service.main_pid() is None
-    assert (service.guarded_as, service.data_dir) == (Kind.FOLDER, tmp_path / "own")
+    assert (service.guarded_as, service.data_dir) == (TargetKind.FOLDER, tmp_path / "own")
 
 
 async def test_an_agent_that_restarts_finds_it(tmp_path: Path, made: list[ServiceAdapter]) -> None:
     await service_of(tmp_path, made, "leader").promote(None, (), GUARD)
     heir = service_of(tmp_path, made, "leader")
     assert (await read(heir)).state is ServiceState.PRIMARY
-    assert await heir.stop(GUARD) == NOWHERE
+    assert await heir.stop(GUARD) == FIXED_POSITION
 
 
 async def test_it_does_not_outlive_a_permission_that_ended_meanwhile(tmp_path: Path, made: list[ServiceAdapter]) -> None:
@@ -114,7 +114,7 @@ async def test_what_runs_everywhere_leads_by_a_mark_and_lives_on_after_a_fence(t
     await service.fence(GUARD)
     assert (await read(service)).state is ServiceState.DOWN
     assert service.main_pid() == pid
-    assert (service.guarded_as, service.data_dir) == (Kind.ADDRESSES, None)
+    assert (service.guarded_as, service.data_dir) == (TargetKind.ADDRESSES, None)
 
 
 async def test_a_mark_of_another_boot_is_none(tmp_path: Path, made: list[ServiceAdapter]) -> None:
@@ -128,8 +128,8 @@ async def test_it_says_what_its_checks_say(tmp_path: Path, made: list[ServiceAda
     service = service_of(tmp_path, made, "everywhere", health=["edge"], program=None, directory=None)
     assert isinstance(service, SupportsHealthChecks)
     await service.start(GUARD)
-    service.hear("edge", Status.UNHEALTHY, "returned HTTP 502")
-    assert (await read(service)).unwell == "edge: returned HTTP 502"
+    service.on_check_result("edge", Status.UNHEALTHY, "returned HTTP 502")
+    assert (await read(service)).unhealthy_reason == "edge: returned HTTP 502"
 
 
 async def test_what_nobody_can_start_says_so(tmp_path: Path, made: list[ServiceAdapter]) -> None:
@@ -157,7 +157,9 @@ async def test_what_no_fence_finds_is_never_called_over(
         await service.promote(None, (), GUARD)
     eventually(lambda: service.main_pid() is None)
     seen = await read(service)
-    assert (seen.state, "fencing cannot find it" in seen.unwell) == (ServiceState.PRIMARY, True), "nobody else may begin another one"
+    assert (seen.state, "fencing cannot find it" in seen.unhealthy_reason) == (ServiceState.PRIMARY, True), (
+        "nobody else may begin another one"
+    )
     with pytest.raises(ActionError, match="fencing cannot find it"):
         await service.fence(GUARD)
     with pytest.raises(ActionError, match="fencing cannot find it"):
@@ -185,15 +187,15 @@ def strays() -> Iterator[Callable[[], list[int]]]:
 async def test_who_ends_right_after_the_start_rests(tmp_path: Path, made: list[ServiceAdapter]) -> None:
     service = service_of(tmp_path, made, "leader", program=["/bin/false"])
     await service.start(GUARD)
-    assert (await read(service)).unwell == ""
+    assert (await read(service)).unhealthy_reason == ""
     with contextlib.suppress(ActionError):  # it may be seen to run before it ends
         await service.promote(None, (), GUARD)
     eventually(lambda: service.main_pid() is None)
-    assert (await read(service)).unwell.startswith("the service keeps failing to start")
+    assert (await read(service)).unhealthy_reason.startswith("the service keeps failing to start")
     await service.fence(GUARD)
     await service.start(GUARD)
     seen = await read(service)
-    assert (seen.state, seen.unwell.partition(":")[0]) == (ServiceState.STANDBY, "the service keeps failing to start")
+    assert (seen.state, seen.unhealthy_reason.partition(":")[0]) == (ServiceState.STANDBY, "the service keeps failing to start")
 
 
 async def test_a_user_that_is_not_there_is_said_and_ends_no_agent(tmp_path: Path, made: list[ServiceAdapter]) -> None:
@@ -201,7 +203,7 @@ async def test_a_user_that_is_not_there_is_said_and_ends_no_agent(tmp_path: Path
     with pytest.raises(ActionError, match="user no-such-user does not exist"):
         await service.start(GUARD)
     seen = await read(service)
-    assert (seen.state, seen.unwell) == (ServiceState.DOWN, "system user no-such-user does not exist")
+    assert (seen.state, seen.unhealthy_reason) == (ServiceState.DOWN, "system user no-such-user does not exist")
 
 
 async def test_a_fence_that_is_not_permitted_says_so(tmp_path: Path, made: list[ServiceAdapter], monkeypatch: pytest.MonkeyPatch) -> None:
@@ -209,6 +211,6 @@ async def test_a_fence_that_is_not_permitted_says_so(tmp_path: Path, made: list[
         raise PermissionError(1, "Operation not permitted")
 
     service = service_of(tmp_path, made, "leader")
-    monkeypatch.setattr("agent.engines.service.adapter.strike_place", refuse)
+    monkeypatch.setattr("agent.engines.service.adapter.kill_target", refuse)
     with pytest.raises(ActionError, match=r"cannot kill .*: Operation not permitted"):
         await service.fence(GUARD)

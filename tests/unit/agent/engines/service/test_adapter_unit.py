@@ -17,8 +17,8 @@ from agent.configuration.instances import Service as Section
 from agent.decision.view import ServiceState
 from agent.engines.service.adapter import ServiceAdapter
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.deadline import Kind, Target
-from agent.watchdog.places import strike_place
+from agent.watchdog.deadline import Target, TargetKind
+from agent.watchdog.places import kill_target
 from tests.guards import GUARD
 from tests.polling import eventually_async
 
@@ -41,9 +41,9 @@ def make(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     (tmp_path / "own").mkdir()
     section = Section.model_validate({"runs": "leader", "unit": "job.service", "start_timeout": 5.0, "stop_timeout": 5.0})
-    place = Target(str(tmp_path / "own"), os.getuid(), 0.5, kind=Kind.FOLDER.value)
+    place = Target(str(tmp_path / "own"), os.getuid(), 0.5, kind=TargetKind.FOLDER.value)
     yield lambda: ServiceAdapter(section, place, tmp_path / "g.leads", SystemClock())
-    strike_place(place)
+    kill_target(place)
 
 
 async def cut_short(service: ServiceAdapter, folder: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from actions.base import ActionError
 from actions.docker_engine import Container, ContainerState, DockerEngine
-from agent.engines.service.container import ServiceContainer, group_of_process, usual_group
+from agent.engines.service.container import ServiceContainer, cgroup_of_process, default_cgroup
 from agent.engines.service.place import MOUNTS, cgroup_root
 
 CREATED = ContainerState.CREATED
@@ -27,7 +27,7 @@ HERE = cgroup_root(MOUNTS)
     ],
 )
 def test_where_docker_will_put_it(parent: str, has_systemd: bool, group: str) -> None:
-    assert usual_group(Container(CREATED, "7f", cgroup_parent=parent), has_systemd=has_systemd) == HERE / group
+    assert default_cgroup(Container(CREATED, "7f", cgroup_parent=parent), has_systemd=has_systemd) == HERE / group
 
 
 @pytest.mark.parametrize(
@@ -42,8 +42,8 @@ def test_where_docker_will_put_it(parent: str, has_systemd: bool, group: str) ->
 def test_a_number_alone_is_no_process_of_the_container(tmp_path: Path, said: str, group: str | None) -> None:
     (tmp_path / "12").mkdir()
     (tmp_path / "12" / "cgroup").write_text(said, encoding="ascii")
-    assert group_of_process(12, "7f", tmp_path) == (None if group is None else HERE / group)
-    assert group_of_process(13, "7f", tmp_path) is None
+    assert cgroup_of_process(12, "7f", tmp_path) == (None if group is None else HERE / group)
+    assert cgroup_of_process(13, "7f", tmp_path) is None
 
 
 class Afar(DockerEngine):
@@ -53,7 +53,7 @@ class Afar(DockerEngine):
         super().__init__("tcp://192.0.2.1:2375", 1.0)
         self.runs = False
 
-    async def look(self, name: str) -> Container:  # noqa: ARG002 - it has one
+    async def inspect(self, name: str) -> Container:  # noqa: ARG002 - it has one
         return Container(RUNNING, "7f", os.getpid()) if self.runs else Container(CREATED, "7f")
 
     async def has_systemd_cgroups(self) -> bool:
@@ -69,31 +69,31 @@ class Afar(DockerEngine):
 
 async def test_what_no_watchdog_here_could_end_is_ended_and_refused(tmp_path: Path) -> None:
     engine = Afar()
-    container = ServiceContainer("job", engine, tmp_path / "link", 0.5, is_alone=True)
+    container = ServiceContainer("job", engine, tmp_path / "link", 0.5, is_leader_only=True)
     for _ in range(2):
         with pytest.raises(ActionError, match="processes are not visible"):
             await container.start(1.0)
         assert not engine.runs
     engine.runs = True
-    await container.look()
-    assert container.runs_unseen, "a hand may start it: then it counts"
-    await container.settle_kill()
+    await container.poll()
+    assert container.is_running_invisibly, "a hand may start it: then it counts"
+    await container.complete_kill()
     assert not engine.runs
-    anywhere = ServiceContainer("job", engine, tmp_path / "other", 0.5, is_alone=False)
+    anywhere = ServiceContainer("job", engine, tmp_path / "other", 0.5, is_leader_only=False)
     await anywhere.start(1.0)
-    assert anywhere.runs_unseen, "what runs everywhere is never killed"
-    assert anywhere.fault == ""
+    assert anywhere.is_running_invisibly, "what runs everywhere is never killed"
+    assert anywhere.start_error == ""
 
 
 async def test_what_leads_is_not_unwell_because_docker_says_nothing(tmp_path: Path) -> None:
     """An agent that was restarted while Docker was away gave its healthy service up, and could not even prove that it had ended."""
-    container = ServiceContainer("job", Afar(), tmp_path / "link", 0.5, is_alone=True)
-    container._silence = "docker cannot be reached"
-    assert (container.unwell(is_active=True), container.unwell(is_active=False)) == ("", "docker cannot be reached")
+    container = ServiceContainer("job", Afar(), tmp_path / "link", 0.5, is_leader_only=True)
+    container._docker_error = "docker cannot be reached"
+    assert (container.problem(is_active=True), container.problem(is_active=False)) == ("", "docker cannot be reached")
 
 
 async def test_a_link_that_cannot_be_kept_is_said(tmp_path: Path) -> None:
-    container = ServiceContainer("job", Afar(), tmp_path / "nowhere" / "link", 0.5, is_alone=True)
+    container = ServiceContainer("job", Afar(), tmp_path / "nowhere" / "link", 0.5, is_leader_only=True)
     with pytest.raises(ActionError, match="link: No such file"):
-        await container.ask()
+        await container.refresh()
     assert not container.is_known

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from agent.engines.service.health import YOUNG_S, Health
+from agent.engines.service.health import STARTUP_GRACE_S, Health
 from agent.toolkit.instant import NANOSECONDS, Instant
 from checks.base import Status
 
@@ -11,58 +11,58 @@ def at(second: float) -> Instant:
 
 def test_it_is_unwell_while_one_of_its_checks_is_unhealthy() -> None:
     health = Health(("a", "b"))
-    assert not health.hear("other", Status.UNHEALTHY, "x")
-    assert health.hear("a", Status.UNHEALTHY, "refuses")
-    assert health.hear("b", Status.UNHEALTHY, "late")
-    assert health.unwell(at(0), is_active=False) == "a: refuses; b: late"
-    health.hear("a", Status.UNKNOWN, "cannot ask")
-    health.hear("b", Status.DEGRADED, "slow")
-    assert health.unwell(at(0), is_active=False) == ""
+    assert not health.on_check_result("other", Status.UNHEALTHY, "x")
+    assert health.on_check_result("a", Status.UNHEALTHY, "refuses")
+    assert health.on_check_result("b", Status.UNHEALTHY, "late")
+    assert health.problem(at(0), is_active=False) == "a: refuses; b: late"
+    health.on_check_result("a", Status.UNKNOWN, "cannot ask")
+    health.on_check_result("b", Status.DEGRADED, "slow")
+    assert health.problem(at(0), is_active=False) == ""
 
 
 def test_nothing_is_held_against_one_that_was_just_started() -> None:
     health = Health(("a",))
-    health.hear("a", Status.UNHEALTHY, "refuses")
-    health.started(at(0))
-    health.hear("a", Status.UNHEALTHY, "returned HTTP 404")
-    assert health.unwell(at(YOUNG_S - 0.1), is_active=True) == ""
-    assert health.unwell(at(YOUNG_S), is_active=True) == "a: returned HTTP 404"
+    health.on_check_result("a", Status.UNHEALTHY, "refuses")
+    health.record_start(at(0))
+    health.on_check_result("a", Status.UNHEALTHY, "returned HTTP 404")
+    assert health.problem(at(STARTUP_GRACE_S - 0.1), is_active=True) == ""
+    assert health.problem(at(STARTUP_GRACE_S), is_active=True) == "a: returned HTTP 404"
 
 
 def test_what_runs_alone_is_judged_where_it_runs_once_it_had_its_time() -> None:
     health = Health(("a",), only_active=True, settle_s=10, rest_s=60)
-    health.hear("a", Status.UNHEALTHY, "refuses")
-    assert health.unwell(at(0), is_active=False) == ""
-    assert health.unwell(at(1), is_active=True) == ""
-    assert health.unwell(at(10.9), is_active=True) == ""
-    assert health.unwell(at(11), is_active=True) == "a: refuses"
+    health.on_check_result("a", Status.UNHEALTHY, "refuses")
+    assert health.problem(at(0), is_active=False) == ""
+    assert health.problem(at(1), is_active=True) == ""
+    assert health.problem(at(10.9), is_active=True) == ""
+    assert health.problem(at(11), is_active=True) == "a: refuses"
 
 
 def test_what_was_well_needs_no_time_and_then_rests() -> None:
     health = Health(("a",), only_active=True, settle_s=10, rest_s=60)
-    assert health.unwell(at(1), is_active=True) == ""
-    health.hear("a", Status.UNHEALTHY, "not yet up")
-    assert health.unwell(at(1.5), is_active=True) == "", "nobody has said yet that it was well"
-    health.hear("a", Status.HEALTHY, "answers")
-    assert health.unwell(at(1.8), is_active=True) == ""
-    health.hear("a", Status.UNHEALTHY, "refuses")
-    assert health.unwell(at(2), is_active=True) == "a: refuses"
-    assert health.unwell(at(61), is_active=False) == "the service was unhealthy when it was last active here (a: refuses)"
-    assert health.unwell(at(62), is_active=False) == ""
+    assert health.problem(at(1), is_active=True) == ""
+    health.on_check_result("a", Status.UNHEALTHY, "not yet up")
+    assert health.problem(at(1.5), is_active=True) == "", "nobody has said yet that it was well"
+    health.on_check_result("a", Status.HEALTHY, "answers")
+    assert health.problem(at(1.8), is_active=True) == ""
+    health.on_check_result("a", Status.UNHEALTHY, "refuses")
+    assert health.problem(at(2), is_active=True) == "a: refuses"
+    assert health.problem(at(61), is_active=False) == "the service was unhealthy when it was last active here (a: refuses)"
+    assert health.problem(at(62), is_active=False) == ""
 
 
 def test_who_fails_to_start_rests_and_longer_each_time_after_the_first_few() -> None:
     health = Health((), only_active=True, rest_s=60.0)
     for _ in range(3):
-        health.failed(at(0.0), "exit 1")
-    assert health.unwell(at(59.0), is_active=False) == "the service keeps failing to start: exit 1"
-    assert health.unwell(at(60.0), is_active=False) == ""
-    health.failed(at(100.0), "exit 1")
-    assert health.unwell(at(219.0), is_active=False)
-    assert health.unwell(at(220.0), is_active=False) == ""
-    health.failed(at(300.0), "exit 1")
-    assert [health.unwell(at(moment), is_active=True) for moment in (301.0, 303.0)] == ["", ""]
-    assert health.unwell(at(304.0), is_active=False) == "", "it led for a while: that is over"
+        health.record_start_failure(at(0.0), "exit 1")
+    assert health.problem(at(59.0), is_active=False) == "the service keeps failing to start: exit 1"
+    assert health.problem(at(60.0), is_active=False) == ""
+    health.record_start_failure(at(100.0), "exit 1")
+    assert health.problem(at(219.0), is_active=False)
+    assert health.problem(at(220.0), is_active=False) == ""
+    health.record_start_failure(at(300.0), "exit 1")
+    assert [health.problem(at(moment), is_active=True) for moment in (301.0, 303.0)] == ["", ""]
+    assert health.problem(at(304.0), is_active=False) == "", "it led for a while: that is over"
 
 
 def test_who_is_unwell_again_and_again_rests_longer_each_time() -> None:
@@ -70,32 +70,32 @@ def test_who_is_unwell_again_and_again_rests_longer_each_time() -> None:
     health = Health(("a",), only_active=True, rest_s=60.0)
     began = 0.0
     for rest_s in (60.0, 120.0, 240.0):
-        health.hear("a", Status.UNHEALTHY, "its upstream is away")
-        assert health.unwell(at(began + 3), is_active=True)
-        assert health.unwell(at(began + 3 + rest_s - 1), is_active=False)
-        assert health.unwell(at(began + 3 + rest_s), is_active=False) == ""
+        health.on_check_result("a", Status.UNHEALTHY, "its upstream is away")
+        assert health.problem(at(began + 3), is_active=True)
+        assert health.problem(at(began + 3 + rest_s - 1), is_active=False)
+        assert health.problem(at(began + 3 + rest_s), is_active=False) == ""
         began += 1000.0
-    health.hear("a", Status.HEALTHY, "answers")
+    health.on_check_result("a", Status.HEALTHY, "answers")
     for moment in (began, began + 61):
-        assert health.unwell(at(moment), is_active=True) == ""
-    health.hear("a", Status.UNHEALTHY, "its upstream is away")
-    assert health.unwell(at(began + 62), is_active=True)
-    assert health.unwell(at(began + 122), is_active=False) == "", "it was well for long enough in between"
+        assert health.problem(at(moment), is_active=True) == ""
+    health.on_check_result("a", Status.UNHEALTHY, "its upstream is away")
+    assert health.problem(at(began + 62), is_active=True)
+    assert health.problem(at(began + 122), is_active=False) == "", "it was well for long enough in between"
 
 
 def test_only_the_active_instance_is_given_time_to_recover() -> None:
     health = Health(("a",), failover_after_s=10)
-    health.hear("a", Status.UNHEALTHY, "refuses")
-    assert [health.unwell(at(second), is_active=True) for second in (0, 9.9)] == ["", ""]
-    health.hear("a", Status.HEALTHY, "serves")
-    assert health.unwell(at(11), is_active=True) == ""
-    health.hear("a", Status.UNHEALTHY, "refuses")
-    assert health.unwell(at(12), is_active=False) == "a: refuses"
-    assert [health.unwell(at(second), is_active=True) for second in (21.9, 22)] == ["", "a: refuses"]
+    health.on_check_result("a", Status.UNHEALTHY, "refuses")
+    assert [health.problem(at(second), is_active=True) for second in (0, 9.9)] == ["", ""]
+    health.on_check_result("a", Status.HEALTHY, "serves")
+    assert health.problem(at(11), is_active=True) == ""
+    health.on_check_result("a", Status.UNHEALTHY, "refuses")
+    assert health.problem(at(12), is_active=False) == "a: refuses"
+    assert [health.problem(at(second), is_active=True) for second in (21.9, 22)] == ["", "a: refuses"]
 
 
 def test_the_time_to_recover_begins_when_a_singleton_becomes_active() -> None:
     health = Health(("a",), only_active=True, failover_after_s=10)
-    health.hear("a", Status.UNHEALTHY, "refuses")
-    assert health.unwell(at(0), is_active=False) == ""
-    assert [health.unwell(at(second), is_active=True) for second in (100, 109.9, 110)] == ["", "", "a: refuses"]
+    health.on_check_result("a", Status.UNHEALTHY, "refuses")
+    assert health.problem(at(0), is_active=False) == ""
+    assert [health.problem(at(second), is_active=True) for second in (100, 109.9, 110)] == ["", "", "a: refuses"]

@@ -12,9 +12,9 @@ from actions.base import ActionError, Guard
 from agent.configuration.instances import Service as Section
 from agent.decision.view import ServiceState
 from agent.engines.service.adapter import ServiceAdapter
-from agent.engines.service.place import cgroup_of, place_of
+from agent.engines.service.place import cgroup_of, target_of
 from agent.toolkit.clock import SystemClock
-from agent.watchdog.deadline import Kind
+from agent.watchdog.deadline import TargetKind
 
 MOUNTS = """\
 30 24 0:26 / /sys/fs/cgroup ro,nosuid - tmpfs tmpfs ro
@@ -41,9 +41,9 @@ def test_where_systemd_keeps_a_unit(tmp_path: Path, unit: str, place: str) -> No
     mounts.write_text(MOUNTS, encoding="utf-8")
     assert cgroup_of(unit, mounts, {}) == Path("/sys/fs/cgroup/unified") / place
     section = Section.model_validate({"runs": "everywhere", "unit": unit})
-    found = place_of(section, 0.5)
+    found = target_of(section, 0.5)
     assert found is not None
-    assert found.kind == Kind.CGROUP
+    assert found.kind == TargetKind.CGROUP
 
 
 FACTS = {"LoadState": "loaded", "ControlGroup": "", "Slice": "jobs-night.slice", "User": "nobody", "Restart": "no"}
@@ -68,11 +68,11 @@ async def test_a_unit_that_cannot_be_fenced_never_stands_by(
     monkeypatch.setattr(os, "geteuid", lambda: euid)
     monkeypatch.setattr("agent.watchdog.places.read_cached", lambda *_: b"CapEff:\t%x\n" % (0x1000 if euid else 0x1020))
     section = Section.model_validate({"runs": "leader", "unit": "job.service"})
-    place = place_of(section, 0.5)
+    place = target_of(section, 0.5)
     assert place is not None
     assert place.data_dir.endswith("/jobs.slice/jobs-night.slice/job.service")
     service = ServiceAdapter(section, place, tmp_path / "g.leads", SystemClock())
     with pytest.raises(ActionError, match=said) if said else contextlib.nullcontext():
         await service.start(GUARD)
     seen = await service.read(1.0)
-    assert (seen.state, said in seen.unwell) == (ServiceState.DOWN if said else ServiceState.STANDBY, True)
+    assert (seen.state, said in seen.unhealthy_reason) == (ServiceState.DOWN if said else ServiceState.STANDBY, True)

@@ -39,10 +39,10 @@ async def test_a_port_that_answers_is_active() -> None:
     server = await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     asker = probe("leader", port=port)
-    assert await asker.ask("a", 1.0) == (True, f"a accepts connections on port {port}")
+    assert await asker.probe_writable("a", 1.0) == (True, f"a accepts connections on port {port}")
     server.close()
     await server.wait_closed()
-    assert (await asker.ask("a", 1.0))[0] is False
+    assert (await asker.probe_writable("a", 1.0))[0] is False
 
 
 @asynccontextmanager
@@ -70,7 +70,7 @@ async def agent_saying(status: int, asked: list[str] | None = None) -> AsyncIter
 async def test_of_what_runs_everywhere_its_agent_tells(status: int, active: bool | None) -> None:
     asked: list[str] = []
     async with agent_saying(status, asked) as api:
-        assert (await probe("everywhere", api=api, port=80).ask("a", 1.0))[0] is active
+        assert (await probe("everywhere", api=api, port=80).probe_writable("a", 1.0))[0] is active
     assert asked == ["HEAD /groups/g/leader"]
 
 
@@ -85,7 +85,7 @@ async def test_an_agent_whose_certificate_is_not_trusted_may_lead(monkeypatch: p
     async with server:
         asker = probe("everywhere", api=server.sockets[0].getsockname()[1])
         monkeypatch.setattr(asker, "_urls", {name: url.replace("http:", "https:") for name, url in asker._urls.items()})
-        leads, sentence = await asker.ask("a", 1.0)
+        leads, sentence = await asker.probe_writable("a", 1.0)
     assert leads is None
     assert "TLS" in sentence
 
@@ -96,9 +96,9 @@ async def test_whose_name_went_with_its_host_leads_nothing(monkeypatch: pytest.M
     names = NameService(monkeypatch)
     port = free_port()
     asker = probe(runs, host="a.example.test", api=port, port=port)
-    seen = [await asker.ask("a", 5.0)]
+    seen = [await asker.probe_writable("a", 5.0)]
     names.is_away = True
-    seen.append(await asker.ask("a", 5.0))
+    seen.append(await asker.probe_writable("a", 5.0))
     assert [leads for leads, _ in seen] == [False, False]
 
 
@@ -108,9 +108,9 @@ async def test_without_a_name_service_nobody_calls_a_leader_down(monkeypatch: py
     names = NameService(monkeypatch)
     async with agent_saying(200) as api:
         known, never = (probe(runs, host=f"{name}.example.test", api=api, port=api) for name in ("known", "never"))
-        seen = [await known.ask("a", 5.0)]
+        seen = [await known.probe_writable("a", 5.0)]
         names.is_away = True
-        seen += [await asker.ask("a", 5.0) for asker in (known, never)]
+        seen += [await asker.probe_writable("a", 5.0) for asker in (known, never)]
     assert [leads for leads, _ in seen] == [True, None, None]
     assert all("resolve" in sentence for _, sentence in seen[1:])
 
@@ -119,7 +119,7 @@ async def test_without_a_name_service_nobody_calls_a_leader_down(monkeypatch: py
 async def test_a_name_service_that_hangs_says_nothing_of_a_leader(monkeypatch: pytest.MonkeyPatch, runs: str) -> None:
     gate = threading.Event()
     monkeypatch.setattr(LAST_KNOWN, "_lookup", lambda _: ["127.0.0.1"] if gate.wait(10) else [])
-    assert (await probe(runs, host="hangs.example.test", port=80).ask("a", 0.05))[0] is None
+    assert (await probe(runs, host="hangs.example.test", port=80).probe_writable("a", 0.05))[0] is None
     gate.set()
 
 
@@ -129,16 +129,16 @@ async def test_an_agent_that_cannot_be_reached_leads_nothing(monkeypatch: pytest
         raise aiohttp.ClientOSError(number, "words")
 
     monkeypatch.setattr(aiohttp.ClientSession, "head", head)
-    assert (await probe("everywhere").ask("a", 5.0))[0] is leads
+    assert (await probe("everywhere").probe_writable("a", 5.0))[0] is leads
 
 
 @pytest.mark.parametrize(("number", "leads"), [(errno.ENETUNREACH, False), (errno.EHOSTUNREACH, False), (errno.EMFILE, None)])
 async def test_a_port_that_cannot_be_reached_is_not_active(monkeypatch: pytest.MonkeyPatch, number: int, leads: bool | None) -> None:
     monkeypatch.setattr("checks.tcp._connect", AsyncMock(side_effect=OSError(number, "words")))
-    assert (await probe("leader", port=80).ask("a", 5.0))[0] is leads
+    assert (await probe("leader", port=80).probe_writable("a", 5.0))[0] is leads
 
 
 async def test_a_dead_agent_leads_nothing_and_a_stranger_is_unknown() -> None:
     asker = probe("everywhere", api=free_port())
-    assert (await asker.ask("a", 1.0))[0] is False
-    assert (await asker.ask("z", 1.0))[0] is None
+    assert (await asker.probe_writable("a", 1.0))[0] is False
+    assert (await asker.probe_writable("z", 1.0))[0] is None

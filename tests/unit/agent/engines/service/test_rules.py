@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from agent.decision.engine_contract import Rejoin
+from agent.decision.engine_contract import RejoinStep
 from agent.engines.service.rules import ServiceEngine
 from tests.scenarios.building import context
 
@@ -13,5 +13,5 @@ def test_nobody_has_another_history_and_everybody_may_follow(position: object) -
     ctx = context({"service": {"position": position, "upstream": "none"}})
     assert ctx.record is not None
     assert ctx.leader is not None
-    assert ServiceEngine().rejoin(ctx.view.service, ctx.leader, ctx.record, "pg2") is Rejoin.FOLLOW
+    assert ServiceEngine().rejoin(ctx.view.service, ctx.leader, ctx.record, "pg2") is RejoinStep.FOLLOW
     assert not ServiceEngine().divergence(ctx.view.members["pg2"], ctx.record)

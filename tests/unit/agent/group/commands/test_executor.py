@@ -8,23 +8,23 @@ import pytest
 from actions.base import ActionError, ActionTooLate, Guard
 from agent.decision import command as commands
 from agent.decision.command import (
+    AssignVips,
+    BootstrapGroup,
     CastVote,
     Command,
-    DropVips,
+    CommandResult,
     FenceService,
-    Finished,
     FinishIntent,
     FollowLeader,
-    FormGroup,
     IntentOutcome,
     ProbeVips,
-    RaiseVips,
+    RemoveVips,
     SealService,
     StartService,
     StopReceiving,
 )
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import CountedVote, Tenure
+from agent.decision.lease import CountedVote, HeldLease
 from agent.group.commands.executor import EXECUTORS, Executor
 from agent.routing.vips import Vips
 from tests.polling import eventually_async, holds_async
@@ -37,7 +37,7 @@ class Ran:
 
     def __init__(self, stage: Stage) -> None:
         self.stage = stage
-        self.finished: list[Finished] = []
+        self.finished: list[CommandResult] = []
         self.executor = Executor(stage.tools, stage.clock, self.finished.append)
 
     def begin(self, *orders: Command) -> list[bool]:
@@ -48,7 +48,7 @@ class Ran:
         self.stage.service.wait[name] = asyncio.Event()
         return self.stage.service.wait[name]
 
-    async def until(self, ends: int) -> list[Finished]:
+    async def until(self, ends: int) -> list[CommandResult]:
         await eventually_async(lambda: len(self.finished) >= ends, 5, f"{ends} commands ended")
         return self.finished
 
@@ -56,7 +56,7 @@ class Ran:
         await eventually_async(lambda: name in self.stage.service.calls, 5, f"the service was asked to {name}")
 
     def running(self) -> list[str]:
-        return [f.command.stored_as for f in self.stage.knowledge.in_flight.values()]
+        return [f.command.stored_as for f in self.stage.runtime_state.in_flight.values()]
 
 
 @pytest.fixture
@@ -72,7 +72,7 @@ def test_every_command_has_an_executor() -> None:
 async def test_one_command_at_a_time_for_each_resource(ran: Ran) -> None:
     start = ran.hold("start")
     seal = ran.hold("seal")
-    form = FormGroup(0, first_record(), (CountedVote("pg2", 1),))
+    form = BootstrapGroup(0, first_record(), (CountedVote("pg2", 1),))
     assert ran.begin(StartService(0), SealService(0), FollowLeader(0, "pg2"), form) == [True, False, False, True]
     assert ran.running() == ["StartService", "FormGroup"]
     start.set()
@@ -90,9 +90,9 @@ async def test_one_command_at_a_time_for_each_resource(ran: Ran) -> None:
 async def test_the_end_is_noted_before_it_is_told(ran: Ran) -> None:
     told: list[tuple[bool, int]] = []
 
-    def tell(finished: Finished) -> None:
-        outcome = ran.stage.knowledge.outcomes[finished.command.stored_as]
-        told.append((outcome.ok, len(ran.stage.knowledge.in_flight)))
+    def tell(finished: CommandResult) -> None:
+        outcome = ran.stage.runtime_state.outcomes[finished.command.stored_as]
+        told.append((outcome.ok, len(ran.stage.runtime_state.in_flight)))
 
     executor = Executor(ran.stage.tools, ran.stage.clock, tell)
     executor.start(StartService(0))
@@ -117,13 +117,13 @@ async def test_failures_are_outcomes_with_their_sentence_and_count(ran: Ran) -> 
         ran.begin(StartService(0))
         await ran.until(ends)
     last = ran.finished[-1]
-    outcome = ran.stage.knowledge.outcomes["StartService"]
+    outcome = ran.stage.runtime_state.outcomes["StartService"]
     assert (last.ok, last.sentence, type(last.error)) == (False, "the lease ran out", ActionTooLate)
     assert (outcome.ok, outcome.sentence, outcome.failures) == (False, "the lease ran out", 2)
     del ran.stage.service.errors["start"]
     ran.begin(StartService(0))
     await ran.until(3)
-    assert ran.stage.knowledge.outcomes["StartService"].failures == 0
+    assert ran.stage.runtime_state.outcomes["StartService"].failures == 0
     assert ran.finished[-1].error is None
 
 
@@ -204,7 +204,7 @@ async def test_whoever_waits_for_a_leader_that_is_no_more_gives_way(ran: Ran) ->
         steps.append(f"change {leader}")
         await changed.wait()
         steps.append(f"wait {leader}")
-        async with guard.patience.lasts():
+        async with guard.wait.scope():
             await asyncio.Event().wait()
 
     ran.stage.service.follow = follow  # type: ignore[method-assign,assignment]
@@ -220,7 +220,7 @@ async def test_whoever_waits_for_a_leader_that_is_no_more_gives_way(ran: Ran) ->
     assert (first.ok, "stopped following pg2" in first.sentence) == (False, True)
     assert (type(third.command), third.ok) == (StartService, True)
     assert steps == ["change pg2", "wait pg2"]
-    assert "FollowLeader" not in ran.stage.knowledge.outcomes
+    assert "FollowLeader" not in ran.stage.runtime_state.outcomes
 
 
 async def test_a_fence_cancels_all_that_is_in_its_way(ran: Ran) -> None:
@@ -235,7 +235,7 @@ async def test_a_fence_cancels_all_that_is_in_its_way(ran: Ran) -> None:
 
 
 async def test_a_command_of_an_older_epoch_is_refused(ran: Ran) -> None:
-    ran.stage.knowledge.high = max(ran.stage.knowledge.high, HighWaterMark(4, 1))
+    ran.stage.runtime_state.highest_seen = max(ran.stage.runtime_state.highest_seen, HighWaterMark(4, 1))
     ran.begin(StopReceiving(3))
     (finished,) = await ran.until(1)
     assert (finished.ok, "epoch 3 is obsolete because epoch 4" in finished.sentence) == (False, True)
@@ -246,8 +246,8 @@ async def test_a_command_of_an_older_epoch_is_refused(ran: Ran) -> None:
 
 
 async def test_a_fence_is_never_stale_and_a_vote_is_judged_by_the_coordinator(ran: Ran) -> None:
-    ran.stage.knowledge.high = max(ran.stage.knowledge.high, HighWaterMark(4, 1))
-    ran.begin(FenceService(1, "a stray"), CastVote(3, down=False, over_index=0, evidence=""))
+    ran.stage.runtime_state.highest_seen = max(ran.stage.runtime_state.highest_seen, HighWaterMark(4, 1))
+    ran.begin(FenceService(1, "a stray"), CastVote(3, down=False, expected_index=0, evidence=""))
     assert {f.ok for f in await ran.until(2)} == {True}
 
 
@@ -255,16 +255,16 @@ async def test_a_fence_is_never_stale_and_a_vote_is_judged_by_the_coordinator(ra
 def vip(ran: Ran) -> StandInFollower:
     """One address follows the leader, which this node is in epoch 4."""
     now = ran.stage.clock.now()
-    knowledge = ran.stage.knowledge
-    knowledge.high = max(knowledge.high, HighWaterMark(4, 1))
-    knowledge.tenure = Tenure(replace(first_record(), epoch=4), 3, "s1", dated=now)
-    knowledge.fences = replace(knowledge.fences, armed_epoch=4, armed_deadline=now.after(60))
+    runtime_state = ran.stage.runtime_state
+    runtime_state.highest_seen = max(runtime_state.highest_seen, HighWaterMark(4, 1))
+    runtime_state.held_lease = HeldLease(replace(first_record(), epoch=4), 3, "s1", confirmed_sent_at=now)
+    runtime_state.fences = replace(runtime_state.fences, armed_epoch=4, armed_deadline=now.after(60))
     one = StandInFollower()
     ran.stage.tools.vips = Vips((one,), ran.stage.clock, lambda _: None)
     return one
 
 
-@pytest.mark.parametrize("order", [RaiseVips(3), ProbeVips(3)], ids=["raise", "probe"])
+@pytest.mark.parametrize("order", [AssignVips(3), ProbeVips(3)], ids=["raise", "probe"])
 async def test_what_follows_the_leader_is_not_touched_for_an_older_epoch(ran: Ran, vip: StandInFollower, order: Command) -> None:
     ran.begin(order)
     (finished,) = await ran.until(1)
@@ -274,12 +274,12 @@ async def test_what_follows_the_leader_is_not_touched_for_an_older_epoch(ran: Ra
 
 async def test_a_drop_of_an_older_epoch_goes_before_a_raise_under_way(ran: Ran, vip: StandInFollower) -> None:
     vip.wait["raise"] = asyncio.Event()
-    ran.begin(RaiseVips(4))
+    ran.begin(AssignVips(4))
     await eventually_async(lambda: "raise" in vip.calls, 5)
-    assert ran.begin(ProbeVips(4), DropVips(3)) == [False, True]
+    assert ran.begin(ProbeVips(4), RemoveVips(3)) == [False, True]
     first, second = await ran.until(2)
-    assert (type(first.command), first.ok, first.sentence.startswith("cancelled")) == (RaiseVips, False, True)
-    assert (type(second.command), second.ok, vip.here) == (DropVips, True, False)
+    assert (type(first.command), first.ok, first.sentence.startswith("cancelled")) == (AssignVips, False, True)
+    assert (type(second.command), second.ok, vip.here) == (RemoveVips, True, False)
 
 
 async def test_stopping_lets_what_runs_end(ran: Ran) -> None:

@@ -5,15 +5,15 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from agent.decision.command import AskPromises
-from agent.decision.failsafe import PromiseReply, Question
-from agent.decision.lease import Attempt, LeaseState, Tenure, with_attempt
-from agent.group.commands.failsafe import ask_promises
+from agent.decision.command import RequestPromises
+from agent.decision.failsafe import PromiseReply, PromiseRequest
+from agent.decision.lease import Attempt, HeldLease, LeaseState, with_attempt
+from agent.group.commands.failsafe import request_promises
 from agent.toolkit.errors import CoordinationRefused, PeerError
 from tests.polling import eventually_async
 from tests.unit.agent.stage import NODE, SPEC, Stage, first_record
 
-COMMAND = AskPromises(1)
+COMMAND = RequestPromises(1)
 
 
 @dataclass
@@ -21,33 +21,35 @@ class StandInPeers:
     """The other voters. `says`: what each answers; an Event is waited for first; None: it does not answer."""
 
     says: dict[str, str | asyncio.Event | None] = field(default_factory=dict)
-    asked: list[tuple[str, Question]] = field(default_factory=list)
+    asked: list[tuple[str, PromiseRequest]] = field(default_factory=list)
     changes: dict[str, object] = field(default_factory=dict)
 
-    async def ask_promise(self, node: str, question: Question, timeout_s: float) -> PromiseReply:
+    async def request_promise(self, node: str, request: PromiseRequest, timeout_s: float) -> PromiseReply:
         assert 0 < timeout_s < SPEC.terms.ttl_s
-        self.asked.append((node, question))
+        self.asked.append((node, request))
         said = self.says.get(node, "")
         if isinstance(said, asyncio.Event):
             await said.wait()
             said = ""
         if said is None:
             raise PeerError("no answer")
-        answer = PromiseReply(node, question.group, question.epoch, question.nonce, promised=not said, reason=said)
+        answer = PromiseReply(node, request.group, request.epoch, request.nonce, promised=not said, reason=said)
         return replace(answer, **self.changes)  # type: ignore[arg-type]
 
 
 @pytest.fixture
 def peers(stage: Stage) -> StandInPeers:
     """This node holds epoch 1; its last renewal was sent half a second ago."""
-    stage.knowledge.tenure = Tenure(first_record(nonce="r1", sequence=5), 7, "s", dated=stage.clock.now().after(-0.5))
+    stage.runtime_state.held_lease = HeldLease(
+        first_record(nonce="r1", sequence=5), 7, "s", confirmed_sent_at=stage.clock.now().after(-0.5)
+    )
     stage.tools.peers = there = StandInPeers()
     return there
 
 
-def tenure(stage: Stage) -> Tenure:
-    assert stage.knowledge.tenure is not None
-    return stage.knowledge.tenure
+def held_lease(stage: Stage) -> HeldLease:
+    assert stage.runtime_state.held_lease is not None
+    return stage.runtime_state.held_lease
 
 
 def handed_boot_ns(stage: Stage) -> list[int]:
@@ -56,42 +58,42 @@ def handed_boot_ns(stage: Stage) -> list[int]:
 
 async def test_who_has_forgotten_what_it_sent_asks_nobody_until_a_renewal_has_committed(stage: Stage, peers: StandInPeers) -> None:
     """Other voters may have been sent, and may yet commit."""
-    renewed = tenure(stage)
-    stage.tools.remembered.state = replace(stage.tools.remembered.state, lost=True)
-    stage.knowledge.tenure = replace(renewed, dated=None, adopted_deadline=stage.clock.now().after(3.0))
+    renewed = held_lease(stage)
+    stage.tools.persistent_state.state = replace(stage.tools.persistent_state.state, lost=True)
+    stage.runtime_state.held_lease = replace(renewed, confirmed_sent_at=None, adopted_deadline=stage.clock.now().after(3.0))
     with pytest.raises(CoordinationRefused, match="state directory was lost"):
-        await ask_promises(stage.tools, COMMAND)
+        await request_promises(stage.tools, COMMAND)
     assert not peers.asked
-    assert tenure(stage).asked is not None, "the next try waits for its turn"
-    stage.knowledge.tenure = renewed
-    await ask_promises(stage.tools, COMMAND)
+    assert held_lease(stage).last_round_at is not None, "the next try waits for its turn"
+    stage.runtime_state.held_lease = renewed
+    await request_promises(stage.tools, COMMAND)
 
 
 @pytest.mark.usefixtures("peers")
 async def test_enough_promises_move_the_deadline_dated_by_the_question(stage: Stage) -> None:
     before = stage.clock.now()
-    assert "3 received, 2 required" in await ask_promises(stage.tools, COMMAND)
+    assert "3 received, 2 required" in await request_promises(stage.tools, COMMAND)
     after = stage.clock.now()
-    deadline = tenure(stage).deadline
+    deadline = held_lease(stage).deadline
     assert deadline is not None
     assert before.boot_ns <= deadline.boot_ns - 2 * 10**9 <= after.boot_ns
-    assert stage.knowledge.fences.armed_deadline == deadline
-    assert tenure(stage).is_by_promises
+    assert stage.runtime_state.fences.armed_deadline == deadline
+    assert held_lease(stage).is_extended_by_promises
 
 
 async def test_all_voters_but_itself_are_asked_the_same(stage: Stage, peers: StandInPeers) -> None:
-    await ask_promises(stage.tools, COMMAND)
+    await request_promises(stage.tools, COMMAND)
     assert sorted(name for name, _ in peers.asked) == ["edge1", "pg2"]
     (question,) = {question for _, question in peers.asked}
     assert (question.holder, question.epoch) == (NODE, 1)
     stage.clock.shift_s += SPEC.renew_s
-    await ask_promises(stage.tools, COMMAND)
+    await request_promises(stage.tools, COMMAND)
     assert peers.asked[-1][1].nonce != question.nonce
 
 
 async def test_the_deadline_moves_before_a_silent_voter_has_run_out_of_time(stage: Stage, peers: StandInPeers) -> None:
     peers.says["edge1"] = never = asyncio.Event()
-    asking = asyncio.create_task(ask_promises(stage.tools, COMMAND))
+    asking = asyncio.create_task(request_promises(stage.tools, COMMAND))
     await eventually_async(lambda: stage.watchdog.handed, 5.0, "the deadline is handed over")
     assert not asking.done()
     never.set()
@@ -102,62 +104,62 @@ async def test_the_deadline_moves_before_a_silent_voter_has_run_out_of_time(stag
 @pytest.mark.parametrize("says", [{"edge1": None, "pg2": None}, {"edge1": "a vote stands", "pg2": None}])
 async def test_too_few_leave_the_deadline_where_it_is(stage: Stage, peers: StandInPeers, says: dict[str, str | None]) -> None:
     peers.says.update(says)
-    deadline = tenure(stage).deadline
+    deadline = held_lease(stage).deadline
     with pytest.raises(CoordinationRefused, match=r"too few .*pg2: no answer"):
-        await ask_promises(stage.tools, COMMAND)
-    assert (tenure(stage).deadline, stage.watchdog.handed) == (deadline, [])
-    assert tenure(stage).asked is not None
+        await request_promises(stage.tools, COMMAND)
+    assert (held_lease(stage).deadline, stage.watchdog.handed) == (deadline, [])
+    assert held_lease(stage).last_round_at is not None
 
 
 @pytest.mark.parametrize("change", [{"member": "pg3"}, {"group": "x"}, {"epoch": 2}, {"nonce": "old"}])
 async def test_an_answer_to_another_question_counts_for_nothing(stage: Stage, peers: StandInPeers, change: dict[str, object]) -> None:
     peers.changes = change
     with pytest.raises(CoordinationRefused, match="does not match the request"):
-        await ask_promises(stage.tools, COMMAND)
+        await request_promises(stage.tools, COMMAND)
 
 
 @pytest.mark.usefixtures("peers")
 async def test_without_a_key_nobody_is_asked(stage: Stage) -> None:
     stage.tools.peers = None
     with pytest.raises(CoordinationRefused, match="peer_key_file"):
-        await ask_promises(stage.tools, COMMAND)
+        await request_promises(stage.tools, COMMAND)
 
 
 @pytest.mark.usefixtures("peers")
 async def test_a_lone_voter_goes_on_by_itself(stage: Stage) -> None:
     alone = first_record(nonce="r1", voters=(NODE,), votes_needed=1)
-    stage.knowledge.tenure = replace(tenure(stage), record=alone)
+    stage.runtime_state.held_lease = replace(held_lease(stage), record=alone)
     stage.tools.peers = None
-    assert "1 received, 1 required" in await ask_promises(stage.tools, COMMAND)
+    assert "1 received, 1 required" in await request_promises(stage.tools, COMMAND)
     assert len(stage.watchdog.handed) == 1
 
 
 async def test_not_by_a_list_of_one_that_was_only_sent(stage: Stage, peers: StandInPeers) -> None:
     alone = first_record(nonce="r2", sequence=6, voters=(NODE,), votes_needed=1)
-    stage.knowledge.tenure = with_attempt(tenure(stage), Attempt(alone, stage.clock.now()))
+    stage.runtime_state.held_lease = with_attempt(held_lease(stage), Attempt(alone, stage.clock.now()))
     peers.says.update({"edge1": None, "pg2": None})
     with pytest.raises(CoordinationRefused, match="too few"):
-        await ask_promises(stage.tools, COMMAND)
+        await request_promises(stage.tools, COMMAND)
 
 
 async def test_two_rounds_count_together_and_are_dated_by_the_older(stage: Stage, peers: StandInPeers) -> None:
     """n = 5, k = 3: three promises. Round 1 gets edge1's, round 2 gets pg2's."""
     five = first_record(nonce="r1", voters=("edge1", "edge2", "pg1", "pg2", "pg3"), votes_needed=3)
-    stage.knowledge.tenure = replace(tenure(stage), record=five)
+    stage.runtime_state.held_lease = replace(held_lease(stage), record=five)
     peers.says.update({"edge2": None, "pg2": None, "pg3": None})
     with pytest.raises(CoordinationRefused):
-        await ask_promises(stage.tools, COMMAND)
-    first = tenure(stage).asked
+        await request_promises(stage.tools, COMMAND)
+    first = held_lease(stage).last_round_at
     stage.clock.shift_s += 0.3
     peers.says.update({"edge1": None, "pg2": ""})
-    await ask_promises(stage.tools, COMMAND)
-    assert tenure(stage).promised == first
+    await request_promises(stage.tools, COMMAND)
+    assert held_lease(stage).extended_at == first
 
 
 async def test_what_comes_after_the_deadline_counts_for_nothing(stage: Stage, peers: StandInPeers) -> None:
     for name in ("edge1", "pg2"):
         peers.says[name] = asyncio.Event()
-    asking = asyncio.create_task(ask_promises(stage.tools, COMMAND))
+    asking = asyncio.create_task(request_promises(stage.tools, COMMAND))
     await eventually_async(lambda: len(peers.asked) == 2, 5.0, "both are asked")
     stage.clock.shift_s += 2.0
     for event in peers.says.values():
@@ -170,14 +172,14 @@ async def test_what_comes_after_the_deadline_counts_for_nothing(stage: Stage, pe
 
 async def test_what_comes_after_a_give_up_was_sent_counts_for_nothing(stage: Stage, peers: StandInPeers) -> None:
     peers.says["edge1"] = peers.says["pg2"] = late = asyncio.Event()
-    asking = asyncio.create_task(ask_promises(stage.tools, COMMAND))
+    asking = asyncio.create_task(request_promises(stage.tools, COMMAND))
     await eventually_async(lambda: len(peers.asked) == 2, 5.0, "both are asked")
     given_up = first_record(nonce="v", sequence=6, state=LeaseState.VACATED)
-    stage.knowledge.tenure = with_attempt(tenure(stage), Attempt(given_up, stage.clock.now()))
+    stage.runtime_state.held_lease = with_attempt(held_lease(stage), Attempt(given_up, stage.clock.now()))
     late.set()
     with pytest.raises(CoordinationRefused):
         await asking
-    assert (tenure(stage).promised, stage.watchdog.handed) == (None, [])
+    assert (held_lease(stage).extended_at, stage.watchdog.handed) == (None, [])
 
 
 @pytest.mark.parametrize("epoch", [2, 1])
@@ -185,17 +187,17 @@ async def test_without_a_live_lease_of_the_epoch_nobody_is_asked(stage: Stage, p
     if epoch == 1:
         stage.clock.shift_s += 2.0
     with pytest.raises(CoordinationRefused, match="no longer holds"):
-        await ask_promises(stage.tools, AskPromises(epoch))
+        await request_promises(stage.tools, RequestPromises(epoch))
     assert peers.asked == []
 
 
 async def test_a_renewal_that_commits_meanwhile_keeps_its_own_date(stage: Stage, peers: StandInPeers) -> None:
     peers.says["edge1"] = peers.says["pg2"] = late = asyncio.Event()
-    asking = asyncio.create_task(ask_promises(stage.tools, COMMAND))
+    asking = asyncio.create_task(request_promises(stage.tools, COMMAND))
     await eventually_async(lambda: len(peers.asked) == 2, 5.0, "both are asked")
     stage.clock.shift_s += 0.2
     renewed = stage.clock.now()
-    stage.knowledge.tenure = replace(tenure(stage), dated=renewed)
+    stage.runtime_state.held_lease = replace(held_lease(stage), confirmed_sent_at=renewed)
     late.set()
     await asking
-    assert (tenure(stage).deadline, tenure(stage).is_by_promises) == (renewed.after(2.0), False)
+    assert (held_lease(stage).deadline, held_lease(stage).is_extended_by_promises) == (renewed.after(2.0), False)

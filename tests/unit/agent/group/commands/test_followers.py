@@ -8,14 +8,14 @@ import pytest
 
 from actions.base import ActionError, ActionTooLate
 from actions.endpoint import EndpointEventKind
-from agent.decision.command import DropVips, Finished, HookRole, PointSignposts, ProbeVips, RaiseVips, RunHooks
+from agent.decision.command import AssignVips, CommandResult, HookRole, PointEndpoints, ProbeVips, RemoveVips, RunHooks
 from agent.decision.group import Candidacy, Durability
 from agent.decision.high_water_mark import HighWaterMark
-from agent.decision.lease import Attempt, Tenure
+from agent.decision.lease import Attempt, HeldLease
 from agent.decision.view import EndpointView, LastHookRun, ServiceState, VipState
 from agent.group.commands import followers as route_runner
 from agent.group.commands.executor import Executor
-from agent.group.commands.lease import hand_over
+from agent.group.commands.lease import arm_fences
 from agent.routing.endpoints import LeaderEndpoints
 from agent.routing.hooks import HookSpec
 from agent.routing.vips import Vips
@@ -32,26 +32,26 @@ ALONE = replace(SPEC, members={"pg1": Candidacy()}, witnesses=(), durability=Dur
 def vip(stage: Stage) -> StandInFollower:
     """The stage leads epoch 1 for two seconds more, and one address follows it."""
     now = stage.clock.now()
-    stage.knowledge.tenure = Tenure(first_record(), 3, "s1", dated=now)
-    stage.knowledge.fences = replace(stage.knowledge.fences, armed_epoch=1, armed_deadline=now.after(1.5))
+    stage.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
+    stage.runtime_state.fences = replace(stage.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5))
     one = StandInFollower()
 
     def note(routes: tuple[object, ...]) -> None:
-        stage.knowledge.routes = routes  # type: ignore[assignment]
+        stage.runtime_state.vips = routes  # type: ignore[assignment]
 
     stage.tools.vips = Vips((one,), stage.clock, note)
     return one
 
 
 async def test_it_is_raised_for_what_is_left_of_the_acknowledged_deadline(stage: Stage, vip: StandInFollower) -> None:
-    assert await route_runner.raise_vips(stage.tools, RaiseVips(1)) == "all VIPs are assigned to this node"
+    assert await route_runner.assign_vips(stage.tools, AssignVips(1)) == "all VIPs are assigned to this node"
     assert vip.lifetimes_s[0] is not None
     assert 0.5 < vip.lifetimes_s[0] <= 1.5
-    assert [route.state for route in stage.knowledge.routes] == [VipState.PRESENT]
-    assert await route_runner.drop_vips(stage.tools, DropVips(1)) == "removed all VIPs from this node"
+    assert [route.state for route in stage.runtime_state.vips] == [VipState.PRESENT]
+    assert await route_runner.remove_vips(stage.tools, RemoveVips(1)) == "removed all VIPs from this node"
     vip.other = "02:00:00:00:00:02"
     assert "probed" in await route_runner.probe_vips(stage.tools, ProbeVips(1))
-    said = await route_runner.raise_vips(stage.tools, RaiseVips(1))
+    said = await route_runner.assign_vips(stage.tools, AssignVips(1))
     assert said.startswith("did not assign vip 192.0.2.100 ")
     assert stage.tools.vips is not None
     await stage.tools.vips.close()
@@ -60,26 +60,26 @@ async def test_it_is_raised_for_what_is_left_of_the_acknowledged_deadline(stage:
 @pytest.mark.parametrize("what", ["no lease", "another epoch", "a newer epoch", "late"])
 async def test_without_the_right_to_it_nothing_is_raised(stage: Stage, vip: StandInFollower, what: str) -> None:
     if what == "no lease":
-        stage.knowledge.tenure = None
+        stage.runtime_state.held_lease = None
     elif what == "a newer epoch":
-        stage.knowledge.high = max(stage.knowledge.high, HighWaterMark(2, 0))
+        stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(2, 0))
     elif what == "late":
         stage.clock.shift_s = 3.0
     with pytest.raises(ActionTooLate):
-        await route_runner.raise_vips(stage.tools, RaiseVips(2 if what == "another epoch" else 1))
+        await route_runner.assign_vips(stage.tools, AssignVips(2 if what == "another epoch" else 1))
     assert not vip.here
 
 
 async def test_the_executor_refuses_a_raise_of_an_older_epoch_and_never_a_drop(stage: Stage, vip: StandInFollower) -> None:
     vip.here = True
-    stage.knowledge.high = max(stage.knowledge.high, HighWaterMark(2, 0))
-    ends: list[Finished] = []
+    stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(2, 0))
+    ends: list[CommandResult] = []
     executor = Executor(stage.tools, stage.clock, ends.append)
-    assert executor.start(RaiseVips(1))
+    assert executor.start(AssignVips(1))
     await eventually_async(lambda: ends)
     assert not ends[0].ok
     assert "epoch 2 has begun" in ends[0].sentence
-    assert executor.start(DropVips(1))
+    assert executor.start(RemoveVips(1))
     await eventually_async(lambda: len(ends) == 2)
     assert ends[1].ok
     assert not vip.here
@@ -89,39 +89,39 @@ async def test_the_executor_refuses_a_raise_of_an_older_epoch_and_never_a_drop(s
 
 
 async def test_a_moved_deadline_renews_what_stands(stage: Stage, vip: StandInFollower) -> None:
-    await route_runner.raise_vips(stage.tools, RaiseVips(1))
-    await hand_over(stage.tools)
+    await route_runner.assign_vips(stage.tools, AssignVips(1))
+    await arm_fences(stage.tools)
     assert vip.calls[-1] == "renew"
     assert vip.lifetimes_s[-1] is not None
     assert 1.5 < vip.lifetimes_s[-1] <= 2.0
 
 
 async def test_a_deadline_that_the_watchdog_refused_renews_nothing(stage: Stage, vip: StandInFollower) -> None:
-    await route_runner.raise_vips(stage.tools, RaiseVips(1))
+    await route_runner.assign_vips(stage.tools, AssignVips(1))
     stage.watchdog.error = "the deadline passed already"
-    await hand_over(stage.tools)
+    await arm_fences(stage.tools)
     assert "renew" not in vip.calls
 
 
 async def test_in_a_pause_it_stands_for_good(stage: Stage, vip: StandInFollower) -> None:
     assert not vip.here
-    tenure = stage.knowledge.tenure
-    assert tenure is not None
-    paused = replace(tenure.record, paused=True)
-    stage.knowledge.tenure = replace(tenure, record=paused)
-    assert route_runner.lifetime_s(stage.tools) is not None  # the watchdog's clock still runs
-    stage.knowledge.fences = replace(stage.knowledge.fences, suspended=True)
-    assert route_runner.lifetime_s(stage.tools) is None
+    held_lease = stage.runtime_state.held_lease
+    assert held_lease is not None
+    paused = replace(held_lease.record, paused=True)
+    stage.runtime_state.held_lease = replace(held_lease, record=paused)
+    assert route_runner.vip_lifetime_s(stage.tools) is not None  # the watchdog's clock still runs
+    stage.runtime_state.fences = replace(stage.runtime_state.fences, suspended=True)
+    assert route_runner.vip_lifetime_s(stage.tools) is None
     running = Attempt(replace(paused, paused=False), stage.clock.now())
-    stage.knowledge.tenure = replace(stage.knowledge.tenure, attempts=(running,))
-    assert route_runner.lifetime_s(stage.tools) is not None
+    stage.runtime_state.held_lease = replace(stage.runtime_state.held_lease, attempts=(running,))
+    assert route_runner.vip_lifetime_s(stage.tools) is not None
 
 
 async def test_nobody_else_s_lease_gives_it_a_lifetime(stage: Stage, vip: StandInFollower) -> None:
     assert not vip.here
-    stage.knowledge.high = max(stage.knowledge.high, HighWaterMark(2, 0))
+    stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(2, 0))
     with pytest.raises(ActionTooLate):
-        route_runner.lifetime_s(stage.tools)
+        route_runner.vip_lifetime_s(stage.tools)
 
 
 # ------------------------------------------------------------------ in a group's loop
@@ -130,7 +130,7 @@ async def test_nobody_else_s_lease_gives_it_a_lifetime(stage: Stage, vip: StandI
 async def test_elected_it_is_asked_about_then_raised_and_dropped_before_the_give_up() -> None:
     async with looped(ALONE) as one:
         follower = StandInFollower()
-        one.stage.tools.vips = Vips((follower,), one.stage.clock, one.loop.vips_changed)
+        one.stage.tools.vips = Vips((follower,), one.stage.clock, one.loop.on_vips_changed)
         await one.loop.start()
         await one.until("RaiseRoutes")
         assert follower.calls[:2] == ["ask", "raise"]
@@ -138,7 +138,7 @@ async def test_elected_it_is_asked_about_then_raised_and_dropped_before_the_give
         await one.stage.clock.advance_until(lambda: "renew" in follower.calls)
         beat = await eventually_async(one.heartbeat)
         assert beat is not None
-        await eventually_async(lambda: [route.state for route in one.loop.fresh_view().routes] == [VipState.PRESENT])
+        await eventually_async(lambda: [route.state for route in one.loop.fresh_view().vips] == [VipState.PRESENT])
         follower.here = False  # a hand took it off: it is mended
         await one.stage.clock.advance_until(lambda: follower.here)
         one.stage.service.seen = replace(one.stage.service.seen, state=ServiceState.DOWN)
@@ -151,12 +151,12 @@ async def test_elected_its_signposts_are_turned_and_told_and_left_alone_when_it_
     async with looped(ALONE) as one:
         name = StandInEndpoint()
         news = []
-        knowledge = one.stage.knowledge
-        one.stage.tools.signposts = LeaderEndpoints((name,), LEADER, one.stage.clock, knowledge.take_signposts, news.append)
+        runtime_state = one.stage.runtime_state
+        one.stage.tools.endpoints = LeaderEndpoints((name,), LEADER, one.stage.clock, runtime_state.set_endpoints, news.append)
         await one.loop.start()
         await one.until("PointSignposts")
         await eventually_async(lambda: name.turned == 1)
-        await eventually_async(lambda: one.loop.fresh_view().members["pg1"].signposts == (EndpointView("dns db", 1, here=True),))
+        await eventually_async(lambda: one.loop.fresh_view().members["pg1"].endpoints == (EndpointView("dns db", 1, here=True),))
 
         async def told() -> bool:
             beat = await one.heartbeat()
@@ -166,18 +166,18 @@ async def test_elected_its_signposts_are_turned_and_told_and_left_alone_when_it_
         one.stage.service.seen = replace(one.stage.service.seen, state=ServiceState.DOWN)
         await one.loop.refresh_service()
         await one.until("RestSignposts")
-        assert knowledge.signposts == (EndpointView("dns db"),)
-        assert [each.happening for each in news] == [EndpointEventKind.TURNED]
-        await one.stage.tools.signposts.close()
+        assert runtime_state.endpoints == (EndpointView("dns db"),)
+        assert [each.kind for each in news] == [EndpointEventKind.UPDATED]
+        await one.stage.tools.endpoints.close()
 
 
 async def test_without_the_lease_no_signpost_is_turned(stage: Stage) -> None:
     name = StandInEndpoint()
-    stage.tools.signposts = LeaderEndpoints((name,), LEADER, stage.clock, stage.knowledge.take_signposts, lambda _: None)
-    await route_runner.point_signposts(stage.tools, PointSignposts(1))
-    await eventually_async(lambda: "no longer holds the lease of epoch 1" in stage.knowledge.signposts[0].sentence)
+    stage.tools.endpoints = LeaderEndpoints((name,), LEADER, stage.clock, stage.runtime_state.set_endpoints, lambda _: None)
+    await route_runner.update_endpoints(stage.tools, PointEndpoints(1))
+    await eventually_async(lambda: "no longer holds the lease of epoch 1" in stage.runtime_state.endpoints[0].sentence)
     assert name.turned is None
-    await stage.tools.signposts.close()
+    await stage.tools.endpoints.close()
 
 
 # ------------------------------------------------------------------ hooks
@@ -199,9 +199,9 @@ async def test_hooks_are_run_and_remembered(stage: Stage, tmp_path: Path) -> Non
     )
     assert await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.ELECTED)) == "ran the on_elected hooks; ok; ok"
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"a": "elected1", "c": "elected1"}
-    assert stage.knowledge.told == stage.tools.remembered.state.told == LastHookRun(1, HookRole.ELECTED)
+    assert stage.runtime_state.last_hook_run == stage.tools.persistent_state.state.told == LastHookRun(1, HookRole.ELECTED)
     assert stage.folder.load("pg-main").told == LastHookRun(1, HookRole.ELECTED)
-    stage.knowledge.tenure = None
+    stage.runtime_state.held_lease = None
     assert await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.DEFEATED)) == "ran the on_defeated hooks; ok"
 
 
@@ -211,7 +211,7 @@ async def test_a_hook_that_fails_is_not_remembered(stage: Stage, tmp_path: Path)
     with pytest.raises(ActionError, match="exited with code 1: ok"):
         await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.ELECTED))
     assert not (tmp_path / "b").exists()
-    assert stage.knowledge.told is None
-    stage.knowledge.tenure = None
+    assert stage.runtime_state.last_hook_run is None
+    stage.runtime_state.held_lease = None
     with pytest.raises(ActionTooLate):
         await route_runner.run_hooks(stage.tools, RunHooks(1, HookRole.ELECTED))

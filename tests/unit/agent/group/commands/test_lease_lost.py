@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agent.coordination.coordinator import Committed
-from agent.decision.command import FormGroup
+from agent.decision.command import BootstrapGroup
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease import MAX_ATTEMPTS, decode_record
 from agent.decision.transaction import Operation, Transaction, Verb
@@ -25,10 +25,10 @@ async def lose_key(stage: Stage) -> None:
 async def test_a_lost_key_is_made_anew_under_the_live_deadline(stage: Stage) -> None:
     await form(stage)
     await lose_key(stage)
-    said = await lease_writer.form_group(stage.tools, FormGroup(1, next_record(stage), ()))
+    said = await lease_writer.bootstrap_group(stage.tools, BootstrapGroup(1, next_record(stage), ()))
     assert said.startswith("recreated")
-    assert stage.knowledge.tenure is not None
-    assert decode_record((await lease_entry(stage)).value).sequence == 2 == stage.knowledge.tenure.record.sequence
+    assert stage.runtime_state.held_lease is not None
+    assert decode_record((await lease_entry(stage)).value).sequence == 2 == stage.runtime_state.held_lease.record.sequence
 
 
 @pytest.mark.parametrize("index", [0, 7], ids=["by its disk alone", "by a reading"])
@@ -36,17 +36,17 @@ async def test_who_was_restarted_numbers_what_it_makes_anew_above_all_that_its_e
     """(Simulator: of several renewals that were on their way in a storm, the last one committed after the agent had died.)"""
     await form(stage)
     await lose_key(stage)
-    tenure = stage.knowledge.tenure
-    assert tenure is not None
-    stage.knowledge.tenure = replace(tenure, index=index, dated=None, adopted_deadline=tenure.deadline)
-    stage.knowledge.high = max(stage.knowledge.high, HighWaterMark(1, 40))
-    await lease_writer.form_group(stage.tools, FormGroup(1, next_record(stage), ()))
+    held_lease = stage.runtime_state.held_lease
+    assert held_lease is not None
+    stage.runtime_state.held_lease = replace(held_lease, index=index, confirmed_sent_at=None, adopted_deadline=held_lease.deadline)
+    stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(1, 40))
+    await lease_writer.bootstrap_group(stage.tools, BootstrapGroup(1, next_record(stage), ()))
     assert decode_record((await lease_entry(stage)).value).sequence > 40 + 2 * MAX_ATTEMPTS
 
 
 async def test_a_lost_key_is_made_anew_by_nobody_who_is_not_its_holder(stage: Stage) -> None:
     with pytest.raises(CoordinationRefused, match="no longer holds"):
-        await lease_writer.form_group(stage.tools, FormGroup(1, first_record(sequence=7), ()))
+        await lease_writer.bootstrap_group(stage.tools, BootstrapGroup(1, first_record(sequence=7), ()))
     assert await stage.stored(KEY) is None
 
 
@@ -55,24 +55,24 @@ async def test_a_lost_key_is_not_made_anew_after_the_deadline(stage: Stage) -> N
     await lose_key(stage)
     stage.clock.shift_s += SPEC.terms.ttl_s
     with pytest.raises(CoordinationRefused, match="expired"):
-        await lease_writer.form_group(stage.tools, FormGroup(1, next_record(stage), ()))
+        await lease_writer.bootstrap_group(stage.tools, BootstrapGroup(1, next_record(stage), ()))
     assert await stage.stored(KEY) is None
 
 
 async def test_who_forms_a_group_has_lost_nothing_that_could_still_count(stage: Stage) -> None:
     """(Simulator: the first leader of a group never votes, so its new state folder counted as lost for as long as it led.)"""
-    stage.knowledge.lost_since = stage.clock.now()
+    stage.runtime_state.lost_since = stage.clock.now()
     await form(stage)
-    assert stage.knowledge.lost_since is None
-    assert not stage.tools.remembered.state.lost
+    assert stage.runtime_state.lost_since is None
+    assert not stage.tools.persistent_state.state.lost
 
 
 async def test_a_key_that_is_made_anew_proves_nothing_of_what_was_forgotten(stage: Stage) -> None:
     await form(stage)
-    stage.knowledge.lost_since = stage.clock.now()
+    stage.runtime_state.lost_since = stage.clock.now()
     await lose_key(stage)
-    await lease_writer.form_group(stage.tools, FormGroup(1, next_record(stage), ()))
-    assert stage.knowledge.lost_since is not None
+    await lease_writer.bootstrap_group(stage.tools, BootstrapGroup(1, next_record(stage), ()))
+    assert stage.runtime_state.lost_since is not None
 
 
 async def test_a_refusal_is_believed_only_after_a_reading(stage: Stage) -> None:
@@ -87,6 +87,6 @@ async def test_a_refusal_is_believed_only_after_a_reading(stage: Stage) -> None:
         await lease_writer.renew_lease(stage.tools, renewal(stage))
     stage.wires.before_transact = None
     await stage.read()
-    assert stage.knowledge.tenure is not None
-    assert stage.knowledge.tenure.record.sequence == 2
-    assert stage.knowledge.tenure.attempts == ()
+    assert stage.runtime_state.held_lease is not None
+    assert stage.runtime_state.held_lease.record.sequence == 2
+    assert stage.runtime_state.held_lease.attempts == ()

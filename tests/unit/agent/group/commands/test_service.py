@@ -20,7 +20,7 @@ from agent.decision.command import (
     StopReceiving,
     StopService,
 )
-from agent.decision.lease import Position, Promotion, Tenure
+from agent.decision.lease import HeldLease, Position, Promotion
 from agent.decision.view import ServiceState, ServiceView
 from agent.group.commands import service as service_runner
 from agent.group.disk import journal as journal_module
@@ -36,8 +36,8 @@ PROMOTE = PromoteService(1, ("pg2",), (Promotion(0, "pg2", 4, 3, 90),))
 @pytest.fixture
 def leading(stage: Stage) -> Stage:
     now = stage.clock.now()
-    stage.knowledge.tenure = Tenure(first_record(), 3, "s1", dated=now)
-    stage.knowledge.fences = replace(stage.knowledge.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=True)
+    stage.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
+    stage.runtime_state.fences = replace(stage.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=True)
     return stage
 
 
@@ -125,7 +125,7 @@ async def test_a_fence_that_failed_is_none(leading: Stage) -> None:
     with pytest.raises(ActionError, match="2 processes are left"):
         await service_runner.fence(leading.tools, FenceService(1, "x"))
     assert "release pg-main" not in leading.watchdog.calls
-    assert leading.knowledge.fences.armed_epoch == 1
+    assert leading.runtime_state.fences.armed_epoch == 1
 
 
 @pytest.mark.parametrize("fails", [False, True])
@@ -157,8 +157,8 @@ async def test_a_full_disk_does_not_undo_a_fence(full_disk: Stage) -> None:
 async def test_a_full_disk_keeps_no_commit_waiting_and_no_choice(full_disk: Stage) -> None:
     """A dead standby is let go of, and a position is found, without a line about it."""
     now = full_disk.clock.now()
-    full_disk.knowledge.tenure = Tenure(first_record(), 3, "s1", dated=now)
-    full_disk.knowledge.fences = replace(full_disk.knowledge.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=True)
+    full_disk.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
+    full_disk.runtime_state.fences = replace(full_disk.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=True)
     await service_runner.set_sync_names(full_disk.tools, SetSyncNames(1, ()))
     await service_runner.stop_receiving(full_disk.tools, StopReceiving(1))
     assert len(full_disk.service.calls) == 2
@@ -173,7 +173,7 @@ async def test_a_full_disk_stops_what_must_be_journaled_first(full_disk: Stage) 
 @pytest.mark.parametrize(("run", "command"), [(service_runner.fence, FenceService(1, "x")), (service_runner.stop, StopService(1, "x"))])
 async def test_what_is_proven_down_needs_no_deadline(leading: Stage, run: Run, command: Command) -> None:
     await run(leading.tools, command)
-    fences = leading.knowledge.fences
+    fences = leading.runtime_state.fences
     assert leading.watchdog.calls == ["release pg-main"]
     assert (fences.armed_epoch, fences.armed_deadline, fences.suspended) == (None, None, False)
 
@@ -181,26 +181,26 @@ async def test_what_is_proven_down_needs_no_deadline(leading: Stage, run: Run, c
 async def test_a_watchdog_that_does_not_let_go_keeps_its_deadline(leading: Stage) -> None:
     leading.watchdog.error = "it may be writable"
     await service_runner.stop(leading.tools, StopService(1, "x"))
-    assert leading.knowledge.fences.armed_epoch == 1
+    assert leading.runtime_state.fences.armed_epoch == 1
     leading.tools.watchdog = None
     await service_runner.fence(leading.tools, FenceService(1, "x"))
 
 
 async def test_a_clean_stop_tells_where_it_ended(leading: Stage) -> None:
     await service_runner.stop(leading.tools, StopService(1, "x"))
-    assert leading.knowledge.service.position == Position(1, 120)
+    assert leading.runtime_state.service.position == Position(1, 120)
     leading.service.stopped_at = None
     assert "by force" in await service_runner.stop(leading.tools, StopService(1, "x"))
 
 
 async def test_who_took_writes_before_the_first_lease_remembers_it_before_it_is_stopped(leading: Stage) -> None:
     await service_runner.stop(leading.tools, StopService(1, "x"))
-    assert not leading.knowledge.took_writes
+    assert not leading.runtime_state.took_writes
     leading.service.errors["stop"] = ActionError("it goes on")
     with pytest.raises(ActionError, match="it goes on"):
         await service_runner.stop(leading.tools, StopService(0, "the group is not formed yet"))
     assert leading.folder.load(SPEC.name).took_writes
-    assert leading.knowledge.took_writes
+    assert leading.runtime_state.took_writes
 
 
 # ---------------------------------------------------------------------------------------------------- receiving
@@ -208,41 +208,41 @@ async def test_who_took_writes_before_the_first_lease_remembers_it_before_it_is_
 
 async def test_a_final_position_counts_for_its_epoch_until_it_receives_again(leading: Stage) -> None:
     await service_runner.stop_receiving(leading.tools, StopReceiving(3))
-    assert leading.knowledge.stopped_for_epoch == leading.knowledge.service.stopped_for_epoch == 3
+    assert leading.runtime_state.stopped_for_epoch == leading.runtime_state.service.stopped_for_epoch == 3
     await service_runner.follow(leading.tools, FollowLeader(3, "pg2"))
-    assert leading.knowledge.service.stopped_for_epoch is None
+    assert leading.runtime_state.service.stopped_for_epoch is None
     await service_runner.stop_receiving(leading.tools, StopReceiving(3))
     await service_runner.rejoin(leading.tools, RejoinService(3, "pg2", RejoinMode.REWIND))
-    assert leading.knowledge.service.stopped_for_epoch is None
+    assert leading.runtime_state.service.stopped_for_epoch is None
 
 
 async def test_a_receiver_that_did_not_stop_gives_no_final_position(leading: Stage) -> None:
     leading.service.errors["stop_receiving"] = ActionError("it goes on")
     with pytest.raises(ActionError):
         await service_runner.stop_receiving(leading.tools, StopReceiving(3))
-    assert leading.knowledge.stopped_for_epoch is None
+    assert leading.runtime_state.stopped_for_epoch is None
 
 
 async def test_a_member_that_was_told_that_its_wal_is_gone_knows_it_until_it_receives_again(leading: Stage) -> None:
     leading.service.errors["follow pg2"] = ReinitRequired("pg2 no longer has the WAL after 0/5000")
     with pytest.raises(ReinitRequired):
         await service_runner.follow(leading.tools, FollowLeader(1, "pg2"))
-    knowledge = leading.knowledge
-    knowledge.take_service(ServiceView(ServiceState.STANDBY), leading.clock.now())
-    assert knowledge.service.is_stranded
+    runtime_state = leading.runtime_state
+    runtime_state.apply_service_poll(ServiceView(ServiceState.STANDBY), leading.clock.now())
+    assert runtime_state.service.needs_removed_wal
     await service_runner.rejoin(leading.tools, RejoinService(1, "pg2", RejoinMode.COPY))
-    assert not knowledge.is_stranded
-    knowledge.is_stranded = True
-    knowledge.take_service(ServiceView(ServiceState.STANDBY, receiving=True), leading.clock.now())
-    assert not knowledge.service.is_stranded
+    assert not runtime_state.is_stranded
+    runtime_state.is_stranded = True
+    runtime_state.apply_service_poll(ServiceView(ServiceState.STANDBY, receiving=True), leading.clock.now())
+    assert not runtime_state.service.needs_removed_wal
 
 
 async def test_a_follow_that_fails_gives_the_final_position_up_all_the_same(leading: Stage) -> None:
-    leading.knowledge.stopped_for_epoch = 3
+    leading.runtime_state.stopped_for_epoch = 3
     leading.service.errors["follow pg2"] = ActionError("no")
     with pytest.raises(ActionError):
         await service_runner.follow(leading.tools, FollowLeader(3, "pg2"))
-    assert leading.knowledge.stopped_for_epoch is None
+    assert leading.runtime_state.stopped_for_epoch is None
 
 
 # ---------------------------------------------------------------------------------------------------- promotion
@@ -254,13 +254,13 @@ async def test_a_promotion_is_on_the_disk_before_it_is_done(leading: Stage) -> N
     assert await service_runner.promote(leading.tools, PROMOTE) == "promoted in epoch 1 to timeline 2"
     assert noted == [(OwnPromotion(1, 5),)], "above all that is known"
     assert leading.service.calls == ["promote ('pg2',) 1"]
-    assert leading.knowledge.service.state is ServiceState.PRIMARY
+    assert leading.runtime_state.service.state is ServiceState.PRIMARY
 
 
 async def test_what_the_timeline_became_is_kept(leading: Stage) -> None:
     await service_runner.promote(leading.tools, replace(PROMOTE, known_promotions=()))
     assert leading.folder.load(SPEC.name).own_promotions == (OwnPromotion(1, 2),)
-    assert leading.knowledge.own_timelines == ((1, 2),)
+    assert leading.runtime_state.own_timelines == ((1, 2),)
 
 
 async def test_without_the_lease_nothing_is_promoted(leading: Stage) -> None:
@@ -283,7 +283,7 @@ async def test_a_lease_that_ends_during_the_promotion_is_told(leading: Stage) ->
 
 
 async def test_commits_wait_for_nobody_new_without_the_lease(leading: Stage) -> None:
-    leading.knowledge.tenure = None
+    leading.runtime_state.held_lease = None
     with pytest.raises(ActionTooLate):
         await service_runner.set_sync_names(leading.tools, SetSyncNames(1, ()))
     assert leading.service.calls == []

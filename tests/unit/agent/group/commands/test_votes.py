@@ -7,8 +7,8 @@ import pytest
 from agent.coordination.coordinator import Committed
 from agent.coordination.intents import StoredIntent
 from agent.coordination.values import ConsentValue, VoteValue, decode, encode
-from agent.decision.command import AgreeToForm, CastVote, FinishIntent, IntentOutcome
-from agent.decision.lease import LeaseRecord, Position, encode_record, formation_key, intent_key, lease_key, vote_key
+from agent.decision.command import CastVote, ConfirmBootstrap, FinishIntent, IntentOutcome
+from agent.decision.lease import LeaseRecord, Position, bootstrap_key, encode_record, intent_key, lease_key, vote_key
 from agent.decision.transaction import Operation, Transaction, Verb
 from agent.decision.view import Branch, IntentKind, ServiceState, ServiceView
 from agent.group.commands import votes as vote_writer
@@ -17,7 +17,7 @@ from agent.toolkit.errors import CoordinationError, CoordinationRefused
 from tests.unit.agent.stage import NODE, SPEC, TIMEOUT_S, Stage, first_record
 
 VOTE = vote_key(SPEC.name, NODE)
-DOWN = CastVote(1, down=True, over_index=0, evidence="no answer")
+DOWN = CastVote(1, down=True, expected_index=0, evidence="no answer")
 INTENT = StoredIntent(IntentKind.PAUSE, None, 1, "ann", "work", 0.0)
 
 
@@ -54,7 +54,7 @@ async def test_a_vote_is_on_the_disk_before_it_is_sent(stage: Stage) -> None:
     assert noted == [SentVote(1, down=True, over_index=0)]
     assert await stored_vote(stage) == VoteValue(1, down=True, evidence="no answer")
     settled = SentVote(1, down=True, over_index=0, settled=True)
-    assert (stage.knowledge.own_vote, stage.tools.remembered.state.vote) == (settled, settled)
+    assert (stage.runtime_state.own_vote, stage.tools.persistent_state.state.vote) == (settled, settled)
 
 
 @pytest.mark.parametrize("moved", [{"sequence": 2}, {"epoch": 2}])
@@ -97,7 +97,7 @@ async def test_before_the_first_reading_nobody_is_called_down(stage: Stage) -> N
 async def test_a_withdrawal_needs_no_fresh_look(stage: Stage) -> None:
     stage.wires.after_read = None
     index = await put(stage, VOTE, encode(VoteValue(1, down=True)))
-    order = CastVote(1, down=False, over_index=index, evidence="it answers")
+    order = CastVote(1, down=False, expected_index=index, evidence="it answers")
     assert await vote_writer.cast_vote(stage.tools, order) == "withdrew the failover vote in epoch 1 (last probe: it answers)"
     assert await stored_vote(stage) == VoteValue(1, down=False, evidence="it answers")
 
@@ -123,9 +123,9 @@ async def test_a_vote_over_an_older_index_is_refused_and_read_back(stage: Stage)
     with pytest.raises(CoordinationRefused, match="at operation 1 "):
         await vote_writer.cast_vote(stage.tools, DOWN)
     assert await stored_vote(stage) == VoteValue(1, down=False)
-    assert stage.knowledge.reading is not None
-    assert stage.knowledge.reading.votes[NODE].index == index
-    assert stage.tools.remembered.state.lost, "a refused vote makes nothing good"
+    assert stage.runtime_state.reading is not None
+    assert stage.runtime_state.reading.votes[NODE].index == index
+    assert stage.tools.persistent_state.state.lost, "a refused vote makes nothing good"
 
 
 async def test_a_vote_whose_answer_is_lost_is_unknown(stage: Stage) -> None:
@@ -134,7 +134,7 @@ async def test_a_vote_whose_answer_is_lost_is_unknown(stage: Stage) -> None:
     stage.wires.lose = CoordinationError("the answer was lost")
     with pytest.raises(CoordinationError, match="lost"):
         await vote_writer.cast_vote(stage.tools, DOWN)
-    assert stage.tools.remembered.state.lost
+    assert stage.tools.persistent_state.state.lost
     assert stage.folder.load(SPEC.name).vote == SentVote(1, down=True, over_index=0)
 
 
@@ -142,21 +142,26 @@ async def test_a_vote_whose_answer_is_lost_is_unknown(stage: Stage) -> None:
 
 
 async def test_a_word_tells_what_a_founder_is_chosen_by(stage: Stage) -> None:
-    stage.knowledge.service = ServiceView(
-        ServiceState.STANDBY, position=Position(2, 9), system_identifier="7", history=(Branch(1, 5),), replication_id="ab", took_writes=True
+    stage.runtime_state.service = ServiceView(
+        ServiceState.STANDBY,
+        position=Position(2, 9),
+        system_identifier="7",
+        history=(Branch(1, 5),),
+        replication_id="ab",
+        was_primary_before_bootstrap=True,
     )
-    assert "bootstrap" in await vote_writer.give_word(stage.tools, AgreeToForm(0))
-    value = await stage.stored(formation_key(SPEC.name, NODE))
+    assert "bootstrap" in await vote_writer.confirm_bootstrap(stage.tools, ConfirmBootstrap(0))
+    value = await stage.stored(bootstrap_key(SPEC.name, NODE))
     assert value is not None
     assert decode(ConsentValue, value) == ConsentValue("life-1", Position(2, 9), "7", (Branch(1, 5),), "ab", took_writes=True)
 
 
 @pytest.mark.parametrize("state", [ServiceState.PRIMARY, ServiceState.CRASHED, ServiceState.UNKNOWN])
 async def test_no_word_is_given_for_a_service_that_may_take_writes_by_now(stage: Stage, state: ServiceState) -> None:
-    stage.knowledge.service = ServiceView(state)
+    stage.runtime_state.service = ServiceView(state)
     with pytest.raises(CoordinationRefused, match="may accept writes"):
-        await vote_writer.give_word(stage.tools, AgreeToForm(0))
-    assert await stage.stored(formation_key(SPEC.name, NODE)) is None
+        await vote_writer.confirm_bootstrap(stage.tools, ConfirmBootstrap(0))
+    assert await stage.stored(bootstrap_key(SPEC.name, NODE)) is None
 
 
 # ---------------------------------------------------------------------------------------------------- intents

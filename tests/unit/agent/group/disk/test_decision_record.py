@@ -48,7 +48,7 @@ VIEW = View(
     group=SPEC,
     coordination=CoordinationView(None),
     lease=LeaseView(),
-    tenure=None,
+    held_lease=None,
     service=ServiceView(ServiceState.DOWN),
     fences=FenceView(frozenset()),
 )
@@ -121,7 +121,7 @@ async def test_records_are_written_in_order_when_the_ring_is_closed(tmp_path: Pa
 
 
 async def test_records_are_written_after_a_pause(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(record_module, "QUIET_S", 0.01)
+    monkeypatch.setattr(record_module, "IDLE_DELAY_S", 0.01)
     ring = RecordRing.open(tmp_path)
     for name in ("00000001-pg.json", "00000002-pg.json"):
         ring.add(RECORD)
@@ -130,7 +130,7 @@ async def test_records_are_written_after_a_pause(tmp_path: Path, monkeypatch: py
 
 
 async def test_without_a_pause_records_wait_until_many_are_pending(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(record_module, "QUIET_S", 3600)
+    monkeypatch.setattr(record_module, "IDLE_DELAY_S", 3600)
     monkeypatch.setattr(record_module, "MAX_PENDING", 6)
     ring = RecordRing.open(tmp_path)
     ring.add(RECORD)

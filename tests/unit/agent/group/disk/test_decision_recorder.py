@@ -27,7 +27,7 @@ class Kept:
     def turn(self, *commands: Command, situation: Situation | None = None, memory: Memory | None = None) -> Decision:
         decision = decide(Memory(), leading_view(), NOW)
         decision = replace(decision, commands=commands, situation=situation or decision.situation, memory=memory or decision.memory)
-        self.recorder.decided(leading_view(), decision, NOW)
+        self.recorder.on_decision(leading_view(), decision, NOW)
         return decision
 
     async def records(self) -> list[DecisionRecord]:
@@ -80,7 +80,7 @@ async def test_the_rule_is_the_one_whose_sentence_is_told(kept: Kept) -> None:
     decision = decide(Memory(), leading_view(), NOW)
     busy = replace(decision.rules[0], name="lease-busy", sentence="One at a time.")
     acting = replace(decision.rules[0], name="fence-hung", sentence="It hangs.")
-    kept.recorder.decided(leading_view(), replace(decision, rules=(busy, acting)), NOW)
+    kept.recorder.on_decision(leading_view(), replace(decision, rules=(busy, acting)), NOW)
     (kept_record,) = await kept.records()
     assert (kept_record.rule, kept_record.sentence) == ("fence-hung", "It hangs.")
 

@@ -9,7 +9,7 @@ from agent.decision.memory import Memory
 from agent.engines.rules import decide
 from agent.group.disk import replay as replay_module
 from agent.group.disk.decision_record import DecisionRecord
-from agent.group.disk.decision_recorder import record_of
+from agent.group.disk.decision_recorder import build_record
 from agent.group.disk.replay import replay
 from agent.toolkit.codec import dumps, loads
 from agent.toolkit.errors import UsageError
@@ -25,11 +25,11 @@ def record() -> DecisionRecord:
     view = leading_view()
     decision = decide(Memory(), view, LATER)
     assert [type(command) for command in decision.commands] == [RenewLease, SetSyncNames]
-    return loads(DecisionRecord, dumps(record_of(Memory(), view, LATER, decision, 0.0)))
+    return loads(DecisionRecord, dumps(build_record(Memory(), view, LATER, decision, 0.0)))
 
 
 def places(record: DecisionRecord) -> list[tuple[str, str, str]]:
-    return [(each.place, each.recorded, each.replayed) for each in replay(record).differences]
+    return [(each.path, each.recorded, each.replayed) for each in replay(record).differences]
 
 
 def test_what_was_recorded_is_decided_again(record: DecisionRecord) -> None:
@@ -66,7 +66,7 @@ def test_what_is_told_is_bounded(record: DecisionRecord, monkeypatch: pytest.Mon
     renewal, names = record.commands
     assert isinstance(renewal, RenewLease)
     found = places(replace(record, commands=(replace(renewal, record=replace(renewal.record, holder="x" * 1000)), names)))
-    assert [len(recorded) for _, recorded, _ in found] == [replay_module.MAX_SHOWN]
+    assert [len(recorded) for _, recorded, _ in found] == [replay_module.MAX_VALUE_LENGTH]
     monkeypatch.setattr(replay_module, "MAX_DIFFERENCES", 1)
     assert len(places(replace(record, situation="crashed", rules=(), commands=()))) == 1
 

@@ -17,7 +17,7 @@ import structlog
 from agent.decision.high_water_mark import HighWaterMark
 from agent.decision.lease_record import Acknowledged, LeaseRecord, LeaseState, Override, Position, Terms
 from agent.group.disk import state_folder as node_state
-from agent.group.disk.state_folder import GroupState, OwnPromotion, SentVote, StateFolder, TakeoverIntent, Writer
+from agent.group.disk.state_folder import GroupState, OwnPromotion, SentVote, StateDirectory, TakeoverIntent, Writer
 from agent.toolkit.errors import AlreadyRunning
 from agent.toolkit.files import StorageError
 
@@ -31,7 +31,7 @@ FULL = GroupState(
     session="session-1",
 )
 
-OpenFolder = Callable[..., StateFolder]
+OpenFolder = Callable[..., StateDirectory]
 
 
 @pytest.fixture
@@ -42,12 +42,12 @@ def path(tmp_path: Path) -> Path:
 @pytest.fixture
 def open_folder(path: Path) -> Iterator[OpenFolder]:
     """Opens the folder as a later life of the agent: the earlier one is closed first."""
-    opened: list[StateFolder] = []
+    opened: list[StateDirectory] = []
 
-    def reopen(writer: Writer = WRITER) -> StateFolder:
+    def reopen(writer: Writer = WRITER) -> StateDirectory:
         for folder in opened:
             folder.close()
-        opened.append(StateFolder.open(path, writer))
+        opened.append(StateDirectory.open(path, writer))
         return opened[-1]
 
     yield reopen
@@ -66,8 +66,8 @@ def test_a_second_agent_refuses_and_names_the_first(path: Path, open_folder: Ope
     code = f"""
 import sys
 from pathlib import Path
-from agent.group.disk.state_folder import StateFolder, Writer
-folder = StateFolder.open(Path({str(path)!r}), Writer("b", "m", "i"))
+from agent.group.disk.state_folder import StateDirectory, Writer
+folder = StateDirectory.open(Path({str(path)!r}), Writer("b", "m", "i"))
 print("held", flush=True)
 sys.stdin.read()
 """
@@ -85,33 +85,33 @@ def test_a_lock_without_a_pid_is_a_lock(path: Path, open_folder: OpenFolder) -> 
     first = open_folder()
     (path / "agent.lock").write_text("", encoding="ascii")
     with pytest.raises(AlreadyRunning, match="pid unknown"):
-        StateFolder.open(path, WRITER)
+        StateDirectory.open(path, WRITER)
     first.close()
     first.close()
-    StateFolder.open(path, WRITER).close()
+    StateDirectory.open(path, WRITER).close()
 
 
 def test_a_folder_that_cannot_be_used_is_one_sentence(path: Path, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(StorageError, match="Not a directory"):
-        StateFolder.open(tmp_path / "file" / "a", WRITER)
+        StateDirectory.open(tmp_path / "file" / "a", WRITER)
     path.mkdir()
     (path / "groups").touch()
     with pytest.raises(StorageError, match=r"cannot write .*/groups"):
-        StateFolder.open(path, WRITER)
+        StateDirectory.open(path, WRITER)
     (path / "groups").unlink()
-    StateFolder.open(path, WRITER).close()
+    StateDirectory.open(path, WRITER).close()
     (path / "agent.lock").unlink()
     (path / "agent.lock").mkdir()
     with pytest.raises(StorageError, match=r"cannot write .*agent\.lock: Is a directory"):
-        StateFolder.open(path, WRITER)
+        StateDirectory.open(path, WRITER)
 
 
 def test_a_lock_on_a_full_disk_is_one_sentence(path: Path) -> None:
     path.mkdir()
     (path / "agent.lock").symlink_to("/dev/full")
     with pytest.raises(StorageError, match=r"cannot write .*agent\.lock"):
-        StateFolder.open(path, WRITER)
+        StateDirectory.open(path, WRITER)
 
 
 # ---------------------------------------------------------------------------------------------------- what is remembered

@@ -18,11 +18,11 @@ from agent.configuration.group_spec import group_spec_of
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration, Consul, Coordination
 from agent.decision.group import FenceLayer
-from agent.decision.lease import LeaseState, Tenure
+from agent.decision.lease import HeldLease, LeaseState
 from agent.group.commands import lease as lease_writer
-from agent.group.commands.lease import hand_over
+from agent.group.commands.lease import arm_fences
 from agent.group.fences import kernel_lease
-from agent.group.fences.kernel_lease import KernelLease, kernel_lease_of, port_of, take_away
+from agent.group.fences.kernel_lease import KernelLease, build_kernel_lease, build_port, remove_stale_rules
 from agent.toolkit.instant import Instant
 from tests.polling import eventually_async
 from tests.servers.own_network import own_network, ruleset
@@ -49,7 +49,7 @@ class Stand:
 
     @property
     def told(self) -> tuple[bool, int | None, str]:
-        return self.lease.stands, self.lease.epoch, self.lease.problem
+        return self.lease.is_working, self.lease.epoch, self.lease.problem
 
 
 async def standing(*, required: bool) -> AsyncIterator[Stand]:
@@ -57,16 +57,16 @@ async def standing(*, required: bool) -> AsyncIterator[Stand]:
         clock = ShiftedClock()
         port = Port("main", "h1", PORT, (ip_address("192.0.2.2"),))
         cuts = list[int]()
-        lease = KernelLease("main", port, clock, required=required, on_cut=lambda: cuts.append(1))
+        lease = KernelLease("main", port, clock, required=required, on_expired=lambda: cuts.append(1))
         yield Stand(clock, Port("main", "h1", PORT, (ip_address("192.0.2.2"),)), lease, cuts)
-        await lease.hang_up()
+        await lease.disconnect()
 
 
 @pytest.fixture
 async def stand() -> AsyncIterator[Stand]:
     async for one in standing(required=False):
         yield one
-        one.port.hang_up()
+        one.port.disconnect()
 
 
 @pytest.fixture
@@ -74,43 +74,43 @@ async def strict() -> AsyncIterator[Stand]:
     """The layer must stand."""
     async for one in standing(required=True):
         yield one
-        one.port.hang_up()
+        one.port.disconnect()
 
 
 async def test_it_begins_closed_and_adopts_what_an_earlier_life_left(stand: Stand) -> None:
     assert stand.told == (False, None, "")
-    await stand.lease.begin()
+    await stand.lease.install()
     assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
-    stand.port.open_standing()
-    await stand.lease.begin()
-    assert stand.door == PortFilter(PortFilterState.STANDING)
+    stand.port.open_permanently()
+    await stand.lease.install()
+    assert stand.door == PortFilter(PortFilterState.PERMANENT)
 
 
 async def test_it_is_leased_for_an_epoch_never_longer_than_the_deadline(stand: Stand) -> None:
     await stand.lease.arm(7, stand.in_s(30.0))
     assert stand.told == (True, 7, "")
-    left_ms = stand.door.left_ms
+    left_ms = stand.door.remaining_ms
     assert left_ms is not None
     assert 25_000 < left_ms <= 30_000
     await stand.lease.arm(7, stand.in_s(60.0))
-    assert (stand.door.left_ms or 0) > 50_000
+    assert (stand.door.remaining_ms or 0) > 50_000
     await stand.lease.arm(7, stand.in_s(10.0))
-    assert (stand.door.left_ms or 0) <= 10_000
+    assert (stand.door.remaining_ms or 0) <= 10_000
 
 
 async def test_the_nearer_clock_counts(stand: Stand) -> None:
     deadline = stand.in_s(30.0)
     await stand.lease.arm(7, Instant(deadline.boot_ns, stand.in_s(5.0).raw_ns))
-    assert (stand.door.left_ms or 0) <= 5_000
+    assert (stand.door.remaining_ms or 0) <= 5_000
 
 
 async def test_a_standing_door_becomes_a_leased_one_and_back(stand: Stand) -> None:
-    await stand.lease.stand()
-    assert (stand.door, stand.told) == (PortFilter(PortFilterState.STANDING), (True, None, ""))
+    await stand.lease.open_permanently()
+    assert (stand.door, stand.told) == (PortFilter(PortFilterState.PERMANENT), (True, None, ""))
     await stand.lease.arm(7, stand.in_s(30.0))
     assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
-    await stand.lease.stand()
-    assert (stand.door, stand.lease.epoch) == (PortFilter(PortFilterState.STANDING), None)
+    await stand.lease.open_permanently()
+    assert (stand.door, stand.lease.epoch) == (PortFilter(PortFilterState.PERMANENT), None)
     await stand.lease.close()
     assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
     assert stand.cuts == []
@@ -118,14 +118,14 @@ async def test_a_standing_door_becomes_a_leased_one_and_back(stand: Stand) -> No
 
 async def test_a_wish_that_is_over_when_its_turn_comes_is_dropped(stand: Stand) -> None:
     await stand.lease.arm(7, stand.in_s(30.0))
-    await stand.lease.stand(lambda: False)
+    await stand.lease.open_permanently(lambda: False)
     await stand.lease.close(lambda: False)
     assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
 
 
 @pytest.mark.parametrize("left_s", [-1.0, 0.0, 0.01])
 async def test_a_deadline_that_is_over_closes(stand: Stand, left_s: float) -> None:
-    await stand.lease.stand()
+    await stand.lease.open_permanently()
     await stand.lease.arm(7, stand.in_s(left_s))
     assert (stand.door, stand.told) == (PortFilter(PortFilterState.CLOSED), (True, None, ""))
 
@@ -151,7 +151,7 @@ async def test_what_the_kernel_cut_is_counted_and_opened_anew_only_under_a_live_
 async def test_a_flushed_filter_comes_back_with_the_next_renewal_and_was_no_cut(stand: Stand) -> None:
     await stand.lease.arm(7, stand.in_s(30.0))
     line = Netfilter()
-    line.change((delete_table("quorate_main"),))
+    line.apply_batch((delete_table("quorate_main"),))
     line.close()
     await stand.lease.arm(7, stand.in_s(30.0))
     assert (stand.door.state, stand.told, stand.cuts) == (PortFilterState.LEASED, (True, 7, ""), [])
@@ -198,12 +198,12 @@ async def test_a_short_stall_is_armed_again(stand: Stand, monkeypatch: pytest.Mo
         stand.clock.shift_s += stalls.pop()
         real(port, left_ms)
 
-    await stand.lease.stand()
+    await stand.lease.open_permanently()
     monkeypatch.setattr(Port, "renew", stalled)
     deadline = stand.in_s(30.0)
     await stand.lease.arm(7, deadline)
     assert (stand.door.state, stand.lease.epoch) == (PortFilterState.LEASED, 7)
-    assert (stand.door.left_ms or 0) <= 28_000
+    assert (stand.door.remaining_ms or 0) <= 28_000
 
 
 def breaks(*_: object) -> None:
@@ -271,7 +271,7 @@ def written(fence: str, *, local: bool = True, peer: str = "192.0.2.2") -> Confi
 
 
 def wired(configuration: Configuration) -> tuple[KernelLease | None, str]:
-    return kernel_lease_of(configuration, group_spec_of(configuration, "main"), "pg1", ShiftedClock())
+    return build_kernel_lease(configuration, group_spec_of(configuration, "main"), "pg1", ShiftedClock())
 
 
 def test_a_list_is_exactly_what_it_says() -> None:
@@ -298,77 +298,77 @@ def test_a_door_that_nobody_wants_any_more_is_taken_away() -> None:
     configuration = written("auto")
     spec = group_spec_of(configuration, "main")
     with own_network(), contextlib.ExitStack() as stack:
-        door = port_of(configuration, spec, "pg2")
-        stack.callback(door.hang_up)
+        door = build_port(configuration, spec, "pg2")
+        stack.callback(door.disconnect)
         assert (door.table, door.port) == ("quorate_main", 5433)
         door.close()
         assert ruleset().count("ip saddr 192.0.2.1 ip daddr != 192.0.2.100 accept") == 1
         door.close()
-        take_away(configuration, spec, "pg1")
+        remove_stale_rules(configuration, spec, "pg1")
         assert door.read() == PortFilter(PortFilterState.CLOSED)
         os.seteuid(65534)
         try:
-            assert take_away(configuration, spec, "pg2") == "quorate_main", "who may not is told what is left"
+            assert remove_stale_rules(configuration, spec, "pg2") == "quorate_main", "who may not is told what is left"
         finally:
             os.seteuid(0)
-        assert take_away(configuration, spec, "pg2") == ""
+        assert remove_stale_rules(configuration, spec, "pg2") == ""
         assert door.read() == PortFilter(PortFilterState.MISSING)
 
 
 # ---------------------------------------------------------------------------------------------------- who arms it: lease_writer.hand_over
 
 
-def hold(stage: Stage, **changes: object) -> Tenure:
+def hold(stage: Stage, **changes: object) -> HeldLease:
     """This node holds epoch 1, dated now."""
-    tenure = Tenure(first_record(**changes), 3, "s1", dated=stage.clock.now())
-    stage.knowledge.tenure = tenure
-    return tenure
+    held_lease = HeldLease(first_record(**changes), 3, "s1", confirmed_sent_at=stage.clock.now())
+    stage.runtime_state.held_lease = held_lease
+    return held_lease
 
 
 async def test_the_kernel_gets_what_the_watchdog_acknowledged(stage: Stage) -> None:
     kernel = stage.with_kernel()
     stage.watchdog.shorter_s = 0.5
-    tenure = hold(stage)
-    assert tenure.deadline is not None
-    await hand_over(stage.tools)
-    assert kernel.armed == [(1, tenure.deadline.after(-0.5))]
+    held_lease = hold(stage)
+    assert held_lease.deadline is not None
+    await arm_fences(stage.tools)
+    assert kernel.armed == [(1, held_lease.deadline.after(-0.5))]
     assert kernel.after == ["hand_over pg-main"]
     hold(stage)
-    await hand_over(stage.tools)
-    assert kernel.armed[1:] == [(1, stage.tools.owned_deadline)]
+    await arm_fences(stage.tools)
+    assert kernel.armed[1:] == [(1, stage.tools.effective_deadline)]
 
 
 async def test_the_kernel_gets_nothing_that_the_watchdog_refused(stage: Stage) -> None:
     kernel = stage.with_kernel()
     stage.watchdog.error = "its deadline passed"
     hold(stage)
-    await hand_over(stage.tools)
+    await arm_fences(stage.tools)
     assert kernel.calls == []
 
 
 async def test_the_kernel_alone_gets_the_own_deadline() -> None:
     async with staged(replace(SPEC, required_fences=frozenset({FenceLayer.KERNEL}))) as stage:
         kernel = stage.with_kernel()
-        tenure = hold(stage)
-        await hand_over(stage.tools)
-        assert kernel.armed == [(1, tenure.deadline)]
+        held_lease = hold(stage)
+        await arm_fences(stage.tools)
+        assert kernel.armed == [(1, held_lease.deadline)]
         assert stage.watchdog.calls == []
 
 
 async def test_in_a_pause_the_port_stands_open_and_is_leased_again_with_its_end(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     kernel = stage.with_kernel()
     hold(stage, paused=True)
-    monkeypatch.setattr(lease_writer, "may_disarm", lambda _: True)
-    await hand_over(stage.tools)
+    monkeypatch.setattr(lease_writer, "can_disarm", lambda _: True)
+    await arm_fences(stage.tools)
     assert (kernel.calls[-1], kernel.after[-1]) == ("stand", "suspend pg-main 1")
     monkeypatch.undo()
-    await hand_over(stage.tools)
+    await arm_fences(stage.tools)
     assert (kernel.calls[-1], kernel.after[-1]) == ("arm", "hand_over pg-main")
 
 
 async def test_a_lease_that_was_given_up_arms_nothing(stage: Stage) -> None:
     kernel = stage.with_kernel()
-    await hand_over(stage.tools)
+    await arm_fences(stage.tools)
     hold(stage, state=LeaseState.VACATED)
-    await hand_over(stage.tools)
+    await arm_fences(stage.tools)
     assert (kernel.calls, stage.watchdog.calls) == ([], [])

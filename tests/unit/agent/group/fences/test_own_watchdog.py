@@ -4,7 +4,7 @@ import pytest
 
 from agent.configuration.loader import parse
 from agent.configuration.model import Configuration, WatchdogDevice
-from agent.group.fences.own_watchdog import device_of, may_start_watchdog, needs_watchdog
+from agent.group.fences.own_watchdog import may_start_watchdog, needs_watchdog, watchdog_device
 from agent.group.fences.watchdog_client import NO_DEVICE
 from agent.watchdog.protocol import UseDevice
 from tests.unit.agent.configuration.conftest import BASE
@@ -32,6 +32,6 @@ def test_beside_a_unit_no_watchdog_is_started() -> None:
 
 def test_the_device_is_the_nodes_own() -> None:
     given = configured()
-    assert device_of(given, "pg1") == NO_DEVICE
+    assert watchdog_device(given, "pg1") == NO_DEVICE
     node = given.nodes["pg1"].model_copy(update={"watchdog": WatchdogDevice()})
-    assert device_of(given.model_copy(update={"nodes": {**given.nodes, "pg1": node}}), "pg1") == UseDevice("/dev/watchdog", 3)
+    assert watchdog_device(given.model_copy(update={"nodes": {**given.nodes, "pg1": node}}), "pg1") == UseDevice("/dev/watchdog", 3)

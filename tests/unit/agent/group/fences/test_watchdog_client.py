@@ -39,7 +39,7 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     folder.mkdir()
     yield folder
     with contextlib.suppress(OSError, ValueError):
-        pid = int((folder / protocol.LOCK).read_text())
+        pid = int((folder / protocol.LOCK_FILE).read_text())
         if str(folder).encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
             os.kill(pid, signal.SIGKILL)
 
@@ -71,10 +71,10 @@ async def test_without_spawn_a_missing_watchdog_is_told(state: Path) -> None:
 async def test_it_starts_one_that_has_a_life_of_its_own(client: WatchdogClient, state: Path) -> None:
     pid = pid_of(client)
     assert os.getsid(pid) == pid
-    assert {Path(f"/proc/{pid}/fd/{number}").readlink() for number in (1, 2)} == {state / protocol.LOG}
+    assert {Path(f"/proc/{pid}/fd/{number}").readlink() for number in (1, 2)} == {state / protocol.LOG_FILE}
     assert Path(f"/proc/{pid}/fd/0").readlink() == Path("/dev/null")
     assert Path(f"/proc/{pid}/cwd").readlink() == Path("/")
-    assert "started in" in (state / protocol.LOG).read_text()
+    assert "started in" in (state / protocol.LOG_FILE).read_text()
 
 
 async def test_the_next_client_finds_the_same_one(client: WatchdogClient, state: Path) -> None:
@@ -92,7 +92,7 @@ async def test_it_gets_nothing_of_the_agents_environment(state: Path, monkeypatc
     client = WatchdogClient(state, CLOCK)
     await client.connect(spawn=True)
     environment = Path(f"/proc/{pid_of(client)}/environ").read_text().split("\0")
-    assert {entry.partition("=")[0] for entry in environment} <= {*watchdog_client.KEPT_ENVIRONMENT, ""}
+    assert {entry.partition("=")[0] for entry in environment} <= {*watchdog_client.INHERITED_VARIABLES, ""}
     await client.close()
 
 
@@ -227,7 +227,7 @@ async def test_a_request_that_is_cancelled_is_no_death(client: WatchdogClient) -
 
 
 async def test_a_request_behind_another_waits_no_longer_than_it_may(client: WatchdogClient) -> None:
-    async with client._turn:
+    async with client._request_lock:
         with pytest.raises(WatchdogError, match="was not sent"):
             await client.hand_over("g", 1, CLOCK.now().after(5), "n", 0.05)
     assert client.alive
@@ -263,13 +263,13 @@ async def test_a_watchdog_that_cannot_start_is_told_with_its_last_words(state: P
     state.chmod(0o777)
     monkeypatch.setattr(watchdog_client, "START_TIMEOUT_S", 0.5)
     client = WatchdogClient(state, CLOCK)
-    start = client._start
+    start = client._spawn_watchdog
 
     def start_and_see_it_end() -> None:
         start()
-        os.waitid(os.P_PID, client._child, os.WEXITED | os.WNOWAIT)
+        os.waitid(os.P_PID, client._child_pid, os.WEXITED | os.WNOWAIT)
 
-    monkeypatch.setattr(client, "_start", start_and_see_it_end)
+    monkeypatch.setattr(client, "_spawn_watchdog", start_and_see_it_end)
     with pytest.raises(WatchdogError, match=r"cannot connect .* last log line is: quorate watchdog: .*world-writable"):
         await client.connect(spawn=True)
     client._reap()
@@ -281,10 +281,10 @@ async def test_a_folder_that_is_not_there_is_told(tmp_path: Path) -> None:
 
 
 async def test_a_log_that_grew_is_put_aside(state: Path) -> None:
-    (state / protocol.LOG).write_bytes(b"x" * (watchdog_client.LARGEST_LOG + 1))
+    (state / protocol.LOG_FILE).write_bytes(b"x" * (watchdog_client.MAX_LOG_BYTES + 1))
     client = WatchdogClient(state, CLOCK)
     await client.connect(spawn=True)
-    assert (state / protocol.LOG).stat().st_size < 1000
+    assert (state / protocol.LOG_FILE).stat().st_size < 1000
     await client.close()
 
 
@@ -299,7 +299,7 @@ async def pretender(state: Path, script: Script) -> AsyncIterator[WatchdogClient
     """A client of something that answers as the script says; None: silence, b"": it hangs up."""
     handle = os.open(state, os.O_PATH)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
-    listener.bind(f"/proc/self/fd/{handle}/{protocol.SOCKET}")
+    listener.bind(f"/proc/self/fd/{handle}/{protocol.SOCKET_FILE}")
     listener.listen()
 
     async def serve() -> None:
@@ -307,7 +307,7 @@ async def pretender(state: Path, script: Script) -> AsyncIterator[WatchdogClient
         while True:
             connection, _ = await loop.sock_accept(listener)
             with connection:
-                while data := await loop.sock_recv(connection, protocol.LARGEST_REQUEST):
+                while data := await loop.sock_recv(connection, protocol.MAX_REQUEST_BYTES):
                     answer = script(decode_request(data))
                     if answer == b"":
                         return

@@ -3,7 +3,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from agent.coordination.local.coordinator import LocalCoordinator
-from agent.jobs.backups.redis_sharing import FRESH_S, Sighting, exchange
+from agent.jobs.backups.redis_sharing import MAX_AGE_S, RepositoryObservation, exchange_observations
 from agent.toolkit.clock import SystemClock
 
 
@@ -17,11 +17,14 @@ async def test_a_replaced_repository_is_not_taken_for_an_unshared_one(tmp_path: 
         ("r1", "new", 6, []),
         ("r2", "old", 7, ["r1"]),  # but r2 still has the old one
         ("r1", "new", 8, ["r2"]),
-        ("r1", "new", 8 + FRESH_S, []),  # r2 is down
+        ("r1", "new", 8 + MAX_AGE_S, []),  # r2 is down
     ]
     coordinator = await LocalCoordinator.open(tmp_path / "store.sqlite", SystemClock())
     try:
-        found = [await exchange(coordinator, "ids/", node, Sighting(identity, wall_s)) for node, identity, wall_s, _ in steps]
+        found = [
+            await exchange_observations(coordinator, "ids/", node, RepositoryObservation(identity, wall_s))
+            for node, identity, wall_s, _ in steps
+        ]
     finally:
         await coordinator.close()
     assert found == [differing for *_, differing in steps]

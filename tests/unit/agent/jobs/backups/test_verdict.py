@@ -8,7 +8,7 @@ import pytest
 from agent.decision.event_kind import ConditionKind
 from agent.jobs.backups.verdict import Evidence, abridged, assess, overdue_before_wall_s
 from agent.jobs.schedules import Schedule
-from agent.notifications.troubles import standings_of
+from agent.notifications.troubles import alert_conditions
 from agent.reporting.backup_status import BackupEntry, BackupStatus, RepositoryStatus, TimeRange
 from agent.reporting.check_verdicts import check_verdicts
 from agent.reporting.status import Level
@@ -71,6 +71,6 @@ def test_an_abridged_repository_keeps_its_newest_usable_backup_and_its_earliest_
 def test_the_check_reaches_the_verdicts_and_the_notifications(status, levels, is_ill):
     seen = replace(document(), checks=(), gates=(), others=(), backups=(BackupStatus("main", "pgBackRest", "pg1", 0, status, "why"),))
     assert [verdict.level for verdict in check_verdicts(seen)] == levels
-    assert [(each.subject, each.is_ill) for each in standings_of(seen, {}) if each.event is ConditionKind.CHECK] == [
+    assert [(each.subject, each.is_failing) for each in alert_conditions(seen, {}) if each.event is ConditionKind.CHECK] == [
         ("main-backup", is_ill)
     ]

@@ -7,7 +7,7 @@ import pytest
 
 from agent.coordination.history import HistoryEntry, HistoryReason
 from agent.decision.view import EndpointView, VipState
-from agent.jobs.drills.guards import Conditions, evaluate, refusal
+from agent.jobs.drills.guards import GuardOptions, evaluate, refusal
 from agent.reporting.backup_status import BackupStatus
 from agent.reporting.job_status import JobsStatus, JobStatus
 from agent.reporting.status import (
@@ -33,8 +33,8 @@ GROUP = replace(
 GATE = GateStatus("ha", "open", 0.0, "")
 BACKUPS = BackupStatus(GROUP.name, "pgbackrest", "pg1", NOW_S, "healthy", "")
 DOCUMENT = StatusDocument("1.0", "pg1", NOW_S, CoordinationStatus("", up=True, answered_age_s=0.1), gates=(GATE,), backups=(BACKUPS,))
-KILL = Conditions(gate="ha", has_backups=True, is_kill=True)
-SITE = Conditions(move_refusal="")
+KILL = GuardOptions(gate="ha", has_backups=True, is_kill=True)
+SITE = GuardOptions(move_refusal="")
 
 
 def beside(kind: str) -> StatusDocument:

@@ -8,7 +8,7 @@ import pytest
 from agent.jobs.drills.verdict import Observation, Results, Visit, failures, report, waiting_for
 
 PASSED = Results(30.0, 0.0, "pg1", 3, "1.0", (), new_leader="pg2", rto_s=30.0, rpo_s=0.0, acknowledged=600, lost=0, lost_bytes=0)
-RECOVERED = Observation(elapsed_s=6, silent_s=0.01, is_steady=True, writes_problem="", members_problem="", routing_problem="")
+RECOVERED = Observation(elapsed_s=6, since_last_write_s=0.01, is_steady=True, writes_problem="", members_problem="", routing_problem="")
 
 
 @pytest.mark.parametrize(

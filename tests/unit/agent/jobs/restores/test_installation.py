@@ -16,7 +16,7 @@ PG3_UNREACHABLE = {"members": {"pg3": {"heard": "60s ago"}}}
 
 
 def with_pg2_delayed(state: Context) -> Context:
-    members = {**state.view.members, "pg2": replace(state.view.members["pg2"], replays_late=True)}
+    members = {**state.view.members, "pg2": replace(state.view.members["pg2"], is_delayed=True)}
     return Context(replace(state.view, members=members), state.memory, state.engine, state.now)
 
 
@@ -38,7 +38,7 @@ def test_a_restore_prefers_the_more_eligible_pg3_to_pg2(state: Context) -> None:
         configuration=SimpleNamespace(groups={"main": state.group}),
         loops={"main": SimpleNamespace(decision=SimpleNamespace(context=state))},
     )
-    steps = PostgresRestore(host, "main", RestoreParameters()).plan_with(Results("pg1"), ()).steps
+    steps = PostgresRestore(host, "main", RestoreParameters()).build_plan(Results("pg1"), ()).steps
     advised = {step.name: re.findall(r"--to (\w+),", step.way_back) for step in steps if step.name in ("swap", "recover")}
     assert advised == {"swap": ["pg3"], "recover": ["pg3"]}
     assert [step.place for step in steps if step.name == "rebuild"] == ["pg3", "pg2"]

@@ -3,27 +3,27 @@ from __future__ import annotations
 import pytest
 
 from agent.simulation.directed import catalogue as directed
-from agent.simulation.directed.schedule import Directed
+from agent.simulation.directed.schedule import DirectedSchedule
 from agent.simulation.mutants import hunting
-from agent.simulation.mutants.catalogue import MUTANTS, Hunted
+from agent.simulation.mutants.catalogue import MUTANTS, MutantSearchResult
 from agent.simulation.report import MutantResult
-from agent.simulation.world import Ending
+from agent.simulation.world import RunResult
 
 FIRST = next(mutant for mutant in MUTANTS if mutant.schedule is not None)
 SECOND = next(mutant for mutant in MUTANTS if mutant.schedule not in {None, FIRST.schedule})
 
 
-def caught_first(mutant: object, seeds: range) -> Hunted:
+def caught_first(mutant: object, seeds: range) -> MutantSearchResult:
     name = getattr(mutant, "name", "")
     invariant = getattr(mutant, "invariant", "")
     is_caught = name == FIRST.name
-    return Hunted(name, invariant, 3 if is_caught else len(seeds), seeds[2] if is_caught else None)
+    return MutantSearchResult(name, invariant, 3 if is_caught else len(seeds), seeds[2] if is_caught else None)
 
 
 def test_each_is_told_with_how_long_it_lived(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hunting, "hunt", caught_first)
+    monkeypatch.setattr(hunting, "search_for_violation", caught_first)
     results: list[MutantResult] = []
-    assert hunting.hunt_all(results.append, 2, first=7, most=50, names=[FIRST.name, SECOND.name])
+    assert hunting.check_all_mutants(results.append, 2, first_seed=7, max_runs=50, names=[FIRST.name, SECOND.name])
     results.sort(key=lambda each: not each.caught)
     assert [(each.name, each.caught, each.runs, each.seed) for each in results] == [
         (FIRST.name, True, 3, 9),
@@ -33,12 +33,12 @@ def test_each_is_told_with_how_long_it_lived(monkeypatch: pytest.MonkeyPatch) ->
 
 
 def test_the_whole_agent_is_tried_where_a_mutant_was_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    def perform(schedule: Directed, seed: int) -> Ending:
+    def perform(schedule: DirectedSchedule, seed: int) -> RunResult:
         is_broken = schedule.name == FIRST.schedule
-        return Ending(seed, "one-history" if is_broken else None, "why", 2.0, None, 0, 0, 0, needs_person=False)
+        return RunResult(seed, "one-history" if is_broken else None, "why", 2.0, None, 0, 0, 0, needs_operator=False)
 
-    monkeypatch.setattr(directed, "perform", perform)
+    monkeypatch.setattr(directed, "run_schedule", perform)
     caught = [MutantResult(each.name, each.invariant, caught=True, runs=1, seed=4, sentence="") for each in (FIRST, SECOND)]
     survived = MutantResult(FIRST.name, FIRST.invariant, caught=False, runs=9, seed=None, sentence="")
-    failed = hunting.failures_of_the_whole([*caught, survived], 1)
+    failed = hunting.unmutated_failures([*caught, survived], 1)
     assert [(each.seed, each.invariant, each.sentence) for each in failed] == [(4, "one-history", f"{FIRST.schedule}, with all rules: why")]

@@ -75,9 +75,8 @@ def has_working_directory(pid: int, directory: Path) -> bool:
     with contextlib.suppress(OSError):
         return _is_same_file(f"/proc/{pid}/cwd", directory)
     with contextlib.suppress(OSError):
-        return any(
-            _is_same_file(f"/proc/{pid}/task/{thread}/cwd", directory) for thread in os.listdir(f"/proc/{pid}/task") if thread != str(pid)
-        )  # noqa: PTH208
+        threads = os.listdir(f"/proc/{pid}/task")  # noqa: PTH208
+        return any(_is_same_file(f"/proc/{pid}/task/{thread}/cwd", directory) for thread in threads if thread != str(pid))
     return False
 
 

@@ -336,7 +336,8 @@ class App:
             begun = entry.begun
             last_step = entry.steps[-1] if entry.steps else "begin"
             sentence = (
-                f"{begun.command} in epoch {begun.epoch} was interrupted at step {last_step} and is not resumed; the agent re-evaluates the "
+                f"{begun.command} in epoch {begun.epoch} was interrupted at step {last_step} and is not resumed; "
+                "the agent re-evaluates the "
                 "state"
             )
             await parts.journal.end(begun.entry, JournalOutcome.DROPPED, sentence)

@@ -25,7 +25,8 @@ from agent.decision.order_plan import OrderPlan, context_for_order, plan
 from agent.decision.situation import Situation
 from agent.decision.view import IntentKind, ServiceState
 from agent.group.loop import GroupLoop
-from agent.reporting.client_access import VERIFY_TIMEOUT_S, client_problem
+from agent.reporting import client_access
+from agent.reporting.client_access import client_problem
 from agent.reporting.events import EventLog
 from agent.reporting.group_status import build_group_status
 from agent.reporting.orders import plan_status
@@ -168,7 +169,7 @@ class Groups:
         """
         if group in self._sentinel_groups:
             return ""
-        for _ in range(round(VERIFY_TIMEOUT_S / POLL_S)):
+        for _ in range(round(client_access.VERIFY_TIMEOUT_S / POLL_S)):
             if not (problem := self._client_problem(self._loops[group], former_leader)):
                 break
             await asyncio.sleep(POLL_S)

@@ -105,7 +105,7 @@ class Services:
         status.traffic = self._traffic
         for loop in parts.groups.values():
             if isinstance(loop.context.service, SupportsHealthChecks):
-                self._scheduler.subscribe_action(partial(notify_service, loop.tools.service.on_check_result, loop.poll_service_now))
+                self._scheduler.subscribe_action(partial(notify_service, loop.context.service.on_check_result, loop.poll_service_now))
         self._scheduler.subscribe(partial(note_change, parts.audit))
         if is_in_a_group(parts.configuration, parts.node):
             self._workers = (await asyncio.to_thread(import_module, "agent.monitoring.worker.pool")).WorkerPool(parts.clock)

@@ -120,7 +120,7 @@ def _instances_finding(unit: str, instances: list[dict[str, str]]) -> Finding:
     if not down:
         return healthy(f"{unit} and all its instances are active")
     report = unhealthy if len(down) == len(instances) else degraded
-    return report(Cause.NOT_RUNNING, f"{unit} is active, but {join_some(down, most=MAX_LISTED)}")
+    return report(Cause.NOT_RUNNING, f"{unit} is active, but {join_some(down, limit=MAX_LISTED)}")
 
 
 def evaluate(unit: str, level: Level, properties: Mapping[str, str], new_restarts: int) -> Finding:
@@ -147,4 +147,4 @@ def evaluate(unit: str, level: Level, properties: Mapping[str, str], new_restart
 def _host_result(failed: tuple[str, ...]) -> Result:
     if not failed:
         return Result(Status.HEALTHY, "no unit on this host has failed", facts=HostFacts(failed))
-    return unhealthy(Cause.NOT_RUNNING, f"failed units: {join_some(failed, most=MAX_LISTED)}").result(HostFacts(failed))
+    return unhealthy(Cause.NOT_RUNNING, f"failed units: {join_some(failed, limit=MAX_LISTED)}").result(HostFacts(failed))

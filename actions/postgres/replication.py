@@ -341,7 +341,8 @@ class Follow(PostgresAction[None]):
         local_identifier = (await self.session.rows("SELECT system_identifier::text FROM pg_control_system()"))[0][0]
         if local_identifier != facts.system_identifier:
             raise ActionError(
-                f"{self.upstream.node} belongs to a different cluster: its system identifier is {facts.system_identifier}, not {local_identifier}"
+                f"{self.upstream.node} belongs to a different cluster: "
+                f"its system identifier is {facts.system_identifier}, not {local_identifier}"
             )
         local = await self._position()
         if reason := divergence_reason(before if facts.timeline == local.timeline else local, self.upstream, facts):

@@ -94,7 +94,8 @@ async def reject_recovery_target(instance: PostgresInstance, session: PostgresSe
     if mismatches and postmaster is not None:
         signal_process(postmaster, signal.SIGINT)
         raise ActionError(
-            f"Postgres was started with {mismatches[0][0]}, which would end its replay. It is being stopped so that it can be started without it"
+            f"Postgres was started with {mismatches[0][0]}, which would end its replay. "
+            "It is being stopped so that it can be started without it"
         )
 
 

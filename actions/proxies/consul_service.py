@@ -100,7 +100,10 @@ class ConsulServiceEndpoint(LeaderEndpoint[ConsulServiceOptions]):
         return (instance.address, instance.tags, instance.mark) == (address, (TAG,), UpdateMark.of(leader))
 
     def _foreign_instances_message(self, other_nodes: tuple[str, ...]) -> str:
-        return f"Consul service {self._options.name} also routes clients to instances that quorate did not register, on {', '.join(other_nodes)}"
+        return (
+            f"Consul service {self._options.name} also routes clients to instances that quorate did not register, "
+            f"on {', '.join(other_nodes)}"
+        )
 
     def _registration(self, leader: Leader, index: int) -> tuple[Operation, ...]:
         """Return the operations that register the node and its service, provided that the service still has `index`."""

@@ -17,7 +17,8 @@ from agent.cli.api_client import ApiClient
 from agent.cli.errors import NobodyAnswered
 from agent.cli.options import note
 from agent.coordination.intents import StoredIntent
-from agent.reporting.client_access import VERIFY_TIMEOUT_S, client_problem, needs_operator
+from agent.reporting import client_access
+from agent.reporting.client_access import client_problem, needs_operator
 from agent.reporting.status import GroupStatus
 from agent.toolkit.clock import SystemClock
 from agent.toolkit.errors import UsageError
@@ -116,7 +117,7 @@ def await_clients(
     `before` is the status before a switchover, after which another member must lead. `has_routing` matters only for Sentinel.
     """
     clock = SystemClock()
-    end = clock.now().after(VERIFY_TIMEOUT_S)
+    end = clock.now().after(client_access.VERIFY_TIMEOUT_S)
     shown = ""
     while True:
         is_late = interrupted() or has_passed(end, clock.now())

@@ -35,7 +35,10 @@ def value_warnings(document: Document) -> Iterator[str]:
     """Yield a warning for each secret that contains `$$`, which the loader reads as a single dollar sign."""
     for path, location in document.locations.items():
         if "$$" in (location.raw_text or "") and any(isinstance(step, str) and is_secret_key(step) for step in path):
-            yield f"line {location.line}: {dotted_path(path)}: `$$` is read as one dollar sign. Write `$$$$` for two, or put the secret in a file"
+            yield (
+                f"line {location.line}: {dotted_path(path)}: `$$` is read as one dollar sign. Write `$$$$` for two, "
+                "or put the secret in a file"
+            )
 
 
 def _no_watchdog_fence(configuration: Configuration) -> Iterator[str]:

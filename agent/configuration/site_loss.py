@@ -129,7 +129,8 @@ def consul_server_warnings(configuration: Configuration, hosts: Sequence[str], d
     """
     for site, count in _sites_needed_for_consul_quorum(configuration, hosts).items():
         yield (
-            f"site {site} has {count} of the {len(hosts)} {description}, so its loss stops Consul and all failover. Spread the servers over "
+            f"site {site} has {count} of the {len(hosts)} {description}, so its loss stops Consul and all failover. "
+            "Spread the servers over "
             f"three sites, or give each of two sites its own Consul. {SEE_DOCS}"
         )
 

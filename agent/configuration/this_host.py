@@ -180,7 +180,10 @@ def _nearest_existing(directory: Path) -> Path:
 def _state_dir_problems(directory: Path) -> Iterator[str]:
     existing = _nearest_existing(directory)
     if not os.access(existing, os.W_OK | os.X_OK):
-        yield f"state_dir: user {_current_user()} cannot write to {existing}. Run `install -d -o {_current_user()} -m 700 {directory.parent}` as root"
+        yield (
+            f"state_dir: user {_current_user()} cannot write to {existing}. "
+            f"Run `install -d -o {_current_user()} -m 700 {directory.parent}` as root"
+        )
 
 
 def _local_store_problems(configuration: Configuration) -> Iterator[str]:
@@ -209,7 +212,8 @@ def _service_problems(configuration: Configuration, node: str) -> Iterator[str]:
         owner = _owner(instance.data_dir)
         if instance.os_user is None and owner not in (None, _current_user()):
             yield (
-                f"{key_path}: {instance.data_dir} is owned by {owner}. The agent and the watchdog must run as {owner}, unless os_user is set"
+                f"{key_path}: {instance.data_dir} is owned by {owner}. "
+                f"The agent and the watchdog must run as {owner}, unless os_user is set"
             )
         elif isinstance(instance, Postgres) and instance.os_user is None and not os.access(instance.data_dir.parent, os.W_OK | os.X_OK):
             user = _current_user()

@@ -126,7 +126,8 @@ async def _fail_over(cluster: Cluster, leader: str, writer: Writer, timeline: Ti
     timeline.killed_s = killed_s = writer.now_s()
     rate = rows_before_kill / (killed_s - first_s)
     print_progress(
-        f"{'kill':>12} {0.0:8.1f} ms  {leader}  SIGKILL to every process of the primary ({rows_before_kill} rows acknowledged, {rate:.0f} per second)"
+        f"{'kill':>12} {0.0:8.1f} ms  {leader}  SIGKILL to every process of the primary ({rows_before_kill} rows "
+        f"acknowledged, {rate:.0f} per second)"
     )
     cluster.kill_service(leader)
     if not await timeline.wait_for(Step.PROMOTED, FAILOVER_TIMEOUT_S):

@@ -154,7 +154,9 @@ class Outbox:
         if self._limit.delay_s((*self._sent_times, now), now, is_urgent=False) > 0 and not message.is_urgent:
             message = replace(
                 message,
-                remark=f"Rate limit reached. Further notifications will be sent as one message within {format_elapsed(self._limit.within_s)}.",
+                remark=(
+                    f"Rate limit reached. Further notifications will be sent as one message within {format_elapsed(self._limit.within_s)}."
+                ),
             )
         results = await self._transport.send(message, self._clock.wall_s(), frozenset(delivered_to))
         return self._apply_results(batch, results)

@@ -47,7 +47,10 @@ def _lost_slots(primary: Inventory, others: Mapping[str, Inventory]) -> Iterator
             yield f"logical replication slot {slot} is lost if {standbys_without} is promoted. Its consumer will have to resynchronise"
     for slot in primary.physical_slots:
         if standbys_without := " or ".join(name for name, other in others.items() if slot not in other.physical_slots):
-            yield f"physical replication slot {slot} is lost if {standbys_without} is promoted. Add it to keep_slots, or drop it if it is unused"
+            yield (
+                f"physical replication slot {slot} is lost if {standbys_without} is promoted. Add it to keep_slots, "
+                "or drop it if it is unused"
+            )
 
 
 def _different_rules(leader: str, primary: Inventory, standby: str, other: Inventory) -> str:

@@ -86,7 +86,8 @@ def _select_server(options: InitOptions) -> Server:
         servers = [server for server in kind if options.port in (None, server.port)]
         if len(servers) > 1:
             raise here.ServerUnavailable(
-                f"several servers are running on this host (ports {', '.join(str(server.port) for server in servers)}); select one with --port"
+                "several servers are running on this host (ports "
+                f"{', '.join(str(server.port) for server in servers)}); select one with --port"
             )
         if servers:
             return servers[0]

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from agent.coordination.coordinator import Committed, Refused, Snapshot
@@ -171,10 +172,10 @@ class Consul:
         queued = self._queued
         self._queued = []
         for request in queued:
-            self._world.after(
-                self._world.rng.uniform(0.01, 0.4),
-                lambda queued_request=request: self._receive_at_server(self._server_of(queued_request.host), queued_request),
-            )  # type: ignore[misc]
+            self._world.after(self._world.rng.uniform(0.01, 0.4), partial(self._receive_again, request))
+
+    def _receive_again(self, request: Request) -> None:
+        self._receive_at_server(self._server_of(request.host), request)
 
     # ------------------------------------------------------------------ requests
 

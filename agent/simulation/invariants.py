@@ -335,7 +335,10 @@ class Invariants:
         if down_votes < previous.votes_needed:
             self.fail(
                 "quorate-action",
-                f"{record.holder} took epoch {record.epoch} over with {down_votes} votes of the living; {previous.votes_needed} were needed",
+                (
+                    f"{record.holder} took epoch {record.epoch} over with {down_votes} votes of the living; "
+                    f"{previous.votes_needed} were needed"
+                ),
             )
 
     # ------------------------------------------------------------------ the VIP

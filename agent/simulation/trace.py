@@ -139,7 +139,10 @@ def _describe_lease(world: World) -> Iterator[str]:
     if record is None:
         yield f"Consul ({leader}): {'an unreadable lease' if lease_key(GROUP) in snapshot.entries else 'no lease'}"
         return
-    yield f"Consul ({leader}): epoch {record.epoch}, sequence {record.sequence}, {record.state.value} by {record.holder}{_pause_suffix(record)}"
+    yield (
+        f"Consul ({leader}): epoch {record.epoch}, sequence {record.sequence}, "
+        f"{record.state.value} by {record.holder}{_pause_suffix(record)}"
+    )
     votes = []
     for voter in record.voters:
         entry = snapshot.entries.get(f"{GROUP}/votes/{voter}")
@@ -196,7 +199,10 @@ def _describe_fences(host: Host) -> Iterator[str]:
     elif state is None or state.deadline is None:
         yield "watchdog not armed"
     else:
-        yield f"watchdog armed for epoch {state.deadline.epoch}, {_describe_deadline(Instant(*state.deadline.at), host)}{' SUSPENDED' * state.suspended}"
+        yield (
+            f"watchdog armed for epoch {state.deadline.epoch}, "
+            f"{_describe_deadline(Instant(*state.deadline.at), host)}{' SUSPENDED' * state.suspended}"
+        )
     if host.world.plan.has_kernel_layer:
         yield f"door {host.port.read().state.value}"
     if host.vip.is_assigned:

@@ -116,7 +116,8 @@ class StateDirectory:
                 name, target = _group_of(entry)
             except (ValueError, TypeError) as error:
                 problems.append(
-                    f"entry {number} of {self.path}/{GROUPS_FILE} is invalid ({error}); that group is not guarded until an agent registers it"
+                    f"entry {number} of {self.path}/{GROUPS_FILE} is invalid ({error}); "
+                    "that group is not guarded until an agent registers it"
                 )
             else:
                 groups[name] = target

@@ -102,7 +102,10 @@ def _provisioning_finding(reading: Reading, provider: ProviderFacts) -> Finding:
     won = " although its bid was won" if any(pool.won for pool in provider.pools) else ""
     return unhealthy(
         Cause.PROVIDER_PROBLEM,
-        f"{name} is probably stuck: it has been provisioning for {format_duration(age_s)}{won} (building_takes: {format_duration(reading.build_s)})",
+        (
+            f"{name} is probably stuck: it has been provisioning for {format_duration(age_s)}{won} (building_takes: "
+            f"{format_duration(reading.build_s)})"
+        ),
     )
 
 

@@ -54,7 +54,7 @@ def updated_routers(
 def _findings(known: Mapping[str, KnownRouter], routers: Sequence[Router]) -> Iterator[Finding]:
     lost = {name for name, router in known.items() if router.lost_wall_s is not None}
     if gone := sorted(lost - {router.name for router in routers}):
-        yield alert_only(Cause.NOT_FOUND, f"router(s) {join_some(gone, most=3)} disappeared (if that is intended, set optional_routers)")
+        yield alert_only(Cause.NOT_FOUND, f"router(s) {join_some(gone, limit=3)} disappeared (if that is intended, set optional_routers)")
     for router in routers:
         if router.name in lost:
             yield alert_only(Cause.CONFIGURATION_ERROR, f"router {router.name} is disabled: {join_some(router.error, '; ')}")

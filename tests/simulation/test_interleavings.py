@@ -21,11 +21,11 @@ STEPS_OF_A_MEMBER = 8
 CAUGHT = (
     (late_marks.promise_marked_after_its_disk, "vote against promise", "vote-or-promise"),
     (late_marks.vote_marked_after_its_disk, "vote against promise", "vote-or-promise"),
-    (mutants_promises.acknowledges_despite_vote, "vote against promise", "vote-or-promise"),
-    (mutants_promises.acknowledgement_is_ignored, "vote against promise", "vote-or-promise"),
-    (mutants_lease.no_fence_budget, "taking over", "single-writer"),
-    (mutants_lease.no_drift_margin, "taking over", "single-writer"),
-    (mutants_lease.no_vote_index, "taking over, with a witness", "quorate-action"),
+    (mutants_promises.acknowledges_despite_vote.apply, "vote against promise", "vote-or-promise"),
+    (mutants_promises.acknowledgement_is_ignored.apply, "vote against promise", "vote-or-promise"),
+    (mutants_lease.no_fence_budget.apply, "taking over", "single-writer"),
+    (mutants_lease.no_drift_margin.apply, "taking over", "single-writer"),
+    (mutants_lease.no_vote_index.apply, "taking over, with a witness", "quorate-action"),
 )
 
 

@@ -184,7 +184,10 @@ class PostgresAdapter:
             return ""
         for login in standby_logins(self._instance, self._upstreams):
             if reason := await login_rejection(login):
-                return f"this standby could not follow {login.member} after a failover, because its {login.purpose} login fails there: {reason}"
+                return (
+                    f"this standby could not follow {login.member} after a failover, "
+                    f"because its {login.purpose} login fails there: {reason}"
+                )
         return ""
 
     async def _check_archive(self) -> str:

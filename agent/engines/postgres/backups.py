@@ -206,7 +206,8 @@ class PostgresBackups(BackupTool):
             where = f"the stanza in repository {repository.number}"
             if owner.wall_s > self._claim.wall_s - OWNER_TIMEOUT_S:
                 raise ActionError(
-                    f"{where} belongs to {owner.text}, which is running. Name another stanza, or stop that group and wait {OWNER_TIMEOUT_S:.0f} s"
+                    f"{where} belongs to {owner.text}, which is running. Name another stanza, "
+                    f"or stop that group and wait {OWNER_TIMEOUT_S:.0f} s"
                 )
             notices.append(f"{owner.text} has not written since {utc_text(owner.wall_s)}, so a setup on the primary takes over {where}")
         return tuple(notices)

@@ -377,6 +377,7 @@ def shutdown_warning(context: ExecutorContext) -> str | None:
         return f"this node is the leader of {runtime_state.group.name}, which is paused; no failover or fencing happens until it is resumed"
     left_s = lease_time_left_s(context) or 0.0
     return (
-        f"this node is the leader of {runtime_state.group.name}; it will be fenced in {left_s:.1f} s and the group will fail over unless the "
+        f"this node is the leader of {runtime_state.group.name}; "
+        f"it will be fenced in {left_s:.1f} s and the group will fail over unless the "
         "agent restarts before then"
     )

@@ -42,7 +42,7 @@ NO_DEVICE = protocol.UseDevice("", 0)
 INHERITED_VARIABLES = ("PATH", "LD_LIBRARY_PATH", "LANG")
 """The only environment variables that a spawned watchdog inherits. It gets no secrets and no notification socket."""
 
-_ReplyT = TypeVar("_Answer", bound=Reply)
+_ReplyT = TypeVar("_ReplyT", bound=Reply)
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,7 +57,10 @@ def _findings(evidence: Evidence) -> Iterator[tuple[Status, str]]:
             f"{', '.join(sorted(node for node, node_problem in evidence.member_problems.items() if node_problem == problem))}: {problem}",
         )
     if evidence.archive_lag_s is not None and evidence.archive_lag_s > evidence.rpo_s:
-        late = f"WAL has waited {format_elapsed(evidence.archive_lag_s)} to be archived, longer than the RPO of {format_elapsed(evidence.rpo_s)}"
+        late = (
+            f"WAL has waited {format_elapsed(evidence.archive_lag_s)} to be archived, "
+            f"longer than the RPO of {format_elapsed(evidence.rpo_s)}"
+        )
         yield Status.UNHEALTHY, f"{late}, and is filling pg_wal on {evidence.leader}"
     affected: dict[tuple[Status, str], list[str]] = {}
     for repository in evidence.repositories:

@@ -71,7 +71,8 @@ def verdict(rto_s: float, rto_objective_s: float, rpo_s: float, rpo_objective_s:
         if value > objective
     ]
     lines = (
-        f"{name:<16}{f'{value:.2f} s':>8}   objective {f'{objective:g} s':<7} {'met' if value <= objective else 'MISSED':<7}({abbreviation})"
+        f"{name:<16}{f'{value:.2f} s':>8}   objective {f'{objective:g} s':<7} "
+        f"{'met' if value <= objective else 'MISSED':<7}({abbreviation})"
         for name, abbreviation, value, objective in rows
     )
     return " and ".join(missed), (*lines, "not included: the time to decide, and to set up new hosts")

@@ -27,9 +27,9 @@ LONG_AGO_NS = 8_000_000_000
 PLAIN_TYPES = (str, int, float, bytes, bool, type(None), Enum, LeaseRecord, Terms)
 OPAQUE_TYPES = (ExecutorContext, GroupRuntimeState)
 """Types whose state is included elsewhere in the key, or that have none."""
-IGNORED_FIELDS = frozenset({"group", "node", "incarnation", "beat", "routes", "told", "is_news", "observation"})
+IGNORED_FIELDS = frozenset({"group", "node", "incarnation", "beat", "vips", "last_hook_run", "has_changes", "observation"})
 """The fields that are equal in all states, or are always set again before they are read."""
-SPECIAL_FIELDS = frozenset({"in_flight", "sightings", "service"})
+SPECIAL_FIELDS = frozenset({"in_flight", "observed_times", "service"})
 
 _FIELDS: dict[type, tuple[str, ...]] = {}
 

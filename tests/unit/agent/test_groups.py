@@ -98,7 +98,7 @@ async def test_a_refused_switchover_fails_the_step_and_the_other_groups_still_mo
 async def test_a_remediation_waits_until_clients_reach_the_new_leader(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_routed: bool
 ) -> None:
-    monkeypatch.setattr("agent.groups.VERIFY_TIMEOUT_S", 0.4, raising=False)
+    monkeypatch.setattr("agent.reporting.client_access.VERIFY_TIMEOUT_S", 0.4)
     store = await LocalCoordinator.open(tmp_path / "store.sqlite", ShiftedClock())
     node = groups(store)
     node._clock = StillClock()

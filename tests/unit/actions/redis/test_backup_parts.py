@@ -61,7 +61,7 @@ def test_an_invalid_listing_raises_only_value_error(output: str) -> None:
         assert parse_listing(output) == ()
 
 
-@given(st.text(st.character_count(exclude_characters="\n\0")), st.sampled_from("\"'"))
+@given(st.text(st.characters(exclude_characters="\n\0")), st.sampled_from("\"'"))
 def test_a_quoted_value_is_taken_literally(value: str, quote: str) -> None:
     text = f"# a comment\r\nRESTIC_PASSWORD=a=$b\r\n\nexport OTHER={quote}{value}{quote}"
     assert parse_variables(text) == {"RESTIC_PASSWORD": "a=$b", "OTHER": value}

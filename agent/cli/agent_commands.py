@@ -34,7 +34,7 @@ def watchdog(context: typer.Context) -> None:
 
     Example: quorate watchdog --help
     """
-    # Its process must have imported nothing else; `agent.__main__` sees to that, so this one makes room for it.
+    # The watchdog's process must not import anything else. `agent.__main__` ensures that, so replace this process with a new one.
     os.execv(sys.executable, [sys.executable, "-m", "agent", "watchdog", *context.args])  # noqa: S606 - no shell, by design
 
 

@@ -18,19 +18,19 @@ NAMES = {"--config": "config", "-c": "config", "--node": "node"}
 
 
 def run(config: Path, node: str | None) -> int:
-    """Run this node's agent; the exit code."""
+    """Run this node's agent and return its exit code."""
     with ExitStack() as until_started:
         until_started.enter_context(high_priority())  # on a restarted leader, the lease is running out
         use_single_arena()
-        gc.disable()  # until everything is loaded: nearly all of it stays, and looking through it takes a tenth of the start
-        with blocked_import("rich"):  # structlog takes 4 MB of it for tracebacks, which our log writes as plain text
-            from agent.app import run_agent  # noqa: PLC0415 - the imports take most of the start
+        gc.disable()  # until everything is loaded: nearly all objects survive, and scanning them takes a tenth of the startup time
+        with blocked_import("rich"):  # structlog would import 4 MB of it for tracebacks, which the agent logs as plain text
+            from agent.app import run_agent  # noqa: PLC0415 - the imports take most of the startup time
 
         return run_agent(config, node, until_started.close)
 
 
 def start(words: Sequence[str], environment: Mapping[str, str]) -> int | None:
-    """Run it with the options that `words` say; the exit code. None: they say more, which the whole command line has to explain."""
+    """Run the agent with the options in `args` and return its exit code, or None if they need the full command-line parser."""
     given = options_in(words)
     if given is None:
         return None
@@ -41,7 +41,7 @@ def start(words: Sequence[str], environment: Mapping[str, str]) -> int | None:
 
 
 def options_in(words: Sequence[str]) -> dict[str, str] | None:
-    """The value of each option, written as `--config FILE` or `--config=FILE`; None: there is more than that."""
+    """Parse options written as `--config FILE` or `--config=FILE`, or return None if `args` contains anything else."""
     found: dict[str, str] = {}
     rest = list(words)
     while rest:

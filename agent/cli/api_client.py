@@ -46,7 +46,7 @@ class ApiResponse:
 
     @property
     def sentence(self) -> str:
-        """The sentence of an error answer."""
+        """Return the message of an error response."""
         try:
             said = json.loads(self.body)["error"]
         except (ValueError, KeyError, TypeError):
@@ -54,7 +54,7 @@ class ApiResponse:
         return str(said)
 
     def parsed(self, kind: type[T]) -> T:
-        """The body as a value. Raises NobodyAnswered if it comes from another version, or not from an agent at all."""
+        """Parse the body as `kind`. Raises NoAgentReachable if it comes from an incompatible version, or not from an agent at all."""
         from pydantic import TypeAdapter, ValidationError  # noqa: PLC0415 - slow; only when a command runs
 
         try:
@@ -68,22 +68,24 @@ class ApiClient:
     """A client for the agents of one configuration, in the order in which they are tried."""
 
     addresses: tuple[tuple[str, str, int], ...]
-    """Node, host, port."""
+    """The node name, host and port of each agent."""
     tls: ssl.SSLContext | None
     token: str | None
 
     def only(self, node: str) -> ApiClient:
-        """The same client for this node alone."""
+        """Return a copy of this client that contacts only the given node."""
         return self.among((node,))
 
     def among(self, nodes: Collection[str]) -> ApiClient:
+        """Return a copy of this client that contacts only the given nodes."""
         return replace(self, addresses=tuple(address for address in self.addresses if address[0] in nodes))
 
     def preferring(self, node: str) -> ApiClient:
+        """Return a copy of this client that tries the given node first."""
         return replace(self, addresses=tuple(sorted(self.addresses, key=lambda address: address[0] != node)))
 
     def answers(self, node: str, timeout_s: float) -> bool:
-        """Whether the node's agent shows within this time that it is running."""
+        """Return whether the node's agent passes its liveness probe within the timeout."""
         try:
             _within(timeout_s, lambda: self.only(node).get("/livez"))
         except (TimeoutError, NobodyAnswered, Refused):
@@ -91,7 +93,10 @@ class ApiClient:
         return True
 
     def get(self, path: str, also: int = http.client.OK) -> ApiResponse:
-        """The first good answer (status 200 or `also`). Raises Refused when an agent said no, NobodyAnswered when none could say."""
+        """Return the first response with status 200 or `also_accept`.
+
+        Raises Refused if an agent rejected the request, and NoAgentReachable if no agent could serve it.
+        """
         silent: list[str] = []
         said_no: ApiResponse | None = None
         for node, host, port in self.addresses:
@@ -111,11 +116,11 @@ class ApiClient:
         raise NobodyAnswered("cannot get an answer from any agent (" + "; ".join(silent) + ")")
 
     def read(self, kind: type[T], path: str, also: int = http.client.OK) -> T:
-        """Like `get`, but returns the body as a value."""
+        """Like `get`, but parse the body as `kind`."""
         return self.get(path, also).parsed(kind)
 
     def post(self, path: str, body: object, *, also: Collection[int] = (), is_repeatable: bool = False) -> ApiResponse:
-        """Send a write to the first node that accepts the connection. Raises like `get`, except for the statuses in `also`.
+        """Send a write to the first node that accepts the connection. Raises like `get`, except for the statuses in `also_accept`.
 
         A write without a response may have been carried out, so it goes to the next node only if it `is_repeatable`.
         """
@@ -186,13 +191,13 @@ def _connect(connection: http.client.HTTPConnection) -> None:
 
 
 def _within(seconds: float, work: Callable[[], T]) -> T:
-    """Do it in a thread and wait so long at most: a server that drips one byte a second must not hold anybody."""
+    """Run `work` in a thread and wait for a limited time, so that a server that sends one byte per second cannot block the caller."""
     done: queue.Queue[tuple[T | None, Exception | None]] = queue.Queue(1)
 
     def run() -> None:
         try:
             done.put((work(), None))
-        except Exception as error:  # noqa: BLE001 - raised again by whoever waits
+        except Exception as error:  # noqa: BLE001 - raised again in the waiting thread
             done.put((None, error))
 
     threading.Thread(target=run, daemon=True).start()
@@ -218,25 +223,25 @@ def _why(error: Exception) -> str:
     return str(error) or type(error).__name__
 
 
-# ------------------------------------------------------------------ making one
+# ------------------------------------------------------------------ creating a client
 
 
 def client_of(configuration: Configuration, first: str | None, token_file: Path | None) -> ApiClient:
-    """The client of this configuration; `first`: the node that is asked first. Raises ConfigurationError for unusable files."""
+    """Return a client for the configured agents that tries the node `first` first. Raises ConfigurationError for unusable files."""
     addresses = {name: node.api for name, node in configuration.nodes.items()}
     return client_at(addresses, first, token_file, configuration.api.tls)
 
 
 def client_at(api: Mapping[str, str], first: str | None, token_file: Path | None, tls: ApiTls | None = None) -> ApiClient:
-    """The client of the agents at these addresses, by node."""
+    """Return a client for the agents in `api`, which maps node names to addresses."""
     names = sorted(api, key=lambda name: (name != first, name))
     addresses = tuple((name, *host_and_port(api[name])) for name in names)
-    token = os.environ.get(TOKEN_VARIABLE) or None if token_file is None else read_secret(token_file, trim=True)
+    token = (os.environ.get(TOKEN_VARIABLE) or None) if token_file is None else read_secret(token_file, trim=True)
     return ApiClient(addresses, None if tls is None else _trust(tls), token)
 
 
 def _trust(tls: ApiTls) -> ssl.SSLContext:
-    """Trust what the system trusts, the configured authority, and the agents' own certificate (it may be self-signed)."""
+    """Return a TLS context that trusts the system's CAs, the configured CA, and the agents' certificate (which may be self-signed)."""
     extra_ca = (tls.cert,) if tls.client_ca is None else (tls.client_ca, tls.cert)
     client = Tls(extra_ca=extra_ca) if tls.client_ca is None else Tls(cert=tls.cert, key=tls.key, extra_ca=extra_ca)
     try:
@@ -257,14 +262,17 @@ class KnownAgents:
     splits: tuple[str, ...] = ()
 
     def first(self, node: str | None) -> str | None:
-        """The node that is asked first: this one, if anybody can tell which it is."""
+        """Return the node to try first: the local node, or None if it cannot be determined."""
         host = socket.gethostname().lower()
         named = (node, os.environ.get("QUORATE_NODE"), host, host.partition(".")[0])
         return next((name for name in named if name in self.api), None)
 
 
 def agents_in(path: Path) -> KnownAgents | None:
-    """None: the file is not so plain that a glance is enough (TLS, an address left out, a mistake): its model has to tell."""
+    """Read the agents' addresses without validating the file.
+
+    Return None if the full configuration model is needed: the file uses TLS, omits an address, or contains an error.
+    """
     try:
         document = read_document(path.read_text(encoding="utf-8-sig"), os.environ)
     except (OSError, UnicodeDecodeError, UnreadableDocument):
@@ -274,7 +282,8 @@ def agents_in(path: Path) -> KnownAgents | None:
         return None
     found = {name: _address(node) for name, node in nodes.items()}
     known = {name: address for name, address in found.items() if address is not None}
-    splits = tuple(traffic) if isinstance(traffic := document.values.get("traffic"), dict) else ()
+    traffic = document.values.get("traffic")
+    splits = tuple(traffic) if isinstance(traffic, dict) else ()
     return KnownAgents(known, tuple(sorted(groups)), splits) if known and len(known) == len(found) else None
 
 

@@ -156,16 +156,17 @@ def list_backups(
 
 
 def _show_last_drill(asked: Asked, configuration: Configuration, group: str) -> None:
-    """Nothing if no agent answers, because the list must also work without them."""
+    """Print the result of the last restore drill, or nothing if no agent is reachable: the list must also work without agents."""
     with contextlib.suppress(QuorateError):
         jobs = client_for(asked, configuration, group).read(JobList, f"/api/v1/jobs?subject={group}&kind=restore-drill&limit=0")
         last = next((each.last for each in jobs.kinds), None)
         never = f"none. To test these backups: quorate drill {group} restore"
-        say(f"Last restore drill: {never if last is None else f'{utc_text(last.started_wall_s)}, {last.result}'}")
+        result = never if last is None else f"{utc_text(last.started_wall_s)}, {last.result}"
+        say(f"Last restore drill: {result}")
 
 
 async def _read(tool: BackupTool, only: int | None, output: Output) -> list[RepositoryStatus]:
-    """Each repository is printed as soon as it and those before it have been read."""
+    """Read the repositories concurrently, and print each as soon as it and those before it have been read."""
 
     async def read(number: int) -> RepositoryStatus:
         try:
@@ -188,6 +189,7 @@ async def _read(tool: BackupTool, only: int | None, output: Output) -> list[Repo
 
 
 def _reported(asked: Asked, configuration: Configuration, group: str, only: int | None) -> list[RepositoryStatus]:
+    """Print and return the repositories as the leader last reported them."""
     document = from_json(client_for(asked, configuration, group).get("/api/v1/status").body)
     status = next((each for each in document.backups if each.group == group), None)
     if status is None or not status.repositories:
@@ -225,7 +227,7 @@ def repository_lines(repository: RepositoryStatus) -> Iterator[str]:
     periods = [(each, "Restorable:") for each in repository.restorable if each.from_wall_s < each.to_wall_s]
     periods += [(each, "HOLE:      ") for each in repository.holes]
     for period, title in sorted(periods, key=lambda pair: pair[0].from_wall_s):
-        is_open = repository.is_broken and period is repository.holes[-1] if repository.holes else False
+        is_open = bool(repository.holes) and repository.is_broken and period is repository.holes[-1]
         yield f"  {title} {utc_text(period.from_wall_s)} to {'the next backup' if is_open else utc_text(period.to_wall_s)}"
     if repository.earlier_backups:
         yield '  To restore an earlier cluster, see "After pg_upgrade" in docs/backups.md'

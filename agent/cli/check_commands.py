@@ -24,7 +24,7 @@ from checks.measuring import Measured
 
 MAX_AT_ONCE = 32
 GRACE_S = 1.0
-"""A check ends by itself at its deadline; one that does not is ended so much later."""
+"""A check should stop by itself at its deadline. One that does not is cancelled this much later."""
 
 app = typer.Typer()
 
@@ -66,6 +66,7 @@ Ran = list[tuple["ScheduledCheck", "Result", "Measured"]]
 
 
 def _known(configuration: Configuration, node: str, names: list[str]) -> frozenset[str] | None:
+    """Validate the check names and return them as a set, or None to run all checks."""
     for name in names:
         entry = configuration.checks.get(name)
         if entry is None:
@@ -76,7 +77,7 @@ def _known(configuration: Configuration, node: str, names: list[str]) -> frozens
 
 
 async def _run_all(checks: tuple[ScheduledCheck, ...]) -> Ran:
-    """All at once, a bounded number at a time; in the order of their names."""
+    """Run the checks with bounded concurrency, and return the results in the order of their names."""
     at_once = asyncio.Semaphore(MAX_AT_ONCE)
 
     async def run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
@@ -106,7 +107,7 @@ async def _run(scheduled: ScheduledCheck) -> tuple[Result, Measured]:
 
 EXIT_CODES = {"healthy": 0, "degraded": 1, "unhealthy": 2, "unknown": 3}
 _WORSE = ("healthy", "degraded", "unknown", "unhealthy")
-"""From good to bad: what is surely down weighs more than what nobody could ask."""
+"""From best to worst. A service that is known to be down is worse than one that could not be checked."""
 _PLUGIN_WORDS = {"healthy": "OK", "degraded": "WARNING", "unhealthy": "CRITICAL", "unknown": "UNKNOWN"}
 
 
@@ -118,7 +119,7 @@ def _show_table(ran: Ran) -> None:
     from rich.table import Table  # noqa: PLC0415 - slow; only for tables
     from rich.text import Text  # noqa: PLC0415 - slow, and not always needed
 
-    from agent.cli.status_view import COLOURS  # noqa: PLC0415 - it imports the above
+    from agent.cli.status_view import COLOURS  # noqa: PLC0415 - it imports rich
 
     table = Table("Check", "Type", "Level", "Status", "ms", "Message", box=None, pad_edge=False)
     for scheduled, result, _ in ran:
@@ -176,7 +177,7 @@ def _show_json(ran: Ran) -> None:
 
 
 def _show_nagios(ran: Ran) -> None:
-    """`SERVICE STATUS - text | performance data`, then a line for each check."""
+    """Print `SERVICE STATUS - text | performance data`, then a line for each check."""
     worst = _worst_status(ran)
     bad = [f"{s.name}: {_bare(r.sentence)}" for s, r, _ in ran if r.status.value != "healthy"]
     text = "; ".join(bad) or (f"{len(ran)} healthy" if ran else "no checks are configured for this node")
@@ -187,5 +188,5 @@ def _show_nagios(ran: Ran) -> None:
 
 
 def _bare(sentence: str) -> str:
-    """One line without the bar that begins performance data."""
+    """Return the message on one line and without `|`, which starts the performance data in the Nagios format."""
     return " ".join(sentence.replace("|", "/").split())

@@ -105,7 +105,7 @@ def _report_sites(file: Path, configuration: Configuration, *, asks_consul: bool
 
 
 async def _consul_servers(configuration: Configuration) -> tuple[str, ...]:
-    """None if Consul does not answer, which `_ask_consul` reports."""
+    """Return the Consul servers, or an empty tuple if Consul is unreachable, which `_check_consul` reports."""
     from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - only where Consul is configured
     from agent.wiring import open_coordinator  # noqa: PLC0415 - slow, and not always needed
 
@@ -125,12 +125,12 @@ def _chosen(argument: Path | None, option: Path | None) -> Path:
 
 
 def _ask_servers(configuration: Configuration, node: str) -> Findings:
-    """Of Consul, and of all groups that this node is a member of."""
+    """Check this node's access to Consul and to the servers of every group that it is a member of."""
     groups = [name for name, group in configuration.groups.items() if node in group.members and not group.has_external_failover]
     judges = {name: parts_of(configuration, name).validate for name in groups}
 
     async def ask() -> list[Findings]:
-        """One after another, because a group's check may change the effective user."""
+        """Run the checks sequentially, because a group's check may change the effective user."""
         consuls = [await _ask_consul(configuration, node, site) for site in consul_sites(configuration) or (None,)]
         return [*consuls, *[await judge(configuration, name, node) for name, judge in judges.items() if judge is not None]]
 
@@ -139,7 +139,10 @@ def _ask_servers(configuration: Configuration, node: str) -> Findings:
 
 
 async def _ask_consul(configuration: Configuration, node: str, site: str | None = None) -> Findings:
-    """A denied token is a fault. A Consul that does not answer is a caution, because an agent starts without it."""
+    """Check the node's Consul permissions.
+
+    A denied token is an error. An unreachable Consul is only a warning, because an agent can start without it.
+    """
     if configuration.coordination.consul is None:
         return Findings()
     from agent.coordination.consul.permissions import check_permissions  # noqa: PLC0415 - only where Consul is configured

@@ -26,7 +26,7 @@ INTERRUPTED = 130
 
 
 def say_error(error: QuorateError) -> int:
-    """Say what is wrong, on standard error; the exit code."""
+    """Print the error on standard error and return the exit code for it."""
     if isinstance(error, ConfigurationError):
         for problem in error.problems:
             print_error(problem, prefix="")
@@ -40,4 +40,4 @@ def say_error(error: QuorateError) -> int:
 
 def print_error(sentence: str, prefix: str = "quorate: ") -> None:
     with contextlib.suppress(OSError, ValueError):
-        print(without_controls(f"{prefix}{sentence}"), file=sys.stderr)  # noqa: T201 - the command line's own voice
+        print(without_controls(f"{prefix}{sentence}"), file=sys.stderr)  # noqa: T201 - this is the command's error output

@@ -27,7 +27,7 @@ STILL_S = 60.0
 """A line is printed after this long without a change, because CI systems end a silent job."""
 GATE = ""
 UNREACHABLE = "unreachable"
-"""The gate's own key among the states of its needs, and its state while no agent answers."""
+"""GATE_KEY is the key of the gate itself among the states of its needs. UNREACHABLE is its state while no agent responds."""
 CLOSED = 503
 EXIT_CODES = {"open": 0, "closed": 1, "unknown": 3}
 
@@ -73,12 +73,12 @@ def _seconds(wait: str | None) -> float | None:
 def _ask(client: ApiClient, name: str) -> GateStatus:
     try:
         return client.read(GateStatus, f"/gates/{name}", also=CLOSED)
-    except Refused as error:  # whoever may not ask, or asks an agent with an older file, does not know that it is closed
+    except Refused as error:  # a denied request, or an agent with an older configuration, does not show that the gate is closed
         raise NobodyAnswered(f"cannot determine whether gate {name} is open: {error}") from None
 
 
 def _wait(client: ApiClient, name: str, wait_s: float) -> GateStatus:
-    """Poll until the gate is open or the time is up, and print one line per change. Raises NobodyAnswered if the last poll failed."""
+    """Poll until the gate opens or the timeout expires, and print one line per change. Raises NoAgentReachable if the last poll failed."""
     clock = SystemClock()
     began = printed = clock.now()
     end = began.after(wait_s)
@@ -104,7 +104,7 @@ def _wait(client: ApiClient, name: str, wait_s: float) -> GateStatus:
 
 
 def _changes(found: GateStatus, states: dict[str, str]) -> Iterator[str]:
-    """One line for the gate and for each need whose state differs from that in `states`, which is updated."""
+    """Yield a line for the gate and for each need whose state differs from that in `states`, and update `states`."""
     if states.get(GATE) != found.state:
         states[GATE] = found.state
         yield f"gate {found.name} is {found.state}: {found.sentence}"
@@ -116,7 +116,7 @@ def _changes(found: GateStatus, states: dict[str, str]) -> Iterator[str]:
 
 
 def gate_lines(found: GateStatus, wall_s: float) -> Iterator[str]:
-    """The gate as a person reads it: what it is, then each thing that blocks it, since when, and what to do."""
+    """Yield a description of the gate: its state, then each need that blocks it, for how long, and what to do."""
     yield f"gate {found.name} has been {found.state} for {format_elapsed(wall_s - found.since_wall_s)}: {found.sentence}"
     blocking = [need for need in found.needs if need.blocks]
     for need in blocking:

@@ -69,7 +69,7 @@ def init(
 
     Example: quorate init --member pg2=192.0.2.12 --member pg3=192.0.2.13 --vip 192.0.2.100/24 --apply
     """
-    from agent.setup import assembly, here  # noqa: PLC0415 - pydantic and a client library; --help does without
+    from agent.setup import assembly, here  # noqa: PLC0415 - pydantic and a client library are not needed for --help
     from agent.setup.reading import to_name  # noqa: PLC0415 - slow, and not always needed
     from agent.setup.whole_files import write_if_changed  # noqa: PLC0415 - slow, and not always needed
 
@@ -90,7 +90,7 @@ def init(
         wishes = _ask(draft, wishes)
     assembly.complete(draft, wishes, output.absolute().parent)
     _report(draft)
-    for_consul = _for_consul(draft, consul_config, consul_policy)  # what it refuses, it refuses before anything is written
+    for_consul = _for_consul(draft, consul_config, consul_policy)  # any error here must be raised before a file is written
     is_whole = _write(draft, output, _agents_user(draft, server))
     for file, text in for_consul.items():
         say(write_if_changed(file, text, 0o644))
@@ -129,7 +129,7 @@ def create(
 
     Example: quorate create pg-main
     """
-    import asyncio  # noqa: PLC0415 - slow; --help does without
+    import asyncio  # noqa: PLC0415 - slow, and not needed for --help
 
     from agent.setup import first_postgres  # noqa: PLC0415 - slow, and not always needed
 
@@ -160,7 +160,7 @@ def _report(draft: Draft) -> None:
 
 
 def _ask(draft: Draft, wishes: InitOptions) -> InitOptions:
-    """What no file and no server knows. An empty answer: nothing more."""
+    """Prompt for what cannot be detected: further members, witnesses and the VIP. An empty answer ends each list."""
     say(f"Detected group {', '.join(draft.groups())} with the nodes {', '.join(draft.nodes())}.")
     members = list(wishes.members)
     witnesses = list(wishes.witnesses)
@@ -177,7 +177,7 @@ def _ask(draft: Draft, wishes: InitOptions) -> InitOptions:
 
 
 def _for_consul(draft: Draft, servers: Path | None, policy: Path | None) -> dict[Path, str]:
-    from agent.setup.consul_server import consul_configuration, consul_policy  # noqa: PLC0415 - --help does without
+    from agent.setup.consul_server import consul_configuration, consul_policy  # noqa: PLC0415 - not needed for --help
 
     texts = {} if policy is None else {policy: consul_policy(draft.keys)}
     if servers is not None:
@@ -186,7 +186,7 @@ def _for_consul(draft: Draft, servers: Path | None, policy: Path | None) -> dict
 
 
 def _agents_user(draft: Draft, server: Server | None) -> int | None:
-    """That of the database which it starts; else that of the shipped units."""
+    """Return the user ID that the agent will run as: the owner of the database that it starts, or else the user in the systemd units."""
     if server is not None and all(group["engine"] != "sentinel" for group in draft.groups().values()):
         return server.owner_uid
     try:
@@ -223,15 +223,16 @@ def _write(draft: Draft, output: Path, owner_uid: int | None) -> bool:
 
 
 def _prepare_postgres(draft: Draft, folder: Path, server: RunningPostgres, *, apply: bool) -> None:
-    """The roles and the lines of pg_hba.conf of this host's group: made, or printed for a person."""
-    from agent.setup import here, postgres_rights  # noqa: PLC0415 - a client library
+    """Create the roles and pg_hba.conf entries of this host's group, or without `apply` print them for the operator."""
+    from agent.setup import here, postgres_rights  # noqa: PLC0415 - imports a client library
 
     group = next(group for group in draft.groups().values() if group["engine"] == "postgres")
     section = group["postgres"]
     assert isinstance(section, dict)
     wanted = postgres_rights.roles_in(section)
     addresses = [str(node.get("address", "127.0.0.1")) for node in draft.nodes().values()]
-    requires_tls = isinstance(tls := section.get("tls"), dict) and tls.get("mode") not in ("disable", "allow", "prefer")
+    tls = section.get("tls")
+    requires_tls = isinstance(tls, dict) and tls.get("mode") not in ("disable", "allow", "prefer")
     database = str(section.get("database", "postgres"))
     lines = [*postgres_rights.pg_hba_entries(wanted, database, ("127.0.0.1", *addresses), requires_tls=requires_tls)]
     if apply:

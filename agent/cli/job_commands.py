@@ -118,7 +118,8 @@ def abort(
     client, _ = _find(asked, identity)
     body = {"who": who(), "why": reason, "force": force}
     job = client.post(f"/api/v1/jobs/{identity}/abort", body, is_repeatable=True).parsed(JobStatus)
-    job = job if detach else follow(client, job, None, after_event=job.events[-1].number if job.events else 0)
+    if not detach:
+        job = follow(client, job, None, after_event=job.events[-1].number if job.events else 0)
     report(job, asked.output, wanted=JobOutcome.ABORTED)
 
 
@@ -144,7 +145,9 @@ def confirm(
     if not answer:
         raise Refused("cancelled; the job is still waiting")
     job = client.post(f"/api/v1/jobs/{identity}/confirm", {"who": who()}, is_repeatable=True).parsed(JobStatus)
-    report(job if detach else follow(client, job, None, after_event=job.events[-1].number if job.events else 0), asked.output)
+    if not detach:
+        job = follow(client, job, None, after_event=job.events[-1].number if job.events else 0)
+    report(job, asked.output)
 
 
 def _find(asked: Asked, identity: str) -> tuple[ApiClient, JobStatus]:

@@ -25,28 +25,28 @@ from agent.toolkit.instant import observer_elapsed_s
 
 POLL_S = 0.25
 QUIET_S = 2.0
-"""The least time between two lines of progress within a step."""
+"""The minimum time between two progress lines within a step."""
 ROLLOUT_QUIET_S = 10.0
-"""The counts of a rollout change all the time, and end up in the log of a CI job."""
+"""Longer for a rollout, whose counts change constantly and end up in the log of a CI job."""
 SILENT_S = 120.0
-"""How long a command keeps asking while no agent answers."""
+"""How long a command keeps polling while no agent responds."""
 
 
 def client_for(asked: Asked, configuration: Configuration, group: str) -> ApiClient:
-    """A client for the members and witnesses of the group. Raises UsageError if it is unknown."""
+    """Return a client for the members and witnesses of the group. Raises UsageError if the group is unknown."""
     refuse_unknown("group", group, configuration.groups)
     return asked.client(configuration).among((*configuration.groups[group].members, *configuration.groups[group].witnesses))
 
 
 def split_client(asked: Asked, configuration: Configuration, split: str) -> ApiClient:
-    """A client for the nodes that share a coordinator with the split's proxies. Raises UsageError if it is unknown."""
+    """Return a client for the nodes that share a coordinator with the split's proxies. Raises UsageError if the split is unknown."""
     refuse_unknown("traffic split", split, configuration.traffic)
     return asked.client(configuration).among(nodes_sharing_coordinator(configuration, proxy_nodes(configuration, split)[0]))
 
 
 @dataclass(frozen=True, slots=True)
 class JobCommand:
-    """One job, as a command requests it."""
+    """A job as a command requests it, with the client to submit it through."""
 
     client: ApiClient
     subject: str
@@ -69,7 +69,7 @@ class JobCommand:
             raise typer.Exit(NO)
 
     def start(self, reason: str = "", *, is_confirmed: bool = False) -> JobStatus:
-        """`is_confirmed` answers the job's question in advance. Raises Refused."""
+        """Start the job, or raise Refused. `is_confirmed` answers the job's confirmation question in advance."""
         identity = SystemClock().nonce()[:8]
         body = {**self._body(), "identity": identity, "confirmed": is_confirmed, "who": who(), "why": reason}
         try:
@@ -92,7 +92,7 @@ class JobCommand:
 
 
 def ask_operator(job: JobStatus) -> bool | None:
-    """Whether the operator confirms the job's question; None if there is no terminal to ask at."""
+    """Return whether the operator confirms the job's question, or None if there is no terminal."""
     if not sys.stdin.isatty():
         return None
     note(job.question)
@@ -102,9 +102,9 @@ def ask_operator(job: JobStatus) -> bool | None:
 def follow(
     client: ApiClient, job: JobStatus, answer: Callable[[JobStatus], bool | None] | None, after_event: int = 0, *, detaches: bool = True
 ) -> JobStatus:
-    """Print the job's progress until it has ended, or asks a question to which `answer` has none. Declining leaves it waiting.
+    """Print the job's progress until it ends, or until it needs a confirmation that `answer` does not give. It then keeps waiting.
 
-    Unless it `detaches`, Ctrl-C is left to the caller.
+    If `detaches` is true, Ctrl-C exits the command and leaves the job running. Otherwise the interrupt propagates to the caller.
     """
     follower = _Follower(client, job, after_event)
     try:
@@ -126,7 +126,8 @@ class _Follower:
         self.job = job
         self._clock = SystemClock()
         self._path = f"/api/v1/jobs/{job.identity}"
-        self._heard = self._printed = self._clock.now()
+        self._heard = self._clock.now()
+        self._printed = self._heard
         self._event = after_event
         self._line = ""
 
@@ -151,14 +152,17 @@ class _Follower:
                 raise NobodyAnswered(f"{error}. The job's result is unknown; see: quorate job show {self.job.identity}") from None
             self._print(str(error))
             return
-        self.job, self._heard, self._client = response.parsed(JobStatus), self._clock.now(), self._client.preferring(response.node)
+        self.job = response.parsed(JobStatus)
+        self._heard = self._clock.now()
+        self._client = self._client.preferring(response.node)
 
     def _show(self) -> None:
         job = self.job
         for event in job.events:
             if event.number > self._event:
                 note(f"  {event.node}: {event.sentence}")
-                self._event, self._printed = event.number, self._clock.now()
+                self._event = event.number
+                self._printed = self._clock.now()
         if job.outcome is None and job.activity != job.step:
             self._print(replace(job, sentence=job.progress or job.sentence).activity)
 
@@ -166,11 +170,12 @@ class _Follower:
         quiet_s = ROLLOUT_QUIET_S if self.job.kind == "rollout" else QUIET_S
         if line != self._line and observer_elapsed_s(self._printed, self._clock.now()) >= quiet_s:
             note(f"    {line}")
-            self._line, self._printed = line, self._clock.now()
+            self._line = line
+            self._printed = self._clock.now()
 
 
 def report(job: JobStatus, output: Output, wanted: JobOutcome = JobOutcome.SUCCEEDED) -> None:
-    """Print the result. Raises typer.Exit if the job has ended with another outcome than `wanted`, or was not fully undone."""
+    """Print the result. Raises typer.Exit if the job ended with an outcome other than `expected`, or was not fully undone."""
     if output is Output.JSON:
         say_json(job)
     else:
@@ -181,7 +186,7 @@ def report(job: JobStatus, output: Output, wanted: JobOutcome = JobOutcome.SUCCE
 
 
 def result_lines(job: JobStatus) -> list[str]:
-    """How the job has ended, or what it is doing and what can be done about it."""
+    """Return lines that describe how the job ended, or what it is doing and what the operator can do."""
     if job.outcome is None:
         lines = [f"job {job.identity} is running{f' on {job.node}' if job.node else ''}: {job.activity}", *job.report]
         if job.question:

@@ -23,13 +23,13 @@ HELP_OPTIONS = ("-h", "--help")
 
 
 def run(argv: list[str]) -> int:
-    """Run one command line (without the program's name); its exit code. Never raises for a user's mistake."""
+    """Run a command line, given without the program name, and return its exit code. Never raises for a user error."""
     try:
         code = _app(_commands_for(argv))(argv, prog_name="quorate", standalone_mode=False)
         sys.stdout.flush()
     except (KeyboardInterrupt, typer.Abort):
         return INTERRUPTED
-    except (BrokenPipeError, SystemExit):  # whoever read us has enough (the library sees it first, and leaves)
+    except (BrokenPipeError, SystemExit):  # the reader closed the pipe (typer may notice that first, and exit)
         _drop_output()
         return NO
     except typer.TyperException as error:
@@ -40,7 +40,7 @@ def run(argv: list[str]) -> int:
 
 
 def _drop_output() -> None:
-    """What is still in the buffer goes nowhere: the interpreter would complain of the broken pipe once more as it ends."""
+    """Redirect buffered output to /dev/null. Otherwise the interpreter would report the broken pipe again when it exits."""
     with contextlib.suppress(OSError, ValueError):
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, sys.stdout.fileno())
@@ -57,7 +57,7 @@ class _SectionedHelp(typer.core.TyperGroup):
 
 
 def _commands_for(argv: list[str]) -> tuple[Command, ...]:
-    """The commands whose modules have to be imported. An unknown word needs all, for the suggestion of a similar one."""
+    """Return the commands whose modules must be imported. An unknown command needs all of them, so that a similar one can be suggested."""
     if not argv or argv[0] in HELP_OPTIONS:
         return ()
     return tuple(command for command in COMMANDS if command.name == argv[0]) or COMMANDS
@@ -82,7 +82,7 @@ def _app(commands: tuple[Command, ...]) -> typer.Typer:
 
 
 def whole_command() -> typer.core.TyperGroup:
-    """All commands with what they say of themselves, for a manual."""
+    """Return all commands with their help texts, for generating the command reference."""
     return typer.main.get_group(_app(COMMANDS))
 
 
@@ -99,7 +99,7 @@ def _everywhere(
 
 
 def _say_usage(error: typer.TyperException) -> int:
-    """What is wrong with the command line, and where its help is; for want of a command, the help itself."""
+    """Print what is wrong with the command line and how to get help. If no command was given, print the help itself."""
     format_message = getattr(error, "format_message", None)
     message = str(format_message()) if callable(format_message) else str(error)
     if message.startswith("Usage:"):

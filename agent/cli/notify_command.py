@@ -53,7 +53,7 @@ def send_test(
 
 
 async def _try(channels: dict[str, Channel], node: str) -> list[tuple[str, DeliveryResult]]:
-    """By channel, what each address said."""
+    """Send a test notification to each channel, and return the channel name and delivery result of each address."""
     wall_s = SystemClock().wall_s()
     notice = Notice(
         "notify.test", node, Stage.HAPPENED, Level.GOOD, f"This is a test notification from quorate on {node}. No action is needed.", wall_s

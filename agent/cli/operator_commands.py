@@ -131,7 +131,7 @@ def resume(group: GroupArgument, reason: ReasonOption = "", *, asked: Asked, no_
 
 
 def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) -> None:
-    """Record it and see it to its end. Raises typer.Exit when it was refused."""
+    """Submit the request and follow it until it has finished. Raises typer.Exit if it was refused."""
     refuse_unknown("group", order.group, configuration.groups)
     if order.node is not None:
         refuse_stranger(configuration, order.group, order.node, "--to ")
@@ -139,7 +139,7 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
     question = order.question
     status = None
     if order.kind == "switchover":
-        with contextlib.suppress(NobodyAnswered):  # the request itself reports that
+        with contextlib.suppress(NobodyAnswered):  # submitting the request reports this error
             status = group_status(client, order.group)
             for site in status.sites:
                 if order.node in site.nodes and site.coordinator_up is not None and not site.is_active:
@@ -159,7 +159,10 @@ def carry_out(order: IntentRequest, configuration: Configuration, asked: Asked) 
 def _verified(
     ended: StoredIntent, client: ApiClient, order: IntentRequest, before: GroupStatus | None, configuration: Configuration
 ) -> StoredIntent:
-    """The leader's steps are done. The command has succeeded only once clients can use the group."""
+    """Verify the finished request, and mark it as expired if clients still cannot use the group.
+
+    The leader has completed its steps, but the command succeeds only once clients can use the group.
+    """
     has_routing = bool(configuration.groups[order.group].follows_leader)
     try:
         status, problem = await_clients(client, order.group, before, order.node, has_routing=has_routing)
@@ -178,8 +181,10 @@ def _report(order: IntentRequest, output: Output, identity: str, ended: StoredIn
     sentence = "" if ended is None else ended.sentence
     if output is Output.JSON:
         say_json({"identity": identity, "group": order.group, "kind": order.kind, "outcome": outcome, "sentence": sentence})
+    elif outcome == "expired" and sentence:
+        say(sentence)
     else:
-        say(sentence if outcome == "expired" and sentence else f"{outcome}: {sentence}" if sentence else outcome)
+        say(f"{outcome}: {sentence}" if sentence else outcome)
     if outcome not in {"recorded", "done"}:
         raise typer.Exit(1)
 

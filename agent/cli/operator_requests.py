@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 POLL_S = 0.25
 WAIT_S = 120.0
-"""Longer than an agent keeps a request open."""
+"""Longer than an agent keeps a request open, so that the command sees the outcome."""
 
 ReasonOption = Annotated[str, typer.Option("--reason", "-r", metavar="TEXT", help="Reason, recorded with your user name.")]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
@@ -38,7 +38,7 @@ DetachOption = Annotated[bool, typer.Option("--detach", help="Return as soon as 
 
 
 def submit_intent(client: ApiClient, kind: str, group: str, node: str | None, reason: str) -> str:
-    """Returns the request's ID."""
+    """Submit an operator request and return its ID."""
     answer = client.post("/api/v1/intents", {"kind": kind, "group": group, "node": node, "who": who(), "why": reason})
     identity = str(json.loads(answer.body)["identity"])
     note(f"submitted the {kind} request for {group} to {answer.node} (ID {identity})")
@@ -59,7 +59,7 @@ def prompt(question: str) -> str:
 
 
 def refuse_stranger(configuration: Configuration, group: str, node: str, option: str) -> None:
-    """Raise UsageError, with the nearest name, unless the node is a member. The message begins with `option`."""
+    """Raise UsageError, suggesting the closest name, unless the node is a member. The message begins with `option`."""
     from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - slow, and not always needed
 
     members = configuration.groups[group].members
@@ -68,7 +68,7 @@ def refuse_stranger(configuration: Configuration, group: str, node: str, option:
 
 
 def who() -> str:
-    """The person as far as this host knows: under sudo the one who called it."""
+    """Return the operator as user@host. Under sudo, this is the user who ran sudo."""
     try:
         user = os.environ.get("SUDO_USER") or getpass.getuser()
     except (KeyError, OSError):
@@ -79,7 +79,10 @@ def who() -> str:
 def follow_intent(
     client: ApiClient, group: str, identity: str, interrupted: Callable[[], bool] = lambda: False, label: str = ""
 ) -> StoredIntent | None:
-    """Poll until the request has ended, and print each change after `label`. None after an interrupt. Raises NobodyAnswered."""
+    """Poll until the request has finished, and print each change after `label`.
+
+    Return the finished request, or None after an interrupt. Raises NoAgentReachable on timeout.
+    """
     shown = ""
     silence = ""
     clock = SystemClock()
@@ -112,7 +115,7 @@ def await_clients(
     interrupted: Callable[[], bool] = lambda: False,
     label: str = "",
 ) -> tuple[GroupStatus, str]:
-    """Wait until clients can use the group. Returns its last status and the problem that remains. Raises NobodyAnswered.
+    """Wait until clients can use the group, and return its last status and any remaining problem. Raises NoAgentReachable.
 
     `before` is the status before a switchover, after which another member must lead. `has_routing` matters only for Sentinel.
     """

@@ -30,7 +30,7 @@ if TYPE_CHECKING:  # the configuration's model and rich are slow to import; `--h
     from agent.configuration.model import Configuration
 
 PIPE_COLUMNS = 200
-"""Width of a table that nobody sees on a terminal."""
+"""The width of a table when the output is not a terminal."""
 
 
 class Output(StrEnum):
@@ -77,17 +77,23 @@ class Asked:
 
     @property
     def shown_token_file(self) -> Path | None:
-        """The one that is named; else, unless the environment has a token, the one that `quorate init` put beside the configuration."""
+        """Return the token file to use.
+
+        Without --token-file or a token in the environment, it is the file that `quorate init` wrote next to the configuration.
+        """
         beside = self.config.with_name("operator.token")
         is_needed = self.token_file is None and not os.environ.get(TOKEN_VARIABLE)
         return beside if is_needed and os.access(beside, os.R_OK) else self.token_file
 
     def configuration(self) -> Configuration:
-        """Raises ConfigurationError with all that is wrong."""
+        """Load the configuration. Raises ConfigurationError with every problem found."""
         return load_configuration(self.config)
 
     def client(self, configuration: Configuration) -> ApiClient:
-        """Whom to ask: this node's agent first. Where nobody can tell which node this is, none comes first: a desk is no node."""
+        """Return a client that tries the local node's agent first.
+
+        If the local node cannot be determined, as on a workstation, no agent is preferred.
+        """
         from agent.cli.api_client import client_of  # noqa: PLC0415 - it imports the configuration
 
         try:
@@ -106,7 +112,10 @@ _ASKED = {
 
 
 def asking(app: typer.Typer, name: str | None = None, *, prints: bool = True) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """As `app.command`, for one that asks the agents: it takes the options of Asked as one, `asked`."""
+    """Register a command that queries the agents, like `app.command`.
+
+    The command receives the shared options as one ClientOptions parameter, `options`. If `prints` is false, it has no --output.
+    """
     options = [Parameter(key, Parameter.KEYWORD_ONLY, default=default, annotation=kind) for key, (kind, default) in _ASKED.items()]
     options = [option for option in options if prints or option.name != "output"]
 
@@ -125,8 +134,8 @@ def asking(app: typer.Typer, name: str | None = None, *, prints: bool = True) ->
 
 
 def load_configuration(path: Path) -> Configuration:
-    """The configuration. Raises ConfigurationError with all that is wrong."""
-    from agent.configuration.loader import load  # noqa: PLC0415 - pydantic is slow; --help does without
+    """Load the configuration. Raises ConfigurationError with every problem found."""
+    from agent.configuration.loader import load  # noqa: PLC0415 - pydantic is slow, and not needed for --help
 
     if path == DEFAULT_FILE and not path.exists():
         raise ConfigurationError((f"{path} does not exist. Specify the configuration file with --config or QUORATE_CONFIG",))
@@ -134,46 +143,49 @@ def load_configuration(path: Path) -> Configuration:
 
 
 def own_node(configuration: Configuration, given: str | None) -> str:
-    """The node this command is about. Raises UsageError or ConfigurationError when nobody can tell."""
-    from agent.configuration.group_spec import local_node_name  # noqa: PLC0415 - the same
+    """Return the name of the local node. Raises UsageError or ConfigurationError if it cannot be determined."""
+    from agent.configuration.group_spec import local_node_name  # noqa: PLC0415 - slow, and not needed for --help
 
     return local_node_name(configuration, given, os.environ, socket.gethostname())
 
 
 def refuse_unknown(what: str, name: str, known: Collection[str]) -> None:
-    """Raises UsageError with the nearest name when this one is not known. `what`: group, gate or channel."""
+    """Raise UsageError, suggesting the closest name, if `name` is not known. `noun` is "group", "gate", "channel" or the like."""
     if name not in known:
-        from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - the same
+        from agent.configuration.wording import did_you_mean  # noqa: PLC0415 - slow, and not needed for --help
 
         raise UsageError(f"unknown {what} {name}{did_you_mean(name, known)}; configured: {', '.join(sorted(known)) or 'none'}")
 
 
 def refuse_with_site(given: Mapping[str, object]) -> None:
-    """Raises UsageError if one of these options is set."""
+    """Raise UsageError if any of these options is set, because they cannot be combined with --site."""
     for option, value in given.items():
         if value not in (None, False):
             raise UsageError(f"{option} cannot be combined with --site")
 
 
 def say(line: str) -> None:
-    """One line of the answer."""
+    """Print a line of the result on standard output."""
     typer.echo(without_controls(line))
 
 
 def note(line: str) -> None:
-    """One line beside the answer: progress, a warning."""
+    """Print a line of progress or a warning on standard error."""
     typer.echo(without_controls(line), err=True)
 
 
 def say_json(value: object, *, indent: int | None = 2) -> None:
-    """The answer as JSON. `value`: dataclasses, enums and plain values."""
+    """Print the result as JSON. `value` may consist of dataclasses, enums and plain values."""
     from pydantic_core import to_jsonable_python  # noqa: PLC0415 - slow; only for JSON
 
     say(escape_controls(json.dumps(to_jsonable_python(value, inf_nan_mode="constants"), indent=indent, ensure_ascii=False)))
 
 
 def console() -> Console:
-    """Where tables go: coloured and as wide as the terminal, plain and wide in a pipe. Nothing in the data is taken for markup."""
+    """Return the console for tables. It never interprets data as markup.
+
+    On a terminal, output is coloured and as wide as the terminal. In a pipe, it is plain and PIPE_COLUMNS wide.
+    """
     from agent.cli.safe_console import SafeConsole  # noqa: PLC0415 - slow; only for tables
 
     width = None if sys.stdout.isatty() or "COLUMNS" in os.environ else PIPE_COLUMNS

@@ -19,7 +19,7 @@ MAX_REASON = 300
 
 @dataclass(frozen=True, slots=True)
 class Arguments:
-    """What to plan, as the API takes it."""
+    """The arguments of an order, in the form that the API accepts."""
 
     kind: str
     node: str | None
@@ -30,7 +30,7 @@ class Arguments:
 
 @dataclass(frozen=True, slots=True)
 class Confirmation:
-    """The options that all three commands have."""
+    """The options that `failover`, `recover` and `reinit` share."""
 
     reason: str
     dry_run: bool
@@ -43,7 +43,7 @@ class Confirmation:
 
 
 def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | None = None) -> tuple[str, PlanStatus]:
-    """The node that made the plan, and the plan. With `site`, the agent chooses the member."""
+    """Request a plan, and return the node that made it and the plan. With `site`, the agent chooses the member."""
     unknown_route = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED)
     body = asdict(arguments) | ({} if site is None else {"site": site})
     answer = client.post(f"/api/v1/groups/{group}/orders/plan", body, also=unknown_route, is_repeatable=True)
@@ -55,7 +55,7 @@ def plan_order(client: ApiClient, group: str, arguments: Arguments, site: str | 
 
 
 def submit_order(client: ApiClient, group: str, arguments: Arguments, plan: PlanStatus, reason: str) -> OrderStatus:
-    """`client` must be that of the node that made the plan."""
+    """Submit the planned order. `client` must contact the node that made the plan."""
     body = asdict(arguments) | {"token": plan.token, "accept_data_loss": plan.needs_acceptance, "who": who(), "why": reason}
     answer = client.post(f"/api/v1/groups/{group}/orders", body)
     order = answer.parsed(OrderStatus)
@@ -74,7 +74,7 @@ def print_plan(plan: PlanStatus, output: Output) -> None:
 
 
 def unconfirmed(name: str, given: Confirmation, *, needs_acceptance: bool) -> str:
-    """Ask the operator unless the options confirm the plan. Returns the reason why it is not confirmed, if any."""
+    """Prompt the operator unless the options already confirm the plan. Return why it is not confirmed, or "" if it is."""
     if given.yes and (given.accepts_loss or not needs_acceptance):
         return ""
     if sys.stdin is None or not sys.stdin.isatty():

@@ -132,7 +132,10 @@ def _override(group: str, arguments: Arguments, given: Confirmation, asked: Aske
     planner, plan = plan_order(client, group, arguments)
     if not plan.refusal:
         print_plan(plan, asked.output)
-    if refusal := plan.refusal or ("" if given.dry_run else unconfirmed(group, given, needs_acceptance=plan.needs_acceptance)):
+    refusal = plan.refusal
+    if not refusal and not given.dry_run:
+        refusal = unconfirmed(group, given, needs_acceptance=plan.needs_acceptance)
+    if refusal:
         if asked.output is Output.JSON:
             _report(group, arguments, plan, Result("refused", refusal), asked.output)
         raise Refused(refusal)
@@ -147,7 +150,10 @@ def _override(group: str, arguments: Arguments, given: Confirmation, asked: Aske
 
 
 def _validate(configuration: Configuration, group: str, arguments: Arguments) -> None:
-    """The agent validates --assume-down, because a node that was removed from this file may still be a voter."""
+    """Validate the arguments against the configuration.
+
+    The names in --assume-down are left to the agent, because a node that was removed from this file may still be a voter.
+    """
     refuse_unknown("group", group, configuration.groups)
     if configuration.groups[group].has_external_failover:
         raise Refused(f"Redis Sentinel fails over {group}, so {arguments.kind} does not apply to it")

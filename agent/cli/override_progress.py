@@ -24,19 +24,19 @@ from agent.toolkit.clock import SystemClock
 from agent.toolkit.instant import has_passed
 
 OPEN_S = ORDER_TIMEOUT_S + 2 * ABANDON_AFTER_S
-"""The agents close a failover or a recovery before this."""
+"""The agents close a failover or recovery order within this time."""
 SETTLE_S = 15.0
 """How long the other members get to follow the new primary, or to be found diverged, before they are reported."""
 WITHDRAW_S = 20.0
 REPEAT_S = (2.0, 30.0)
-"""The interval between two lines about the same tenth of a copy: at a terminal, and in a log."""
+"""The interval between two progress lines within the same 10% of a copy: on a terminal, and in a log."""
 STAGES = {
     (False, False): "waiting for {node} to take the lease",
     (False, True): "{node} holds the lease, and is being promoted",
     (True, False): "waiting for the rebuild on {node}",
     (True, True): "waiting for {node} to stream",
 }
-"""By whether the order is a rebuild, and whether it is closed."""
+"""The progress message, keyed by whether the order is a rebuild and whether it is closed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,10 @@ class Result:
 
 @contextmanager
 def deferred_interrupts() -> Iterator[Callable[[], bool]]:
-    """Yield a test for Ctrl-C and SIGTERM. An exception could arrive during the submission, and leave an order whose ID is unknown."""
+    """Record Ctrl-C and SIGTERM instead of raising, and yield a function that returns whether one has arrived.
+
+    An exception could otherwise arrive during the submission, and leave behind an order whose ID is unknown.
+    """
     received: list[int] = []
     before = {number: signal.signal(number, lambda got, _: received.append(got)) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
@@ -71,7 +74,7 @@ def verify_result(
     wanted_leader: str | None = None,
     before: GroupStatus | None = None,
 ) -> Result:
-    """A successful result stands only once clients can use the group. `before` is the status before a switchover."""
+    """Return `result` if clients can use the group, or else a failed or unknown result. `before` is the status before a switchover."""
     try:
         status, problem = await_clients(client, group, before, wanted_leader, interrupted=interrupted, label=label)
     except (NobodyAnswered, Refused) as error:
@@ -94,10 +97,11 @@ class OrderWatch:
         self._path = f"/api/v1/groups/{group}/orders/{order.identity}"
         self._see = f"See: quorate status {group}"
         self._clock = SystemClock()
-        self._shown, self._repeat_at = "", self._clock.now()
+        self._shown = ""
+        self._repeat_at = self._clock.now()
         self._status: GroupStatus | None = None
         self._old_error: str | None = None
-        """The member's last error from before the order, which says nothing about it."""
+        """The member's last error from before the order, which is unrelated to the order."""
 
     def follow(self) -> Result:
         return self._follow_rebuild() if self._order.kind == OrderKind.REINIT else self._follow_promotion()
@@ -127,7 +131,7 @@ class OrderWatch:
         return verify_result(result, self._client, self._group, self._interrupted, self._label, wanted_leader=order.node)
 
     def _withdraw(self) -> bool:
-        """Whether the order is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
+        """Withdraw the order, and return whether it is known to be closed. A withdrawal can be repeated, and any agent can carry it out."""
         note(f"{self._label}withdrawing the order")
         end = self._clock.now().after(WITHDRAW_S)
         while self._order.outcome is None and not has_passed(end, self._clock.now()):
@@ -139,7 +143,7 @@ class OrderWatch:
         return self._order.outcome is not None
 
     def _is_promotion_over(self, status: GroupStatus) -> bool:
-        """Also if the new primary runs, but rejects or blocks writes."""
+        """Return whether the promotion has a final result. That includes a new primary that runs but rejects or blocks writes."""
         order = self._order
         writes = status.writes
         if status.epoch is None or status.epoch < order.epoch or writes is None:
@@ -170,7 +174,10 @@ class OrderWatch:
         return self._order.outcome is not None
 
     def _wait(self, condition: Callable[[GroupStatus], bool], timeout_s: float | None, *, is_quiet: bool = False) -> bool:
-        """False after an interrupt or the timeout. Without a timeout, it waits for as long as an agent answers."""
+        """Poll until the condition holds, and return False after an interrupt or the timeout.
+
+        Without a timeout, wait for as long as an agent responds.
+        """
         end = self._clock.now().after(timeout_s or WAIT_S)
         while not self._interrupted() and not has_passed(end, self._clock.now()):
             try:
@@ -202,7 +209,8 @@ class OrderWatch:
         stage = f"{progress.phase} {percent_of(progress) // 10}"
         if stage != self._shown or has_passed(self._repeat_at, self._clock.now()):
             note(f"  {node}: {progress_text(progress)}")
-            self._shown, self._repeat_at = stage, self._clock.now().after(REPEAT_S[not sys.stderr.isatty()])
+            self._shown = stage
+            self._repeat_at = self._clock.now().after(REPEAT_S[not sys.stderr.isatty()])
 
     def _show(self, line: str) -> None:
         if line != self._shown:
@@ -220,7 +228,7 @@ def _is_settled(member: MemberStatus) -> bool:
 
 
 def _notes(status: GroupStatus) -> Iterator[str]:
-    """What the operator still has to do."""
+    """Yield a note for each member that still needs the operator's attention."""
     for member in status.members:
         if member.diverged is not None:
             rewind = member.diverged.may_rewind and status.engine == "postgres"

@@ -60,7 +60,7 @@ def _say_steps(configuration: Configuration, run: RemediationStatus) -> None:
 
 
 def line_of(run: RemediationStatus, wall_s: float) -> str:
-    """One run as a person reads it."""
+    """Return a one-line description of the run."""
     todo = f". To approve: quorate remediation approve {run.identity}" if run.state == "asks" else ""
     why = f": {run.sentence}" if run.sentence else ""
     alert = f"alert {run.alert}, {format_elapsed(wall_s - run.arrived_wall_s)} ago"
@@ -113,7 +113,7 @@ def resume(reason: ReasonOption = "", *, asked: Asked) -> None:
 
 
 def _pause(word: str, reason: str, asked: Asked) -> None:
-    """Each coordinator stores its own pause, so the request goes to all of them."""
+    """Send the pause or resume request to every coordinator, because each one stores its own pause."""
     configuration = asked.configuration()
     client = asked.client(configuration)
     answers = []
@@ -139,7 +139,7 @@ def _is_paused(client: ApiClient) -> bool:
 
 
 def _nodes_by_coordinator(configuration: Configuration) -> list[tuple[str, ...]]:
-    """A local coordinator is a file on each host, and a site may have its own Consul."""
+    """Group the nodes by the coordinator they use. A local coordinator is a file on each host, and a site may have its own Consul."""
     if configuration.coordination.local is None:
         return sorted({nodes_sharing_coordinator(configuration, name) for name in configuration.nodes})
     hosts = {name: node.api.rpartition(":")[0] for name, node in configuration.nodes.items()}

@@ -52,7 +52,7 @@ def replay(
 
 
 def _files(given: list[Path]) -> list[Path]:
-    """The files, each once, those of a folder in the order in which they were written."""
+    """Return the record files without duplicates. The files of a directory are in the order in which they were written."""
     found: dict[Path, None] = {}
     for path in given:
         inside = sorted(path.glob("*.json")) if path.is_dir() else [path]

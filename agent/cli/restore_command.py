@@ -88,7 +88,7 @@ def restore(
 
 
 def _dumped_database(engine: str, database: str | None, *, has_other_options: bool) -> str:
-    """Raises UsageError unless the options fit --dump."""
+    """Return the database to dump. Raises UsageError unless the options are valid with --dump."""
     if engine != "postgres":
         raise UsageError("--dump applies only to Postgres. To read a copy of another engine, use --stage-only")
     if not database:

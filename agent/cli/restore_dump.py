@@ -1,4 +1,4 @@
-"""`quorate restore --dump`: runs the job `dump`, downloads its file, and says how to load it."""
+"""`quorate restore --dump`: runs the job `dump`, downloads its file, and prints how to load it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ WITHOUT_TRIGGERS = "env PGOPTIONS=-csession_replication_role=replica"
 
 
 def run_dump(command: JobCommand, file: Path, database: str, reason: str, *, has_tables: bool) -> None:
-    """The file appears only when it is complete. The job is of no use without this command, so any error or Ctrl-C aborts it."""
+    """Run the dump job and download its file, which appears only when it is complete.
+
+    The job is of no use without this command, so any error or Ctrl-C aborts it.
+    """
     with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _draft_of(file) as draft:
         job = command.start(reason)
         try:
@@ -49,13 +52,14 @@ def run_dump(command: JobCommand, file: Path, database: str, reason: str, *, has
         job = command.client.post(f"/api/v1/jobs/{job.identity}/confirm", {"who": who()}, is_repeatable=True).parsed(JobStatus)
         job = follow(command.client, job, None, after_event=job.events[-1].number + 1)
     report(job, command.output)
+    print_line = say if command.output is Output.TABLE else note
     for line in load_instructions(file, database, has_tables=has_tables):
-        (say if command.output is Output.TABLE else note)(line)
+        print_line(line)
 
 
 @contextlib.contextmanager
 def _interrupted_by(*numbers: signal.Signals) -> Iterator[None]:
-    """These signals act like Ctrl-C, unless they are ignored, as under nohup."""
+    """Make these signals act like Ctrl-C, unless they are ignored, as under nohup."""
     handled = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]
     for number in handled:
         signal.signal(number, signal.default_int_handler)
@@ -68,7 +72,7 @@ def _interrupted_by(*numbers: signal.Signals) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _draft_of(file: Path) -> Iterator[Path]:
-    """An empty temporary file beside `file`, which only its owner can read."""
+    """Yield an empty temporary file next to `file`, which only its owner can read."""
     _require_absent(file)
     try:
         handle, name = tempfile.mkstemp(dir=file.parent, prefix=".quorate-dump-")
@@ -121,7 +125,7 @@ def _abort(client: ApiClient, job: JobStatus, why: str) -> None:
     try:
         client.post(f"/api/v1/jobs/{job.identity}/abort", {"who": who(), "why": why}, is_repeatable=True)
     except Refused:
-        return  # it has ended by itself
+        return  # the job has already ended
     except NobodyAnswered:
         note(f"To delete the restored copy: quorate job abort {job.identity}")
     else:
@@ -129,7 +133,7 @@ def _abort(client: ApiClient, job: JobStatus, why: str) -> None:
 
 
 def load_instructions(file: Path, database: str, *, has_tables: bool) -> list[str]:
-    """The shell reads the file, because only its owner can."""
+    """Return the commands that load the dump. They redirect it from the shell, because only the file's owner can read it."""
     source = f"< {shlex.quote(str(file))}"
     lines = [f"The dump is in {file}. To load it, run this on the primary:"]
     if has_tables:
@@ -143,5 +147,7 @@ def load_instructions(file: Path, database: str, *, has_tables: bool) -> list[st
 
 
 def _connection_string(database: str) -> str:
-    """pg_restore reads an argument with an equals sign as a connection string."""
-    return "dbname='" + database.replace("\\", "\\\\").replace("'", "\\'") + "'" if "=" in database else database
+    """Return the --dbname value for the database. pg_restore reads a value with an equals sign as a connection string."""
+    if "=" not in database:
+        return database
+    return "dbname='" + database.replace("\\", "\\\\").replace("'", "\\'") + "'"

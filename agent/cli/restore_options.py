@@ -30,7 +30,7 @@ TimelineOption = Annotated[
 
 
 def target_of(to: str | None, engine: str) -> Target:
-    """Raises UsageError."""
+    """Parse the --to option as a recovery target. Raises UsageError if it is invalid."""
     try:
         if to is None:
             return Target()

@@ -1,4 +1,4 @@
-"""A rich console whose only escape sequences are its own."""
+"""A rich console that emits no escape sequences from the data that it prints."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """`quorate sentinel-event`, which a Sentinel runs as its notification-script and as its client-reconfig-script.
 
-Sentinel gives the first two arguments, an event and its text, and the second seven: MASTER ROLE STATE FROM-IP FROM-PORT TO-IP TO-PORT. It
-runs a script again (up to ten times) when that exits with 1, and never when it exits with 2 or more; after 60 s it kills it.
+A notification-script gets two arguments, an event and its text. A client-reconfig-script gets seven: MASTER ROLE STATE FROM-IP FROM-PORT
+TO-IP TO-PORT. Sentinel retries a script up to ten times if it exits with 1, and never if it exits with 2 or more. It kills a script after
+60 s.
 """
 
 from __future__ import annotations
@@ -26,7 +27,10 @@ app = typer.Typer()
 
 
 def told(words: list[str]) -> tuple[str, str]:
-    """Of which master a Sentinel speaks (empty: of itself), and the sentence for the log. Raises UsageError for no arguments of its own."""
+    """Return the master that the event is about ("" if it is about the Sentinel itself) and the message to log.
+
+    Raises UsageError if the arguments are not in one of Sentinel's formats.
+    """
     if len(words) == RECONFIG_WORDS:
         master, role, _, from_host, from_port, to_host, to_port = words
         return master, f"Sentinel ({role}) is moving {master} from {from_host}:{from_port} to {to_host}:{to_port}"
@@ -38,10 +42,16 @@ def told(words: list[str]) -> tuple[str, str]:
 
 
 def master_in(event: str, text: str) -> str:
-    """The master's name in an event's text: `master NAME …`, `slave … @ NAME …`, `NAME ip port ip port`. Empty: none (an epoch)."""
+    """Return the master's name in an event's text, or "" if it has none, as for a new epoch.
+
+    The formats are `master NAME …`, `slave … @ NAME …` and `NAME ip port ip port`.
+    """
     about, at, owner = text.partition(" @ ")
-    is_named = at or about.startswith("master ") or event == "+switch-master"
-    return (owner if at else about.removeprefix("master ")).partition(" ")[0] if is_named else ""
+    if at:
+        return owner.partition(" ")[0]
+    if about.startswith("master ") or event == "+switch-master":
+        return about.removeprefix("master ").partition(" ")[0]
+    return ""
 
 
 @app.command("sentinel-event", context_settings={"ignore_unknown_options": True, "help_option_names": ["--help"]}, no_args_is_help=True)

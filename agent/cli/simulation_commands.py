@@ -22,7 +22,7 @@ app = typer.Typer()
 
 
 class Engine(StrEnum):
-    """The simulator's `EngineName`, without the simulator: `--help` has to be fast."""
+    """A copy of the simulator's `EngineName`, so that `--help` does not have to import the simulator."""
 
     POSTGRES = "postgres"
     REDIS = "redis"
@@ -80,10 +80,10 @@ def simulate(
 
     Example: quorate simulate --runs 1000 --seed 1 --engine redis
     """
-    from agent.cli import simulation_view as view  # noqa: PLC0415 - the simulator is the whole agent; `--help` needs nothing of it
-    from agent.decision.lease import RATE_ERROR  # noqa: PLC0415 - the same
-    from agent.simulation.engines import EngineName  # noqa: PLC0415 - the same
-    from agent.simulation.pool import cpu_count  # noqa: PLC0415 - the same
+    from agent.cli import simulation_view as view  # noqa: PLC0415 - the simulator imports the whole agent
+    from agent.decision.lease import RATE_ERROR  # noqa: PLC0415 - not needed for --help
+    from agent.simulation.engines import EngineName  # noqa: PLC0415 - not needed for --help
+    from agent.simulation.pool import cpu_count  # noqa: PLC0415 - not needed for --help
 
     if interleavings is not None:
         raise typer.Exit(view.explore_all(interleavings, output))

@@ -38,7 +38,7 @@ PROGRESS_EVERY_S = 0.2
 
 
 class Progress:
-    """One line on standard error that is written over, on a terminal only."""
+    """A progress line on standard error that is overwritten in place. It is shown only on a terminal."""
 
     def __init__(self, runs: int) -> None:
         self._runs = runs
@@ -46,14 +46,14 @@ class Progress:
         self._is_shown = False
 
     def tell(self, tally: RunTotals, seconds: float) -> None:
-        """After each run; it writes only now and then."""
+        """Update the line after a run, at most once per PROGRESS_INTERVAL_S."""
         if seconds - self._shown_s >= PROGRESS_EVERY_S:
             self._shown_s = seconds
             rate = tally.runs / seconds
             self.say(f"{tally.runs} of {self._runs} runs, {rate:.1f} per second, {tally.violations} violations")
 
     def say(self, sentence: str) -> None:
-        """Instead of what stood there."""
+        """Replace the progress line with this message."""
         if sys.stderr.isatty():
             sys.stderr.write(f"\r\x1b[K{sentence}")
             sys.stderr.flush()
@@ -70,7 +70,7 @@ class Progress:
 
 
 def report(found: SearchResult) -> RenderableType:
-    """What came of many runs."""
+    """Render the summary of many runs."""
     tally = found.totals
     healing = tally.recovery_times()
     parts: list[RenderableType] = [_headline(tally, is_whole=found.is_complete)]
@@ -115,7 +115,7 @@ def _bar(bar: Bucket, before_s: float, runs: int) -> Text:
 
 
 def show_trace(console: Console, lines: Sequence[TraceLine], hidden: int = 0) -> None:
-    """The legend, then a line an event. `hidden`: how many came before the first of them."""
+    """Print the legend, then one line per event. `hidden` is the number of earlier lines that were omitted."""
     for sentence in trace.legend():
         console.print(Text(sentence, "dim"), soft_wrap=True)
     console.print()
@@ -126,13 +126,13 @@ def show_trace(console: Console, lines: Sequence[TraceLine], hidden: int = 0) ->
 
 
 def show_lines(console: Console, lines: Iterator[str]) -> None:
-    """Plain lines, however long."""
+    """Print plain lines without wrapping them."""
     for line in lines:
         console.print(Text(line), soft_wrap=True)
 
 
 def show_verdict(console: Console, ending: RunResult) -> None:
-    """The last word of a run."""
+    """Print the outcome of a run."""
     if ending.violation is not None:
         console.print(Text(f"{ending.at_s:8.3f} BROKEN {ending.violation}: {ending.sentence}", "bold red"), soft_wrap=True)
         console.print(Text(f"         {ending.violation} requires: {trace.meaning_of(ending.violation)}"), soft_wrap=True)
@@ -148,7 +148,7 @@ def show_verdict(console: Console, ending: RunResult) -> None:
 
 
 def mutants(hunted: Sequence[MutantResult], failed: Sequence[FailedRun] = ()) -> RenderableType:
-    """Each with how long it lived. `failed`: where the agent with all its rules fails, too."""
+    """Render a table of the mutants and how many runs each survived. `failed` lists runs that also fail without a mutation."""
     table = Table(box=None, pad_edge=False, header_style="bold", title_justify="left")
     for column in ("mutant", "breaks", "caught"):
         table.add_column(column, no_wrap=True)
@@ -214,11 +214,11 @@ class SimulationReport:
     trace: list[str] = field(default_factory=list)
 
 
-# ------------------------------------------------------------------ doing it
+# ------------------------------------------------------------------ running the simulation
 
 
 def simulate(order: SimulateOptions) -> int:
-    """Do it, and print what came of it; the exit code."""
+    """Run the simulation, print the result, and return the exit code."""
     with run.quiet():
         return _one(order) if order.trace or order.plan is not None else _many(order)
 
@@ -267,7 +267,7 @@ def _answer(order: SimulateOptions, found: SearchResult) -> SimulationReport:
 
 
 def _mutants(order: SimulateOptions, answer: SimulationReport, progress: Progress) -> bool:
-    """Whether all were hunted; False: interrupted."""
+    """Test every mutant and add the results to the report. Return False if interrupted."""
 
     def told(hunted: MutantResult) -> None:
         answer.mutants.append(hunted)
@@ -318,7 +318,7 @@ def _load(path: Path) -> Plan:
 
 
 def _save(order: SimulateOptions, plan: Plan) -> None:
-    """Where it was asked for."""
+    """Write the plan to the file given with --save, if any."""
     if order.save is None:
         return
     try:
@@ -329,7 +329,7 @@ def _save(order: SimulateOptions, plan: Plan) -> None:
 
 
 def _show_failure(order: SimulateOptions, answer: SimulationReport, shrunk: ShrinkResult | None, seed: int) -> None:
-    """The plan that still breaks, its trace and what it takes to see it again."""
+    """Show the minimised failing plan, its trace, and how to reproduce it."""
     if shrunk is None:
         note(f"seed {seed} did not fail when repeated. Runs must be deterministic, so this is a bug in the simulator")
         return
@@ -351,17 +351,17 @@ def _show_failure(order: SimulateOptions, answer: SimulationReport, shrunk: Shri
 
 
 def _show_end(world: World, ending: RunResult) -> None:
-    """What broke, or how it went; and where every host stood."""
+    """Print the outcome of the run and the final state of every host."""
     say("")
     show_verdict(console(), ending)
     show_lines(console(), (f"  {sentence}" for sentence in trace.describe_final_state(world)))
 
 
-# ------------------------------------------------------------------ every order
+# ------------------------------------------------------------------ exploring all interleavings
 
 
 def explore_all(states: int, output: Output) -> int:
-    """Explore all beginnings, print what was covered; the exit code."""
+    """Explore the interleavings from every initial state, print the coverage, and return the exit code."""
     found: list[ExplorationResult] = []
     for configuration in interleavings.CONFIGURATIONS:
         note(f"exploring: {configuration.name}")
@@ -381,7 +381,10 @@ COLUMNS = ("initial state", "all orderings of", "deepest path", "states", "trans
 
 
 def table(found: Sequence[ExplorationResult]) -> Table:
-    """A line for each beginning. `depth`: every order of so many steps was tried; `all` when nothing was left to try. Never cropped."""
+    """Return a table with one row per initial state, which is never cropped.
+
+    The second column is the number of steps up to which every ordering was tried, or "all" if the exploration was complete.
+    """
     rows = [_row(each) for each in found]
     shown = Table(box=None, header_style="bold")
     for number, column in enumerate(COLUMNS):

@@ -27,7 +27,7 @@ class SiteDrill:
 
     @classmethod
     def of(cls, asked: Asked, site: str, group: str | None, parameters: Mapping[str, object]) -> Self:
-        """For the groups that `quorate switchover --site` would move. Raises UsageError."""
+        """Create the drill for the groups that `quorate switchover --site` would move. Raises UsageError."""
         configuration = asked.configuration()
         parameters = {**parameters, "site": site}
         names = groups_for_site(configuration, site, group)
@@ -36,7 +36,7 @@ class SiteDrill:
         )
 
     def dry_run(self) -> None:
-        """The exit code is 1 if any group would be refused."""
+        """Print the plans. The exit code is 1 if any group would be refused."""
         plans = [command.plan() for command in self.commands]
         lines = {plan.subject: [*plan.lines, *([f"refused: {plan.refusal}"] if plan.refusal else [])] for plan in plans}
         self._print({"plans": plans}, lines)
@@ -44,7 +44,7 @@ class SiteDrill:
             raise typer.Exit(NO)
 
     def run(self, reason: str, *, yes: bool, detach: bool) -> None:
-        """Raises Refused, and typer.Exit unless all jobs succeed or are left running."""
+        """Start and follow the drills. Raises Refused, or typer.Exit unless all jobs succeed or are left running."""
         self._refuse_unless_planned()
         if not yes:
             self._confirm()

@@ -30,7 +30,7 @@ from agent.toolkit.errors import UsageError
 
 SWITCHOVER = "switchover"
 PROBE_S = 0.5
-"""How long the agents that are assumed down get to contradict that. It passes while the groups are planned."""
+"""How long to wait for a response from the agents that are assumed down. The wait overlaps with planning the groups."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,13 +49,13 @@ class SiteRequest:
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """The part of one group. It has a `result` once it has ended, or if there is nothing to submit."""
+    """The move of one group. It has a `result` once it has ended, or if there is nothing to submit."""
 
     group: str
     client: ApiClient
     planner: str = ""
     arguments: Arguments | None = None
-    """None for an ordinary switchover, which is no order."""
+    """None for an ordinary switchover, which is submitted as a request and not as an order."""
     plan: PlanStatus | None = None
     result: Result | None = None
     identity: str | None = None
@@ -108,7 +108,7 @@ def _plan_all(configuration: Configuration, request: SiteRequest, client: ApiCli
 
 
 def _plan(configuration: Configuration, request: SiteRequest, client: ApiClient, group: str) -> Move:
-    """The agents that are assumed down are not asked."""
+    """Plan the move of one group, without contacting the agents that are assumed down."""
     nodes = {*configuration.groups[group].members, *configuration.groups[group].witnesses}
     there = nodes_named(configuration, (request.site,))
     down = nodes_named(configuration, request.assume_down) & nodes
@@ -165,14 +165,17 @@ def _refusal(moves: Sequence[Move]) -> str:
 
 
 def _print_plans(plans: Sequence[PlanStatus], output: Output) -> None:
-    """Each warning is printed once, at the end."""
+    """Print the plans, with each warning only once, at the end."""
     warnings = tuple(dict.fromkeys(warning for plan in plans for warning in plan.warnings))
     for plan in plans:
         print_plan(replace(plan, warnings=warnings if plan is plans[-1] else ()), output)
 
 
 def _changed(moves: Sequence[Move]) -> str:
-    """An agent refuses an order whose plan has changed, for example during the prompt, but by then other groups would have moved."""
+    """Return a refusal if any plan has changed since it was made, for example during the prompt, or else "".
+
+    An agent would refuse such an order itself, but by then the other groups would have moved.
+    """
     for move in moves:
         if move.result is None and move.arguments is not None and move.plan is not None:
             _, plan = plan_order(move.client.only(move.planner), move.group, move.arguments)
@@ -181,11 +184,14 @@ def _changed(moves: Sequence[Move]) -> str:
     return ""
 
 
-# ------------------------------------------------------------------ carrying them out
+# ------------------------------------------------------------------ executing the plans
 
 
 def _carry_out(move: Move, reason: str, interrupted: Callable[[], bool]) -> Move:
-    """A skipped group is verified too, because the command may be repeated for a group that moved but was not usable."""
+    """Submit and follow the move of one group, and return it with its result.
+
+    A skipped group is verified too, because the command may be repeated for a group that moved but was not usable.
+    """
     label = f"{move.group}: "
     if move.result is not None:
         return replace(move, result=verify_result(move.result, move.client, move.group, interrupted, label))

@@ -58,7 +58,7 @@ def status(
 
 
 def _check(document: StatusDocument, group: str | None, output: Output) -> int:
-    """For a script or a monitoring system: the exit codes that their plugins have."""
+    """Print the verdicts for a script or monitoring system, and return the Nagios plugin exit code."""
     of_group = tuple(each.verdict for each in document.groups if each.name == group and each.verdict is not None)
     of_backups = tuple(filter(None, (backup_verdict(each) for each in document.backups if each.group == group)))
     verdicts = document.verdicts if group is None else (*of_group, *of_backups)
@@ -85,7 +85,10 @@ def _show_status(client: ApiClient, group: str | None, output: Output, *, watch:
 
 
 def _histories_of_paused(client: ApiClient, document: StatusDocument, only: str | None) -> dict[str, tuple[HistoryEntry, ...]]:
-    """Only the history records who paused a group and why. It is in the coordinator, so the status is shown without it if that is down."""
+    """Return the history of each paused group, which is the only record of who paused it and why.
+
+    The history is stored in the coordinator, so the status is shown without it while the coordinator is down.
+    """
     paused = [group.name for group in document.groups if group.paused and only in (None, group.name)]
     if not paused or not document.coordination.up:
         return {}
@@ -96,7 +99,7 @@ def _histories_of_paused(client: ApiClient, document: StatusDocument, only: str 
 
 
 def _document(client: ApiClient, group: str | None) -> StatusDocument:
-    """The status of the first node that answers; with a group, of the first that knows it."""
+    """Return the status from the first node that responds or, with a group, from the first node that knows the group."""
     if group is not None:
         client = client.only(client.get(f"/api/v1/groups/{group}").node)
     return from_json(client.get("/api/v1/status").body)
@@ -120,7 +123,7 @@ def explain(group: GroupArgument, *, asked: Asked) -> None:
 
 
 def explain_lines(explanation: Explanation) -> list[str]:
-    """The explanation as a person reads it."""
+    """Return the explanation as lines of text."""
     meaning = next((f" ({each.sentence})" for each in Situation if each.value == explanation.situation), "")
     lines = [f"{explanation.group} as seen by {explanation.node}", f"State: {explanation.situation}{meaning}"]
     if explanation.waiting:
@@ -181,11 +184,11 @@ def _contradictions(entries: dict[str, tuple[HistoryEntry, ...]]) -> list[str]:
     return [f"{name}: {sentence}" for name, of_group in entries.items() for sentence in contradictions(of_group)]
 
 
-# ------------------------------------------------------------------ asking
+# ------------------------------------------------------------------ the API client
 
 
 def _client(asked: Asked, group: str | None) -> tuple[ApiClient, tuple[str, ...]]:
-    """Whom to ask, and the names of all groups."""
+    """Return a client for the agents, and the names of all groups."""
     known = agents_in(asked.config)
     if known is not None and (group is None or group in known.groups) and (asked.node is None or asked.node in known.api):
         return client_at(known.api, known.first(asked.node), asked.shown_token_file), known.groups

@@ -47,7 +47,7 @@ IN_TRANSIT_BYTES = 64 << 10
 STALE_REPORT_S = 30.0
 """The age from which another node's check results are marked as old. The web UI uses the same value."""
 READABLE = 30
-"""Columns that a sentence needs: a table that has no room for it goes without what matters less."""
+"""The width reserved for a message column. Less important columns are dropped to keep it free."""
 
 
 def render(
@@ -58,34 +58,47 @@ def render(
     details: bool = False,
     histories: Mapping[str, Sequence[HistoryEntry]] | None = None,
 ) -> RenderableType:
-    """The whole document, or one group of it. `details` adds the lease, votes and fencing; `histories` tells who paused a group."""
+    """Render the whole document, or one group of it.
+
+    `details` adds the lease, votes and fencing. `histories` is used to show who paused a group.
+    """
     parts: list[RenderableType] = []
     if details:
-        parts += [_headline(document), *([] if document.watchdog is None else [_watchdog(document.watchdog)])]
+        parts.append(_headline(document))
+        if document.watchdog is not None:
+            parts.append(_watchdog(document.watchdog))
     parts += [Text(f"! {problem}", "red") for problem in _node_problems(document, details=details)]
     for group in (group for group in document.groups if only in (None, group.name)):
         pause = _pause((histories or {}).get(group.name, ()), document.wall_s) if group.paused else ""
-        parts += [*([Text("")] if parts else []), *_group(group, columns, pause, details=details)]
-        parts += [*_backups(document.backups, group.name), *_jobs(document.jobs, group.name, document.wall_s)]
+        _start_section(parts)
+        parts += _group(group, columns, pause, details=details)
+        parts += _backups(document.backups, group.name)
+        parts += _jobs(document.jobs, group.name, document.wall_s)
     for split in document.traffic if only is None else ():
-        parts += [*([Text("")] if parts else []), *(Text(line, "red" if is_problem else "") for line, is_problem in traffic_lines(split))]
+        _start_section(parts)
+        parts += [Text(line, "red" if is_problem else "") for line, is_problem in traffic_lines(split)]
         parts += _jobs(document.jobs, split.name, document.wall_s)
     if only is None and document.gates:
-        parts += [*([Text("")] if parts else []), _gates(document)]
+        _start_section(parts)
+        parts.append(_gates(document))
     if only is None and document.ha is not None:
         parts += [Text(line) for line in _cloudspaces(document.ha)]
     if only is None and document.checks:
-        parts += [
-            *([Text("")] if parts else []),
-            *_checks(document.checks, columns, document.node if document.others else "", details=details),
-        ]
+        _start_section(parts)
+        parts += _checks(document.checks, columns, document.node if document.others else "", details=details)
     if only is None:
         parts += [*_others(document.others), *_remediations(document.remediations, document.wall_s)]
     return Group(*(parts or [Text(f"{document.node} has no groups and no checks")]))
 
 
+def _start_section(parts: list[RenderableType]) -> None:
+    """Append a blank line, unless this is the first section."""
+    if parts:
+        parts.append(Text(""))
+
+
 def _node_problems(document: StatusDocument, *, details: bool) -> Iterator[str]:
-    """What is wrong with this very node."""
+    """Yield the problems of the reporting node itself."""
     if not details and not document.coordination.up:
         yield f"{document.node} cannot reach the coordinator ({document.coordination.description})"
     if not details and document.watchdog is not None and not document.watchdog.alive:
@@ -104,7 +117,7 @@ SILENT_WATCHDOG = "the watchdog is not responding, so this node cannot be the pr
 
 
 def _watchdog(watchdog: WatchdogStatus) -> Text:
-    """What it has for its own protection, and what it was refused."""
+    """Render which protections the watchdog process has, and which it was denied."""
     if not watchdog.alive:
         return Text(SILENT_WATCHDOG, "bold red")
     told = {
@@ -123,7 +136,7 @@ def _protection(name: str, answer: str) -> str:
 
 
 def _pause(entries: Sequence[HistoryEntry], wall_s: float) -> str:
-    """Who paused the group, when and why; empty if the history does not say."""
+    """Return who paused the group, when and why, or "" if the history does not record it."""
     last = next((entry for entry in reversed(entries) if entry.reason in PAUSES), None)
     if last is None or last.reason is not HistoryReason.PAUSED:
         return ""
@@ -165,9 +178,9 @@ def _is_kept_read_only(member: MemberStatus) -> bool:
 
 
 def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:
-    """The one thing that somebody who was just woken has to know, and what to do."""
+    """Yield the headline that an operator who was just paged must see first, and what to do."""
     verdict = group.verdict
-    if verdict is None:  # an agent of an older version tells
+    if verdict is None:  # the status comes from an older agent
         yield Text(f"{group.name}: {group.sentence} (state: {group.situation})", "bold")
         return
     yield Text(verdict.sentence, LEVEL_COLOURS[verdict.level])
@@ -182,10 +195,10 @@ def _verdict(group: GroupStatus, pause: str) -> Iterator[RenderableType]:
 
 
 def _problems(group: GroupStatus, said: str) -> Iterator[str]:
-    """All problems except those that the verdict has already named in `said`."""
+    """Yield all problems except those that `verdict_text` already names."""
     if group.paused and (group.verdict is None or (group.verdict.level is not Level.FAIR and PAUSED not in said)):
         yield f"{PAUSED}, so automatic failover is off"
-    if group.lost_site is not None:  # the rest follows from it
+    if group.lost_site is not None:  # all other problems are consequences of the lost site
         return
     repeated = _repeated_reasons(group)
     for reason in group.blocking[:1] if Blocker.WENT_BACK in group.blockers else group.blocking:  # the others rest on outdated data
@@ -264,7 +277,7 @@ def _lease(group: GroupStatus) -> str:
 
 
 def _members(group: GroupStatus, columns: int) -> Table:
-    """Name, role and health of each member, followed by as many further columns as fit, in this order."""
+    """Return a table with each member's name, role and health, followed by as many optional columns as fit."""
     places = {site.name: place for place, site in enumerate(group.sites)}
     group = replace(group, members=tuple(sorted(group.members, key=lambda member: places.get(member.site, 0))))
     rows = group.members
@@ -289,7 +302,7 @@ def _members(group: GroupStatus, columns: int) -> Table:
 
 
 def _names(members: Sequence[MemberStatus]) -> list[tuple[str, ...]]:
-    """The first columns, beginning with their titles."""
+    """Return the rows of the leading columns (site and member), starting with a row of titles."""
     if not any(member.site for member in members):
         return [("Member",), *((member.name,) for member in members)]
     return [("Site", "Member"), *((member.site, member.name) for member in members)]
@@ -301,7 +314,7 @@ def _sites(sites: Sequence[SiteStatus]) -> Iterator[Text]:
 
 
 def _site_state(site: SiteStatus) -> str:
-    """The web UI uses the same words."""
+    """Describe the state of a site, in the same wording as the web UI."""
     words = ["active"] * site.is_active + ["unreachable"] * (not site.is_reachable)
     if site.lag_s is not None and not site.is_active:
         lag = format_elapsed(site.lag_s)
@@ -317,7 +330,7 @@ def _role(group: GroupStatus, member: MemberStatus) -> str:
 
 
 def _positions(group: GroupStatus) -> dict[str, tuple[str, ...]]:
-    """Columns with each member's position as the server itself prints it. `position_text` is `TIMELINE/HIGH/LOW`."""
+    """Return columns with each member's position as the server itself prints it. `position_text` is `TIMELINE/HIGH/LOW`."""
     parts = [((member.position_text or "") if _is_running(member) else "").partition("/") for member in group.members]
     if group.engine == "redis":
         halves = [lsn.partition("/") for _, _, lsn in parts]
@@ -328,12 +341,12 @@ def _positions(group: GroupStatus) -> dict[str, tuple[str, ...]]:
 
 
 def _is_running(member: MemberStatus) -> bool:
-    """The position of a stopped server may be only its last checkpoint, which would look like lost data."""
+    """Return whether the server runs. A stopped server may report only its last checkpoint, which would look like lost data."""
     return member.state is not ServiceState.DOWN
 
 
 def _fitting(more: Mapping[str, Sequence[str]], left: int) -> list[str]:
-    """The columns for which there is room, in their order. One that says nothing needs none."""
+    """Return the titles of the columns that fit into the remaining width, in order. Empty columns are left out."""
     shown = []
     for title, texts in more.items():
         wide = 2 + max(len(text) for text in (title, *texts))
@@ -344,7 +357,7 @@ def _fitting(more: Mapping[str, Sequence[str]], left: int) -> list[str]:
 
 
 def _behind(member: MemberStatus) -> str:
-    """The replication lag; empty if there is none, or if the member's current position is not known."""
+    """Return the replication lag, or "" if there is none or the member's current position is unknown."""
     if not member.lag_bytes or not _is_running(member) or not member.is_reachable:
         return ""
     late = f", {member.lag_s:.0f} s" if member.lag_s is not None and member.lag_s >= 1 else ""
@@ -352,12 +365,12 @@ def _behind(member: MemberStatus) -> str:
 
 
 def _to_replay(member: MemberStatus) -> str:
-    """Nothing for the few bytes that are always in transit."""
+    """Return the replay lag, or "" for the small amount that is always in transit."""
     return size_text(member.replay_lag_bytes) if member.replay_lag_bytes and member.replay_lag_bytes > IN_TRANSIT_BYTES else ""
 
 
 def _pointing(member: MemberStatus) -> Iterator[str]:
-    """What points to the node."""
+    """Yield the names of the VIPs and endpoints that point to the member."""
     yield from (route.name for route in member.routes if route.present)
     yield from (endpoint.name for endpoint in member.signposts if endpoint.here)
 
@@ -371,7 +384,7 @@ def _gates(document: StatusDocument) -> Table:
 
 
 def _cloudspaces(ha: HaStatus) -> Iterator[str]:
-    """The two of `ha`, and what they should have alike."""
+    """Yield the state of the two clusters in `ha`, and the differences between them that should not exist."""
     places = [place for place in (ha.primary, ha.secondary) if place is not None]
     clusters = []
     for place, role, count in zip(places, ("primary", "secondary"), (*ha.available_nodes, None, None), strict=False):
@@ -383,7 +396,7 @@ def _cloudspaces(ha: HaStatus) -> Iterator[str]:
 
 
 def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: bool) -> Iterator[RenderableType]:
-    """This node's checks that are not healthy, and a count of the rest; with `details`, all of them. `node` is named if it is given."""
+    """Yield this node's unhealthy checks and a count of the rest, or all checks with `details`. The count names `node` if it is given."""
     every = tuple(checks)
     told = tuple(check for check in every if details or check.status != "healthy")
     well = len(every) - len(told)
@@ -395,11 +408,14 @@ def _checks(checks: Iterable[CheckStatus], columns: int, node: str, *, details: 
             table.add_row(check.name, Text(check.status, COLOURS.get(check.status, "")), *more, Text(check.sentence))
         yield table
     if well:
-        yield Text(f"{well} {'other ' if told else ''}{'check is' if well == 1 else 'checks are'} healthy{node and f' on {node}'}", "green")
+        other = "other " if told else ""
+        subject = "check is" if well == 1 else "checks are"
+        location = f" on {node}" if node else ""
+        yield Text(f"{well} {other}{subject} healthy{location}", "green")
 
 
 def _others(nodes: Iterable[OtherNode]) -> Iterator[RenderableType]:
-    """The checks on other nodes that are not healthy."""
+    """Yield the checks on other nodes that are not healthy."""
     for node in nodes:
         age = f" (last reported {format_elapsed(node.heard_s)} ago)" if node.heard_s is not None and node.heard_s > STALE_REPORT_S else ""
         for check in node.checks:
@@ -418,7 +434,7 @@ def _backups(statuses: Iterable[BackupStatus], group: str) -> Iterable[Renderabl
 
 
 def _jobs(jobs: JobsStatus, group: str, wall_s: float) -> Iterable[RenderableType]:
-    """The group's open job, and the backups and drills that have failed or are overdue."""
+    """Yield the group's running job, and the backups and drills that have failed or are overdue."""
     for job in (job for job in jobs.open if job.subject == group):
         since = format_elapsed(max(0.0, wall_s - job.started_wall_s))
         yield Text(
@@ -432,7 +448,7 @@ def _jobs(jobs: JobsStatus, group: str, wall_s: float) -> Iterable[RenderableTyp
 
 
 def _remediations(told: RemediationsStatus | None, wall_s: float) -> Iterable[RenderableType]:
-    """What is being done about alerts, and what waits for a person."""
+    """Yield the remediations that are running or waiting for approval, and whether remediation is paused."""
     if told is None:
         return
     if told.paused:
@@ -449,7 +465,7 @@ def _remediations(told: RemediationsStatus | None, wall_s: float) -> Iterable[Re
 
 
 def history(entries: Mapping[str, Sequence[HistoryEntry]], columns: int) -> Table:
-    """Every change of leader and every pause, the newest last; what matters least goes first where the screen is small."""
+    """Return a table of leader changes and pauses, newest last. On a narrow screen the least important columns are dropped."""
     rows = [(group, entry) for group, of_group in entries.items() for entry in of_group]
     more: dict[str, tuple[str, ...]] = {
         "Group": tuple(group if len(entries) > 1 else "" for group, _ in rows),
@@ -483,7 +499,7 @@ EVENTS = {
 
 
 def _event(entry: HistoryEntry) -> str:
-    """The usual term for the entry's reason. Its sentence tells the kinds of failover apart."""
+    """Return the conventional term for the entry's reason. The entry's message distinguishes the kinds of failover."""
     return EVENTS.get(entry.reason, "re-elected" if entry.leader == entry.previous_leader else "failover")
 
 

@@ -131,7 +131,10 @@ def _verify(client: ApiClient, before: TrafficStatus, serial: int, output: Outpu
 
 
 def _client(asked: Asked, name: str) -> ApiClient:
-    """Like `status`, this needs only the agents' addresses, so a mistake elsewhere in the file does not stop it in an emergency."""
+    """Return a client for the split.
+
+    Like `status`, this needs only the agents' addresses, so that an error elsewhere in the file does not stop it in an emergency.
+    """
     known = agents_in(asked.config)
     if known is not None and name in known.splits and (asked.node is None or asked.node in known.api):
         return client_at(known.api, known.first(asked.node), asked.shown_token_file)
@@ -151,7 +154,7 @@ def _weights(options: list[str]) -> dict[str, int]:
 
 
 def _await_proxies(client: ApiClient, name: str, serial: int) -> tuple[TrafficStatus, list[str]]:
-    """The last status, and the nodes whose proxies have not confirmed the change."""
+    """Wait for the proxies to confirm the change. Return the last status, and the nodes whose proxies have not confirmed it."""
     clock = SystemClock()
     deadline = clock.now().after(CONFIRM_TIMEOUT_S)
     while True:

@@ -10,7 +10,7 @@ from agent.reporting.traffic_verdict import traffic_verdict
 
 
 def traffic_lines(status: TrafficStatus) -> Iterator[tuple[str, bool]]:
-    """Each line, and whether it shows a problem."""
+    """Yield each line of text, and whether it shows a problem."""
     if status.job:
         mode = f"rollout {status.job} is running"
     elif status.is_balanced:
@@ -23,7 +23,8 @@ def traffic_lines(status: TrafficStatus) -> Iterator[tuple[str, bool]]:
     for side in status.sides:
         yield f"  side {side.name}: {_health(side)}{_last_rollout(side)}", bool(side.weight) and not side.is_healthy
     for proxy in status.proxies:
-        remark = f" ({proxy.problem})" if proxy.problem else "" if proxy.is_reporting else " (last report)"
+        staleness = "" if proxy.is_reporting else " (last report)"
+        remark = f" ({proxy.problem})" if proxy.problem else staleness
         yield f"  proxy on {proxy.node}: {weights_text(proxy.weights)}{remark}", bool(proxy.problem)
     if status.outage:
         yield f"  ! OUTAGE: {status.outage}", True

@@ -1,4 +1,4 @@
-"""What several files here begin with."""
+"""Fixtures shared by the integration tests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.servers.redis_member import RedisMember
 
 @pytest.fixture(scope="session")
 def redis_binary(request: pytest.FixtureRequest) -> Path:
-    """Redis; or what a test marked with ON_BOTH names."""
+    """Return the Redis binary, or the binary that a test marked with ON_BOTH selects."""
     from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
 
     return require_part(getattr(request, "param", "Redis"))
@@ -34,7 +34,7 @@ def two(redis_binary: Path) -> Iterator[RedisMember]:
 
 @pytest.fixture(scope="session")
 def kubernetes_cluster() -> Iterator[KubernetesServer]:
-    """One for all tests of this worker."""
+    """Provide one Kubernetes API server for all tests of this worker."""
     from tests.plugins.left_out import require_part  # noqa: PLC0415 (a plugin must not be imported before pytest loads it)
 
     with KubernetesServer(require_part("Kubernetes")) as server:
@@ -44,7 +44,7 @@ def kubernetes_cluster() -> Iterator[KubernetesServer]:
 
 @pytest.fixture
 def kubernetes(kubernetes_cluster: KubernetesServer) -> KubernetesServer:
-    """The same, without nodes and pods."""
+    """Return the shared Kubernetes API server with all nodes and pods deleted."""
     kubernetes_cluster.clear()
     return kubernetes_cluster
 

@@ -1,4 +1,4 @@
-"""What a standby has and has not, on real servers: WAL that it has not replayed, and WAL that is gone."""
+"""Tests with real servers for standbys that have unreplayed WAL or need WAL that has been removed."""
 
 from __future__ import annotations
 
@@ -31,14 +31,17 @@ BACKLOG = {"shared_buffers": "128MB", "max_wal_size": "4GB", "checkpoint_timeout
 
 @pytest.fixture
 async def one_group() -> AsyncIterator[Group]:
-    """Of one version only."""
+    """Provide a group on the oldest Postgres version only."""
     async with AsyncExitStack() as stack:
         yield await make_group(stack, VERSIONS[0])
 
 
 async def test_a_standby_that_has_not_replayed_its_own_wal_yet_is_not_taken_for_one_behind() -> None:
-    """Right after a start it names the place that its replay has come to. It followed a leader that it was ahead of, which acknowledged a
-    commit by its word "flushed": the row was nowhere else."""
+    """Right after a start, a standby reports its replay position, not the end of its WAL.
+
+    Regression: it followed a leader that it was ahead of and reported a commit as flushed. The leader then acknowledged a row that existed
+    on no other server.
+    """
     async with AsyncExitStack() as stack:
         a = stack.enter_context(new_server(VERSIONS[0], settings=BACKLOG))
         a.start()
@@ -71,7 +74,7 @@ async def until_received(each: Member, primary: PostgresServer) -> None:
 
 
 async def test_a_standby_does_not_follow_one_that_it_is_ahead_of(one_group: Group) -> None:
-    """That one is elected and not yet promoted: on one timeline still, nothing in their histories differs."""
+    """The upstream is elected but not yet promoted, so both are on the same timeline and their histories are identical."""
     a = one_group.a
     b = one_group.b
     c = one_group.c
@@ -86,7 +89,7 @@ async def test_a_standby_does_not_follow_one_that_it_is_ahead_of(one_group: Grou
 @pytest.mark.parametrize("change", ["DROP TABLE t", "DELETE FROM t; VACUUM t"])
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_a_report_on_a_standby_does_not_hold_its_final_position_up(version: str, change: str) -> None:
-    """What it reads is dropped or vacuumed away in replay; Postgres would wait for it for max_standby_streaming_delay."""
+    """Replay drops or vacuums what the query reads, so Postgres would wait for max_standby_streaming_delay."""
     async with AsyncExitStack() as stack:
         a = stack.enter_context(new_server(version))
         a.start()
@@ -104,7 +107,7 @@ async def test_a_report_on_a_standby_does_not_hold_its_final_position_up(version
         await until_received(b, a)
         a.kill()
         await b.do(stop_receiving(b))
-        await idle.execute("SELECT 1")  # who holds nothing up is left alone
+        await idle.execute("SELECT 1")  # a session that does not block replay stays connected
         with pytest.raises(psycopg.OperationalError):
             await report.execute("SELECT 1")
         await report.close()
@@ -113,7 +116,7 @@ async def test_a_report_on_a_standby_does_not_hold_its_final_position_up(version
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_a_standby_whose_next_wal_is_gone_says_so(version: str) -> None:
-    """Its host was off during a failover, so that the new leader kept nothing for it."""
+    """The standby's host was down during a failover, so the new leader retained no WAL for it."""
     async with AsyncExitStack() as stack:
         small = {"wal_keep_size": "0", "min_wal_size": "32MB", "max_wal_size": "32MB"}
         server = stack.enter_context(new_server(version, settings=small))

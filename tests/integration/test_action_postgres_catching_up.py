@@ -1,4 +1,4 @@
-"""A standby that comes back after a while, on real servers: from an archive, from its own WAL, or after half a record."""
+"""Tests with real servers for a returning standby that catches up from an archive, its local WAL or a partial record."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ BACKLOG = {"shared_buffers": "128MB", "max_wal_size": "4GB", "checkpoint_timeout
 
 
 async def streaming(stack: AsyncExitStack, version: str, *names: str, settings: dict[str, str]) -> tuple[PostgresServer, list[Member]]:
-    """A primary and its standbys."""
+    """Start a primary and its streaming standbys, and return them."""
     primary = stack.enter_context(new_server(version, settings=settings))
     primary.start()
     servers = [stack.enter_context(standby_of(primary, name, settings=settings)) for name in names]
@@ -40,7 +40,10 @@ def stop_receiving(each: Member) -> StopReceiving:
 
 
 def throw_wal_away(primary: PostgresServer, segments: int = 8) -> None:
-    """Write so much that what a standby needs next is gone here. (Replay reads half a MiB ahead, and seems to stand still over less.)"""
+    """Write enough WAL that the primary removes the segment which a standby needs next.
+
+    Each segment gets many rows, because replay reads 512 KiB ahead and appears stalled on less.
+    """
     primary.psql("CREATE TABLE w (i int)")
     for _ in range(segments):
         primary.psql("INSERT INTO w SELECT generate_series(1, 20000)")
@@ -52,7 +55,10 @@ def throw_wal_away(primary: PostgresServer, segments: int = 8) -> None:
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_who_catches_up_from_an_archive_is_not_stranded(version: str) -> None:
-    """The leader has thrown its next WAL away, the archive has it. It was copied anew: of a terabyte, that takes a day."""
+    """The leader has removed the WAL that the standby needs, but the archive has it.
+
+    Regression: the standby was reinitialised, which takes a day for a terabyte.
+    """
     archive = server_folder("q-pg-arch-")
     settings = {
         **SMALL,
@@ -77,7 +83,7 @@ async def test_who_catches_up_from_an_archive_is_not_stranded(version: str) -> N
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_who_replays_its_own_wal_first_follows_a_busy_leader(version: str) -> None:
-    """Somebody restarted it, its upstream still set. It receives as soon as it has replayed, and is never idle again."""
+    """The standby was restarted with its upstream still set, so it streams right after replay and is never idle."""
     async with AsyncExitStack() as stack:
         primary, (c,) = await streaming(stack, version, "c", settings=BACKLOG)
         a = await stack.enter_async_context(member(primary, "a"))
@@ -106,7 +112,7 @@ async def test_who_replays_its_own_wal_first_follows_a_busy_leader(version: str)
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_half_a_record_is_no_history_of_its_own(version: str) -> None:
-    """The primary died during a load. Both standbys hold a part of its last record; who is promoted goes on before that."""
+    """The primary crashed under load. Both standbys have part of its last record, and the new timeline starts before it."""
     async with AsyncExitStack() as stack:
         slow_archive = {**BACKLOG, "restore_command": "sleep 0.2; false", "wal_retrieve_retry_interval": "5s"}
         primary, (b, c) = await streaming(stack, version, "b", "c", settings=slow_archive)
@@ -124,7 +130,7 @@ async def test_half_a_record_is_no_history_of_its_own(version: str) -> None:
         first, second = (b, c) if final["b"].lsn >= final["c"].lsn else (c, b)
         await first.do(Promote(first.instance, first.session))
         await Rewind(second.instance, second.session, first.upstream).apply(second.guard)
-        assert "rewind" not in second.steps, "nothing had to be taken back"
+        assert "rewind" not in second.steps, "no rewind should have been needed"
         first.server.psql("CREATE TABLE w AS SELECT 1 AS i")
         await eventually_async(follow(second, first).is_done)
         await eventually_async(lambda: second.server.psql("SELECT count(*) FROM pg_class WHERE relname = 'w'") == "1")
@@ -132,7 +138,10 @@ async def test_half_a_record_is_no_history_of_its_own(version: str) -> None:
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_half_a_record_that_goes_on_in_the_next_file_is_forgotten(version: str) -> None:
-    """The new leader's history ends before that file, which Postgres asks it for without end: it reads its half record no second time."""
+    """The new leader's history ends before the second segment.
+
+    Postgres would request that segment forever, because it never rereads the partial record.
+    """
     async with AsyncExitStack() as stack:
         primary, (b, c) = await streaming(stack, version, "b", "c", settings=BACKLOG)
         for each in (b, c):
@@ -142,7 +151,7 @@ async def test_half_a_record_that_goes_on_in_the_next_file_is_forgotten(version:
         written = parse_lsn(primary.psql("SELECT pg_current_wal_flush_lsn()"))
         await eventually_async(lambda: min(received(b), received(c)) >= written)
         primary.kill()
-        for each in (b, c):  # as if it had died when that file was sent
+        for each in (b, c):  # simulate a primary that crashed after sending the first segment
             each.server.kill()
             for later in each.server.data_dir.glob("pg_wal/00000001????????????????"):
                 if later.name > its_first_file:
@@ -171,7 +180,7 @@ SLOT = "SELECT wal_status <> 'lost' AND restart_lsn IS NOT NULL FROM pg_replicat
     ],
 )
 async def test_a_slot_that_the_leader_gave_up_is_made_anew(version: str, limit: str) -> None:
-    """From 18 on nobody can use it again: the member was copied over and over, and never streamed."""
+    """Since Postgres 18 an invalidated slot cannot be reused. Regression: the member was cloned repeatedly and never streamed."""
     async with AsyncExitStack() as stack:
         value = "32MB" if limit == "max_slot_wal_keep_size" else "1s"
         primary, (c,) = await streaming(stack, version, "c", settings={**SMALL, limit: value})
@@ -189,7 +198,7 @@ async def test_a_slot_that_the_leader_gave_up_is_made_anew(version: str, limit: 
 
 @pytest.mark.parametrize("version", [version for version in VERSIONS if version >= "17"])
 async def test_a_followers_logical_slots_are_kept_in_step(version: str) -> None:
-    """A subscription goes on after a failover only if its slot is on the standby, too: that needs a database in primary_conninfo."""
+    """A subscription survives a failover only if the standby has its slot, which requires a dbname in primary_conninfo."""
     async with AsyncExitStack() as stack:
         settings = {"wal_level": "logical", "hot_standby_feedback": "on", "sync_replication_slots": "on"}
         primary, (c,) = await streaming(stack, version, "c", settings=settings)
@@ -202,7 +211,7 @@ async def test_a_followers_logical_slots_are_kept_in_step(version: str) -> None:
 
 @pytest.mark.parametrize("version", VERSIONS[-1:])
 async def test_a_former_leader_keeps_clients_logical_slots_unless_they_stop_the_copying(version: str) -> None:
-    """After a switchover back the client goes on with its own. But where slots are copied, one of the same name stops all of it."""
+    """Keeping a slot lets its client resume after a switchback, but a slot with the name of a synced one stops all slot sync."""
     copies = {"hot_standby_feedback": "on", "sync_replication_slots": "on"} if version >= "17" else {}
     async with AsyncExitStack() as stack:
         primary, (b,) = await streaming(stack, version, "b", settings={"wal_level": "logical", **copies})

@@ -1,4 +1,4 @@
-"""Start, Stop, Fence and Seal on real servers: nothing but a promotion ever makes one writable, whatever was killed before."""
+"""Tests of Start, Stop, Fence and Seal with real servers: after any crash, only a promotion makes a server writable."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ VERSIONS = oldest_and_newest()
 
 @pytest.fixture(params=VERSIONS[-1:])
 def server(request: pytest.FixtureRequest) -> Iterator[PostgresServer]:
-    """A cluster of each version, not started."""
+    """Provide an initialised cluster that is not started."""
     with new_server(request.param) as made:
         yield made
 
@@ -47,7 +47,7 @@ async def node(server: PostgresServer) -> AsyncIterator[Member]:
 
 @pytest.fixture
 async def one() -> AsyncIterator[Member]:
-    """A cluster of one version only, not started."""
+    """Provide a member on the oldest Postgres version that is not started."""
     with new_server(VERSIONS[0]) as made:
         async with member(made, "n1") as each:
             yield each
@@ -83,7 +83,7 @@ async def test_a_start_is_read_only_and_keeps_foreign_settings(node: Member) -> 
 
 @asynccontextmanager
 async def aimed(version: str) -> AsyncIterator[tuple[Member, Upstream]]:
-    """A standby that is down, its configuration as a restore to a point in time left it, and its upstream, with a row after that point."""
+    """Yield a stopped standby with a leftover point-in-time recovery target, and its upstream, which has a later row."""
     with new_server(version) as primary:
         primary.start()
         primary.psql("CREATE TABLE t AS SELECT 1 AS i")
@@ -191,7 +191,7 @@ async def test_a_link_in_place_of_a_file_is_not_followed(one: Member, tmp_path: 
     assert victim.read_text() == "untouched"
 
 
-# ------------------------------------------------------------------ the seal
+# ------------------------------------------------------------------ seal
 
 
 async def test_a_sealed_primary_started_by_hand_takes_no_writes(node: Member) -> None:
@@ -268,7 +268,7 @@ async def test_a_fence_that_leaves_something_says_so(one: Member, monkeypatch: p
         await Fence(one.instance, one.session, budget_s=0.1).apply(one.guard)
 
 
-# ------------------------------------------------------------------ the session
+# ------------------------------------------------------------------ session
 
 
 async def test_a_frozen_server_does_not_hold_a_question_beyond_its_deadline(one: Member) -> None:

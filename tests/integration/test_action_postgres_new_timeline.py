@@ -1,4 +1,4 @@
-"""A standby whose new upstream is lost as a timeline has just begun, on real servers: of what it had before, it loses nothing."""
+"""Tests with real servers that a standby loses no data if its new upstream fails at the very start of a timeline."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ROWS = 60000
 
 @dataclass
 class Begun:
-    """`b` leads on timeline 2. `c` had everything before that, and was cut off within the first MB of the new timeline's file."""
+    """`b` leads on timeline 2. `c` has all of timeline 1 and was disconnected within the first MB of the new segment."""
 
     b: Member
     c: Member
@@ -43,7 +43,7 @@ async def begun(request: pytest.FixtureRequest) -> AsyncIterator[Begun]:
         a.psql("CHECKPOINT")
         for each in (b, c):
             await eventually_async(lambda each=each: has_replayed(each, a))  # type: ignore[misc]
-            each.server.psql("CHECKPOINT")  # a start of it begins there, near the end of the file
+            each.server.psql("CHECKPOINT")  # recovery will start here, near the end of the segment
         a.kill()
         for each in (b, c):
             await each.do(StopReceiving(each.instance, each.session))
@@ -69,7 +69,7 @@ def rows(each: Member) -> int:
 
 
 async def test_it_can_be_promoted(begun: Begun) -> None:
-    """Postgres read its last record anew from the new file, found zeros, and panicked."""
+    """Regression: Postgres reread its last record from the new segment, found zeros and panicked."""
     c = begun.c
     begun.b.server.kill()
     position = await c.do(StopReceiving(c.instance, c.session))
@@ -79,8 +79,10 @@ async def test_it_can_be_promoted(begun: Begun) -> None:
 
 
 async def test_it_can_be_killed_started_and_follow_again(begun: Begun) -> None:
-    """It never came up: its last checkpoint is in the part that was not received. Where that is older, it lost what it had, and could not
-    follow from there."""
+    """Regression: the standby never started, because its last checkpoint was in the part of the segment not yet received.
+
+    With an older checkpoint it lost data that it already had, and could not follow from there.
+    """
     b = begun.b
     c = begun.c
     c.server.kill()

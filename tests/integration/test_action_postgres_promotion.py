@@ -1,4 +1,4 @@
-"""Promote and SetSyncNames on real servers: sealed at once, commits that wait from the first one on, a fresh timeline number."""
+"""Tests of Promote and SetSyncNames with real servers: immediate seal, synchronous first commit, unused timeline number."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def one_pair() -> AsyncIterator[Pair]:
 
 @pytest.fixture
 async def lone() -> AsyncIterator[Member]:
-    """A started sealed standby that follows nobody."""
+    """Provide a running, sealed standby without an upstream."""
     with new_server(VERSIONS[0]) as server:
         async with member(server, "n1") as one:
             await one.do(Start(one.instance, one.session))
@@ -108,7 +108,7 @@ async def test_a_promotion(pair: Pair) -> None:
 
 
 async def test_the_very_first_commit_waits(pair: Pair) -> None:
-    """A client that was connected all along and fires as soon as it can gets no acknowledgement without the standby that is named."""
+    """A connected client that writes as early as possible gets no acknowledgement without the synchronous standby."""
     pair.a.server.psql("CREATE TABLE t (i int)")
     written = parse_lsn(pair.a.server.psql("SELECT pg_current_wal_lsn()"))
     await eventually_async(lambda: parse_lsn(pair.b.server.psql("SELECT pg_last_wal_replay_lsn()")) >= written)
@@ -137,7 +137,7 @@ async def test_the_very_first_commit_waits(pair: Pair) -> None:
 
 
 async def test_the_seal_stands_when_the_first_write_is_taken(pair: Pair) -> None:
-    """It was seen writable and unsealed for 5 to 10 ms while only the promotion itself looked after the seal."""
+    """Regression: the server was writable and unsealed for 5 to 10 ms when only the Promote action restored the seal."""
     await stopped_receiving(pair.b)
     running = asyncio.ensure_future(promote(pair.b).apply(pair.b.guard))
     async with await psycopg.AsyncConnection.connect(pair.b.server.socket_dsn(), autocommit=True) as client:
@@ -174,13 +174,13 @@ async def test_an_agent_that_dies_at_a_step_is_finished_by_the_next(lone: Member
 
 
 async def test_promoting_a_primary_again_changes_nothing(lone: Member) -> None:
-    """It cannot say since when commits wait: some may have been acknowledged by other names before."""
+    """The retry cannot know that all commits waited: some may have been acknowledged under different sync names."""
     first = await lone.do(promote(lone))
     assert await lone.do(promote(lone)) == replace(first, waited_from_start=False)
 
 
 async def test_an_unsealed_primary_is_sealed_by_a_repeat(lone: Member) -> None:
-    """As a kill -9 in the instant after the promotion leaves it."""
+    """This is the state that a kill -9 right after the promotion leaves behind."""
     first = await lone.do(promote(lone))
     (lone.server.data_dir / "standby.signal").unlink()
     assert not await lone.has(promote(lone))
@@ -229,7 +229,7 @@ async def test_what_is_down_is_not_promoted(lone: Member) -> None:
 
 
 async def test_a_promotion_that_is_late_is_undone(one_pair: Pair) -> None:
-    """Its replay stands still; nobody would be there to seal it when it came."""
+    """Replay is stalled. If the promotion completed later, nothing would seal the server."""
     b = one_pair.b
     await stopped_receiving(b)
     freeze(int(b.server.psql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'")))
@@ -243,7 +243,7 @@ async def test_a_promotion_that_is_late_is_undone(one_pair: Pair) -> None:
 
 
 async def test_a_promotion_with_much_to_replay_takes_its_time() -> None:
-    """Killed for being late it would begin again from its last checkpoint, and be late again."""
+    """If it were killed on timeout, the server would restart from its last checkpoint and time out again."""
     async with AsyncExitStack() as stack:
         settings = {"shared_buffers": "128MB", "max_wal_size": "4GB", "checkpoint_timeout": "30min"}
         a = stack.enter_context(new_server(VERSIONS[0], settings=settings))
@@ -262,7 +262,7 @@ async def test_a_promotion_with_much_to_replay_takes_its_time() -> None:
         startup = int(server.psql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"))
         hasty = b.with_settings(promote_timeout_s=3.0)
         promoting = asyncio.create_task(hasty.timed(promote(hasty)))
-        for _ in range(40):  # it goes on by small steps
+        for _ in range(40):  # let replay advance in small steps
             os.kill(startup, signal.SIGSTOP)
             await asyncio.wait({promoting}, timeout=0.1)
             os.kill(startup, signal.SIGCONT)
@@ -285,14 +285,14 @@ async def test_a_number_that_others_used_is_not_taken_and_standbys_follow_over_i
             pair.b.server.psql("CREATE TABLE t AS SELECT 1 AS i")
             await eventually_async(lambda: other.psql("SELECT count(*) FROM pg_class WHERE relname = 't'") == "1")
             assert newest_timeline(other.data_dir) == 5
-            for each in (pair.b, c):  # both come up again with the numbers that were skipped
+            for each in (pair.b, c):  # both must restart despite the skipped timeline numbers
                 each.server.stop()
                 each.server.start()
                 assert each.server.psql("SELECT pg_is_in_recovery()") == "t"
 
 
 async def test_a_start_after_a_promotion_that_broke_off_before_it_began(lone: Member) -> None:
-    """Below a placeholder Postgres waits for ever for WAL of that number: a start takes it away."""
+    """With a placeholder history file, Postgres would wait forever for WAL of that timeline."""
     await asyncio.to_thread(create_placeholders, lone.server.data_dir, 3)
     await lone.do(Stop(lone.instance, lone.session))
     assert known_histories(lone.server.data_dir) == (2, 3)
@@ -321,14 +321,14 @@ async def test_sync_names_are_in_force_when_it_returns(pair: Pair) -> None:
 
 
 async def test_no_commit_slips_through_while_names_change(pair: Pair) -> None:
-    """What is acknowledged without the new standby is below effective_lsn: it never has to be feared that it lacks something above."""
+    """Every commit acknowledged without the new standby is below effective_lsn, so the standby has all commits above it."""
     a = pair.a
     a.server.psql("CREATE TABLE t (i int)")
     acknowledged: list[int] = []
     stop = asyncio.Event()
 
     async def write() -> None:
-        """Note, for each commit that was acknowledged, where the WAL was before it."""
+        """Record the WAL position before each acknowledged commit."""
         async with await psycopg.AsyncConnection.connect(a.server.socket_dsn(), autocommit=True) as client:
             while not stop.is_set():
                 row = await (await client.execute("SELECT pg_current_wal_insert_lsn()")).fetchone()
@@ -347,7 +347,7 @@ async def test_no_commit_slips_through_while_names_change(pair: Pair) -> None:
 
 
 async def test_a_commit_that_was_held_while_names_change_goes_on_at_once(pair: Pair) -> None:
-    """Senders let commits go when their standby replies, on an idle server now and then: something has to make it reply."""
+    """WAL senders release commits when their standby replies. That is rare on an idle server, so the action must cause a reply."""
     a = pair.a
     for server, setting in ((a.server, "wal_sender_timeout = 0"), (pair.b.server, "wal_receiver_status_interval = 0")):
         server.psql(f"ALTER SYSTEM SET {setting}")
@@ -368,7 +368,7 @@ async def test_a_commit_that_was_held_while_names_change_goes_on_at_once(pair: P
 
 
 async def test_a_checkpoint_that_goes_on_for_minutes_holds_no_commit_up(pair: Pair) -> None:
-    """After each promotion Postgres spreads a checkpoint over minutes; its checkpointer reads settings between two pages."""
+    """After a promotion Postgres spreads a checkpoint over minutes. The checkpointer reloads settings between two pages."""
     b = pair.b
     pair.a.server.psql("CREATE TABLE t AS SELECT generate_series(1, 20000) AS i")
     written = parse_lsn(pair.a.server.psql("SELECT pg_current_wal_lsn()"))
@@ -379,11 +379,11 @@ async def test_a_checkpoint_that_goes_on_for_minutes_holds_no_commit_up(pair: Pa
     await eventually_async(lambda: b.server.psql(busy) == "1")
     for names in (("c",), ("d",), ()):
         await b.do(SetSyncNames(b.instance, b.session, names))
-    assert b.server.psql(busy) == "1", "the checkpoint was over too soon to tell anything"
+    assert b.server.psql(busy) == "1", "the checkpoint ended too early for this test"
 
 
 async def test_a_sender_that_has_not_read_the_names_yet_is_waited_for(pair: Pair) -> None:
-    """It would release commits by the old, shorter list although its own standby's place in the list is the same."""
+    """A stale sender would release commits by the old, shorter list, although its standby has the same position in both."""
     a = pair.a
     await a.do(SetSyncNames(a.instance, a.session, ("b",)))
     sender = int(a.server.psql("SELECT pid FROM pg_stat_replication WHERE application_name = 'b'"))
@@ -395,7 +395,7 @@ async def test_a_sender_that_has_not_read_the_names_yet_is_waited_for(pair: Pair
             await hasty.apply(a.guard)
     finally:
         os.kill(sender, signal.SIGCONT)
-    assert a.server.psql("SHOW synchronous_standby_names") == 'FIRST 2 ("b", "c")', "nobody is left waited for"
+    assert a.server.psql("SHOW synchronous_standby_names") == 'FIRST 2 ("b", "c")', "no temporary name may remain in the list"
     await a.do(SetSyncNames(a.instance, a.session, ("b", "c")))
 
 

@@ -1,4 +1,4 @@
-"""A primary that died under a large open transaction comes back by itself; never open to others, whatever is killed on the way."""
+"""Tests that a primary that crashed during a large transaction recovers, and stays closed to clients if that is interrupted."""
 
 from __future__ import annotations
 
@@ -28,28 +28,28 @@ VERSIONS = oldest_and_newest()
 
 @pytest.fixture(params=VERSIONS[-1:])
 async def dead(request: pytest.FixtureRequest) -> AsyncIterator[Member]:
-    """On each version."""
+    """Provide a crashed primary on the newest Postgres version."""
     async with dead_under_load(request.param) as node:
         yield node
 
 
 @pytest.fixture
 async def one() -> AsyncIterator[Member]:
-    """On one version only."""
+    """Provide a crashed primary on the oldest Postgres version."""
     async with dead_under_load(VERSIONS[0]) as node:
         yield node
 
 
 @pytest.fixture
 async def busy() -> AsyncIterator[Member]:
-    """With a replay that takes half a second."""
+    """Provide a crashed primary whose WAL replay takes half a second."""
     async with dead_under_load(VERSIONS[0], 1_000_000) as node:
         yield node
 
 
 @asynccontextmanager
 async def dead_under_load(version: str, rows: int = 1) -> AsyncIterator[Member]:
-    """A primary that was killed while a transaction with 100 savepoints was open, since before its last checkpoint."""
+    """Yield a primary that was killed during a transaction with 100 savepoints that began before its last checkpoint."""
     with new_server(version) as server:
         async with member(server, "n1") as node:
             await node.do(Start(node.instance, node.session))
@@ -78,7 +78,7 @@ def is_locked(node: Member) -> bool:
 
 
 async def comes_back(node: Member) -> None:
-    """The next start makes it a sealed standby with all that was committed, which can lead."""
+    """Assert that the next start yields a sealed standby that has all committed rows and can be promoted."""
     await node.do(Start(node.instance, node.session))
     assert node.server.psql("SELECT pg_is_in_recovery(), array_agg(i ORDER BY i) FROM t") == "t|{1,2}"
     assert is_sealed(node.server.data_dir)
@@ -88,7 +88,7 @@ async def comes_back(node: Member) -> None:
 
 @asynccontextmanager
 async def frozen_alone(node: Member, then_s: float | None = None) -> AsyncIterator[asyncio.Future[object]]:
-    """A start whose single user is frozen in the middle: so a long replay looks. `then_s`: the time that is left to it."""
+    """Yield a start whose single-user recovery is frozen, to simulate a long replay. `remaining_s` shortens its timeout."""
     start = Start(node.instance, node.session)
     starting = asyncio.ensure_future(start.apply(node.guard))
     await eventually_async(lambda: processes_of(node.server.data_dir) and is_sealed(node.server.data_dir))
@@ -120,7 +120,7 @@ async def test_while_its_recovery_is_not_finished_nobody_else_can_start_it(dead:
     with pytest.raises(Crash):
         await Start(dead.instance, dead.session).apply(guard)
     assert is_sealed(dead.server.data_dir)
-    (dead.server.data_dir / "standby.signal").unlink()  # as it is until the single user has looked for it
+    (dead.server.data_dir / "standby.signal").unlink()  # the file is absent until the single-user process has checked for it
     with pytest.raises(RuntimeError, match="superuser_reserved_connections"):
         dead.server.start()
     assert not processes_of(dead.server.data_dir)
@@ -149,7 +149,7 @@ async def test_a_long_replay_outlasts_the_start_that_began_it(busy: Member) -> N
 
 
 async def test_after_one_killed_backend_it_is_the_next_start_that_brings_it_back(one: Member) -> None:
-    """Postgres restarts itself then, sealed, and nobody gets in."""
+    """Postgres restarts itself as a sealed standby and accepts no connections."""
     await comes_back(one)
     with large_transaction(one.server):
         one.server.psql("CHECKPOINT")
@@ -168,5 +168,5 @@ async def test_a_copy_or_the_image_of_a_disk_is_not_recovered_alone(one: Member)
     assert not await needs_single_user_recovery(one.instance)
     label.unlink()
     note = one.server.data_dir / PRIMARY_MARKER
-    note.write_text(note.read_text()[:-2] + "x\n")  # another boot's
+    note.write_text(note.read_text()[:-2] + "x\n")  # simulate the boot ID of another boot
     assert not await needs_single_user_recovery(one.instance)

@@ -1,4 +1,4 @@
-"""Rewind and Copy on real servers: a diverged member streams again, never writable, and interrupted anywhere nothing starts wrong."""
+"""Tests of Rewind and Copy with real servers: a diverged member streams again, is never writable, and survives interruption."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Make = Callable[..., Rewind | Copy]
 
 @dataclass
 class Split:
-    """`old` was killed with rows that `new`, promoted since, never had."""
+    """`old` was killed with rows that `new` never received. `new` has since been promoted."""
 
     old: Member
     new: Member
@@ -80,7 +80,7 @@ def copy(split: Split) -> Copy:
 
 
 def never_writable(each: Member) -> None:
-    """Since its last start by an action nobody could write: recovery never ended."""
+    """Assert that the server has not left recovery since its last start."""
     log = each.server.log()
     assert "database system is ready to accept connections" not in log.split("starting PostgreSQL")[-1]
 
@@ -154,7 +154,7 @@ async def test_a_rewind_that_failed_before_it_wrote_leaves_everything_as_it_was(
 
 
 async def test_a_member_is_not_rewound_to_a_server_that_is_no_longer_the_primary(one_split: Split) -> None:
-    """The leader's last heartbeat said primary, but its host has come back read-only, possibly from a snapshot."""
+    """The leader's last heartbeat reported a primary, but its host has restarted read-only, possibly from a snapshot."""
     old = one_split.old
     new = one_split.new
     await new.do(Stop(new.instance, new.session))
@@ -183,7 +183,7 @@ async def test_a_member_is_not_rewound_to_a_server_that_becomes_a_standby_during
 
 
 async def test_a_rewind_that_nobody_has_the_wal_for_gives_way_to_a_copy(one_split: Split) -> None:
-    """Its start waited for ever. (Before 18 pg_rewind removes WAL that the source no longer has.)"""
+    """Regression: the start after the rewind waited forever. Before Postgres 18, pg_rewind removes WAL that the source lacks."""
     new = one_split.new.server
     for setting in ("min_wal_size = '32MB'", "wal_keep_size = 0"):
         new.psql(f"ALTER SYSTEM SET {setting}")
@@ -231,7 +231,7 @@ async def test_a_copy_replaces_everything(split: Split, record_property: Callabl
     assert (split.old.server.data_dir.stat().st_mode, split.old.server.data_dir.stat().st_uid) == (mode, owner)
     assert not (split.old.server.data_dir / "left-behind").exists()
     left = [path for path in split.old.server.directory.iterdir() if "quorate" in path.name]
-    assert left == [split.old.instance.passfile], "nothing of the copy"
+    assert left == [split.old.instance.passfile], "no staging files may remain"
 
 
 async def test_a_copys_first_start_has_as_much_time_as_the_copy(one_split: Split) -> None:
@@ -241,7 +241,7 @@ async def test_a_copys_first_start_has_as_much_time_as_the_copy(one_split: Split
 
 
 async def test_a_copy_is_no_standby_until_it_is_whole(one_split: Split) -> None:
-    """It streams, too: under its node's name commits would wait for it, and it would be elected with half of the data."""
+    """pg_basebackup streams WAL too. Under the node's name it would count as a sync standby and could be elected with partial data."""
     old = one_split.old
     new = one_split.new
     new.server.psql("ALTER SYSTEM SET log_connections = on")
@@ -268,7 +268,7 @@ async def test_an_agent_that_dies_in_a_copy_is_finished_by_the_next(one_split: S
 async def test_a_swap_that_breaks_off_anywhere_cannot_be_started_and_is_gone_on_with(
     one_split: Split, monkeypatch: pytest.MonkeyPatch, inside: bool
 ) -> None:
-    """Every rename and removal of the swap is once the last thing that the agent did. `inside`: as in a mount point of its own."""
+    """Crash the agent at successive renames and removals of the swap. With `inside`, the data directory acts as a mount point."""
     data_dir = one_split.old.server.data_dir
     if inside:
         monkeypatch.setattr(rejoin, "staging_directory", lambda folder: folder / rejoin.STAGING_NAME)
@@ -299,7 +299,7 @@ async def test_without_a_complete_copy_nothing_is_removed(one_split: Split) -> N
 
 
 def breaks_off(monkeypatch: pytest.MonkeyPatch, name: str, after: int, work: Callable[[], None]) -> None:
-    """Run `work`, which dies at its `after`-th call of this method of Path."""
+    """Run `work`, and raise Crash once it has called the Path method `name` more than `after` times."""
     true = getattr(Path, name)
     left = after
 
@@ -348,7 +348,7 @@ async def test_an_upstream_that_is_away_costs_nothing_of_the_old_data(one_split:
 
 
 async def test_a_leftover_copy_of_a_killed_agent_is_ended_first(one_split: Split) -> None:
-    """Its pg_basebackup goes on without it; two of them in one folder would mix."""
+    """pg_basebackup outlives a killed agent, and two of them in one directory would corrupt the copy."""
     old = one_split.old
     running = asyncio.ensure_future(copy(one_split).apply(old.guard))
     await eventually_async(lambda: "fetch" in old.steps)
@@ -368,7 +368,7 @@ async def test_no_room_is_said_before_anything_is_fetched(one_split: Split, monk
 
 
 def leave_space_for_one_copy(monkeypatch: pytest.MonkeyPatch, data_dir: Path) -> None:
-    """The volume has 4 MiB to spare, plus whatever the old tables free."""
+    """Simulate a volume that has 4 MiB free, plus the space of any old tables that are removed."""
     size_bytes = rejoin.tables_bytes(data_dir) + (4 << 20)
     monkeypatch.setattr(rejoin, "SPARE_BYTES", 0)
     monkeypatch.setattr(rejoin.shutil, "disk_usage", lambda _: SimpleNamespace(free=size_bytes - rejoin.tables_bytes(data_dir)))
@@ -407,7 +407,7 @@ async def test_without_space_for_two_copies_only_redundant_data_is_removed(own_d
 
 
 async def test_a_copy_keeps_tablespaces_and_wal_on_their_own_disks(split: Split) -> None:
-    """pg_basebackup writes to no folder that is in use: every copy took the member down, and failed."""
+    """Regression: pg_basebackup refuses a non-empty directory, so every base backup stopped the member and then failed."""
     old = split.old.server
     new = split.new.server
     disks = server_folder("q-pg-disks-")
@@ -434,7 +434,7 @@ async def test_a_copy_keeps_tablespaces_and_wal_on_their_own_disks(split: Split)
 
 
 async def test_a_tablespace_that_two_servers_share_is_not_removed(one_split: Split) -> None:
-    """Both run on one host, and the standby replayed its making there."""
+    """Both servers run on one host, and the standby replayed CREATE TABLESPACE with the same location."""
     old = one_split.old.server
     new = one_split.new.server
     fast = server_folder("q-pg-fast-")

@@ -1,4 +1,4 @@
-"""StopReceiving and Follow on real servers: nothing arrives any more when a position is called final, and a follower really streams."""
+"""Tests of StopReceiving and Follow with real servers: a final position never advances, and a following standby streams."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ from tests.servers.postgres_member import Member, hurry, member, new_server, sta
 
 VERSIONS = oldest_and_newest()
 SLOW_RETRY = {"wal_retrieve_retry_interval": "5min"}
-"""Postgres' own default: what is fast here does not come from a test's setting."""
+"""A long retry interval, so that fast reconnects in these tests cannot come from a test setting."""
 
 
 @dataclass
 class Group:
-    """A primary and two standbys of it, streaming."""
+    """A primary and two streaming standbys."""
 
     a: Member
     b: Member
@@ -49,7 +49,7 @@ async def group(request: pytest.FixtureRequest) -> AsyncIterator[Group]:
 
 @pytest.fixture
 async def one_group() -> AsyncIterator[Group]:
-    """Of one version only."""
+    """Provide a group on the oldest Postgres version only."""
     async with AsyncExitStack() as stack:
         yield await make_group(stack, VERSIONS[0])
 
@@ -117,7 +117,7 @@ async def set_delay(each: Member, delay: str) -> None:
 
 
 async def test_one_that_replays_late_on_purpose_stops_at_once_and_follows_when_it_may(one_group: Group) -> None:
-    """Its receiver of the new timeline begins when replay has come there: until then nothing is wrong, however long that takes."""
+    """The WAL receiver for the new timeline starts only when replay reaches it, so Follow must not time out before that."""
     b = one_group.b.with_settings(follow_timeout_s=5.0)
     await set_delay(b, "1h")
     one_group.a.server.psql("INSERT INTO t SELECT generate_series(1, 10)")
@@ -138,7 +138,7 @@ async def test_one_that_replays_late_on_purpose_stops_at_once_and_follows_when_i
 
 
 async def test_a_receiver_that_is_only_connecting_is_stopped_too(one_group: Group) -> None:
-    """pg_stat_wal_receiver does not show it; believing that view would call a position final while a receiver is on its way."""
+    """pg_stat_wal_receiver does not show such a receiver, so relying on that view would report a final position too early."""
     b = one_group.b
     async with hung() as port:
         b.server.psql(f"ALTER SYSTEM SET primary_conninfo = 'host=127.0.0.1 port={port}'")
@@ -151,7 +151,7 @@ async def test_a_receiver_that_is_only_connecting_is_stopped_too(one_group: Grou
 
 
 async def test_who_waits_for_a_leader_that_does_not_answer_leaves_off_when_told(one_group: Group) -> None:
-    """A leader may die right after its election. Whoever just turned to it is free at once for what comes next, not after 10 s."""
+    """A leader may fail right after its election. A standby that is connecting to it must be free at once, not after 10 s."""
     b = one_group.b
     before = files.read_role_settings(b.server.data_dir)
     async with hung() as port:
@@ -159,7 +159,7 @@ async def test_who_waits_for_a_leader_that_does_not_answer_leaves_off_when_told(
         action = Follow(b.instance, b.session, Upstream("a", "127.0.0.1", port))
         following = asyncio.create_task(action.apply(guard))
         await eventually_async(lambda: "did not respond" in action.timeout_reason())
-        assert files.read_role_settings(b.server.data_dir) == before, "nobody knows yet what it has"
+        assert files.read_role_settings(b.server.data_dir) == before, "the upstream's history is still unknown"
         began_s = time.monotonic()
         guard.wait.cancel("a leads no more")
         with pytest.raises(ActionAbandoned, match="a leads no more"):
@@ -174,7 +174,7 @@ async def test_a_primary_receives_from_nobody(one_group: Group) -> None:
 
 
 async def test_a_future_that_never_came_does_not_spoil_the_next_history(group: Group) -> None:
-    """Postgres makes a timeline whose history it knows its target, even if it never came to its beginning, and then names it as parent."""
+    """Postgres targets any timeline whose history file it has, even if it never reached it, and would record it as the parent."""
     b = group.b
     before = await b.do(stop_receiving(b))
     group.a.server.psql("INSERT INTO t SELECT generate_series(1, 1000)")
@@ -210,7 +210,7 @@ async def test_a_standby_follows_a_freshly_promoted_one(group: Group) -> None:
 
 
 async def test_a_receiver_that_went_over_to_the_next_timeline_is_known_again(group: Group) -> None:
-    """It shows the setting with its quotes from then on: whoever did not know it waited 10 s for what was there."""
+    """After the switch it shows its conninfo with quotes. Regression: Follow did not recognise that and waited 10 s."""
     c = group.c.with_settings(sender_timeout_s=6.0)
     assert "'" in c.instance.primary_conninfo(group.b.upstream)
     group.a.server.kill()
@@ -225,7 +225,7 @@ async def test_a_receiver_that_went_over_to_the_next_timeline_is_known_again(gro
 
 
 async def test_a_receiver_that_is_busy_writing_streams_all_the_same(one_group: Group, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("actions.postgres.replication.RECEIVER_POLLS", 10_000)  # a busy machine keeps it in one write for seconds
+    monkeypatch.setattr("actions.postgres.replication.RECEIVER_POLLS", 10_000)  # on a busy machine a single write can take seconds
     await one_group.b.do(follow(one_group.b, one_group.a))
     ended = asyncio.Event()
 
@@ -257,7 +257,7 @@ async def test_an_upstream_that_comes_up_later_is_found_at_once(one_group: Group
 
 
 async def test_a_receiver_of_before_its_settings_changed_proves_nothing(one_group: Group) -> None:
-    """The startup process starts it anew when it comes to that. Until then the old one streams on, from the same upstream."""
+    """The old receiver keeps streaming from the same upstream until the startup process restarts it."""
     a = one_group.a
     b = one_group.b
     await b.do(follow(b, a))
@@ -330,7 +330,7 @@ async def test_who_went_on_beyond_the_switch_is_told_so_at_once(one_group: Group
 
 
 async def follow_briefly(who: Member, upstream: Upstream) -> None:
-    """Once it has met an obstacle, it has a second."""
+    """Run Follow, and shorten its timeout to one second as soon as it reports an obstacle."""
     action = Follow(who.instance, who.session, upstream)
     following = asyncio.create_task(action.apply(who.guard))
     await eventually_async(lambda: action.timeout_reason() or following.done())
@@ -339,7 +339,7 @@ async def follow_briefly(who: Member, upstream: Upstream) -> None:
 
 
 async def test_a_follow_that_is_refused_ends_also_where_nothing_was_received_yet(one_group: Group) -> None:
-    """Each look at its own replay passed for progress, and nobody ever heard why it followed nobody."""
+    """Regression: every poll of the replay position counted as progress, so the cause of the failure was never reported."""
     b = one_group.b
     await b.do(stop_receiving(b))
     b.server.stop()
@@ -395,7 +395,7 @@ async def test_a_placeholder_of_a_promotion_that_never_was_does_not_keep_it_from
     assert files.known_histories(c.server.data_dir) == (2, 3)
     await b.do(stop_receiving(b))
     await promote(b)
-    await c.do(follow(c, b))  # returns as soon as WAL arrives, which may still be of timeline 1
+    await c.do(follow(c, b))  # returns as soon as WAL arrives, which may still be on timeline 1
     await eventually_async(lambda: files.newest_timeline(c.server.data_dir) == 2)
     assert files.known_histories(c.server.data_dir) == (2,)
     assert a.server.pid() is not None

@@ -1,4 +1,4 @@
-"""The actions on real Redis servers: the seal above all, then who follows whom, and what a stop keeps."""
+"""Tests of the Redis actions with real servers: sealing, promotion, replication and stopping."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def pair(leader: RedisMember, standby: RedisMember) -> None:
     await standby.do(Copy(standby.instance, leader.upstream))
 
 
-# ------------------------------------------------------------------ the seal
+# ------------------------------------------------------------------ seal
 
 
 @ON_BOTH
@@ -69,7 +69,7 @@ async def test_a_rewritten_file_of_a_master_is_sealed_again(one: RedisMember) ->
 
 
 async def test_an_empty_restart_wipes_no_replica(one: RedisMember, two: RedisMember) -> None:
-    """Nothing is saved here: a master that came back as one would have its replicas copy its empty data."""
+    """Persistence is off, so if the server restarted as a master its replicas would copy its empty data set."""
     await pair(one, two)
     one.kill()
     one.start_by_hand()
@@ -85,7 +85,7 @@ async def test_an_empty_restart_wipes_no_replica(one: RedisMember, two: RedisMem
 async def test_a_promotion_begins_the_groups_next_timeline_and_says_so(one: RedisMember, two: RedisMember) -> None:
     await pair(one, two)
     await one.ask("SET", "b", "2")
-    await eventually_async(lambda: two.ask("GET", "b"), 5, "it is received")
+    await eventually_async(lambda: two.ask("GET", "b"), 5, "the replica has the key")
     one.kill()
     end = await two.do(StopReceiving(two.instance))
     line = await two.do(Promote(two.instance, 7))
@@ -121,7 +121,7 @@ async def test_a_permission_that_ends_meanwhile_ends_the_server(one: RedisMember
 
 
 async def test_a_disk_that_hangs_costs_no_data(one: RedisMember, two: RedisMember, monkeypatch: pytest.MonkeyPatch) -> None:
-    """What WAIT confirmed is only in this replica's memory."""
+    """Writes that WAIT confirmed exist only in this replica's memory."""
     await pair(one, two)
     one.kill()
     await two.do(StopReceiving(two.instance))
@@ -156,7 +156,7 @@ async def test_a_disk_that_hangs_once_it_is_master_is_not_waited_for(
 async def test_a_server_that_hangs_once_it_is_master_keeps_its_data_and_its_timeline(
     one: RedisMember, two: RedisMember, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It takes writes already: its end would cost what is only in its memory."""
+    """The server already accepts writes, so killing it would lose data that exists only in its memory."""
     await pair(one, two)
     one.kill()
     await two.do(StopReceiving(two.instance))
@@ -200,7 +200,7 @@ async def test_the_leader_refuses_writes_without_the_replicas_it_needs(one: Redi
         except RedisRefused:
             return False
 
-    await eventually_async(takes_writes, 10, "a replica is enough")
+    await eventually_async(takes_writes, 10, "writes are accepted with one replica")
     server = find_server(two.instance.data_dir)
     assert server is not None
     os.kill(server.pid, signal.SIGSTOP)
@@ -208,7 +208,7 @@ async def test_the_leader_refuses_writes_without_the_replicas_it_needs(one: Redi
     async def refuses_writes() -> bool:
         return not await takes_writes()
 
-    await eventually_async(refuses_writes, 6, "a replica that says nothing is none")
+    await eventually_async(refuses_writes, 6, "a frozen replica no longer counts")
 
 
 async def test_a_promotion_leaves_the_operators_own_guard_as_it_is(redis_binary: Path) -> None:
@@ -218,12 +218,12 @@ async def test_a_promotion_leaves_the_operators_own_guard_as_it_is(redis_binary:
             await one.ask("SET", "a", "1")
 
 
-# ------------------------------------------------------------------ following
+# ------------------------------------------------------------------ replication
 
 
 @ON_BOTH
 async def test_the_old_leader_that_was_stopped_takes_up_the_stream(redis_binary: Path, two: RedisMember) -> None:
-    """It saved its place: no copy."""
+    """The server saved its replication offset, so it needs no full resync."""
     with RedisMember(redis_binary, "n1", {"save": "3600 1"}) as one:
         await pair(one, two)
         end = await one.do(Stop(one.instance, (two.instance.local,)))
@@ -234,7 +234,7 @@ async def test_the_old_leader_that_was_stopped_takes_up_the_stream(redis_binary:
         await one.do(Follow(one.instance, two.upstream))
         await one.becomes(master_link_status="up")
         assert (await two.info())["sync_partial_ok"] == "1"
-        await eventually_async(lambda: one.ask("GET", "b"), 5, "what was written meanwhile")
+        await eventually_async(lambda: one.ask("GET", "b"), 5, "the later write arrives")
 
 
 async def test_a_follower_goes_on_following_whoever_starts_it(one: RedisMember, two: RedisMember) -> None:
@@ -268,7 +268,7 @@ async def test_one_whose_files_do_not_load_starts_without_them_and_they_are_kept
 
 
 async def test_data_that_is_not_at_fault_stays_where_it_is(one: RedisMember) -> None:
-    """Somebody else has its port."""
+    """Another process is using the server's port."""
     await lead(one)
     await one.ask("SET", "a", "1")
     await one.do(Stop(one.instance))
@@ -282,7 +282,7 @@ async def test_data_that_is_not_at_fault_stays_where_it_is(one: RedisMember) -> 
 
 
 async def test_what_a_whole_copy_replaces_is_thrown_away_beside_the_work(one: RedisMember, two: RedisMember) -> None:
-    """Else a big former leader answers nobody for so long that it is taken for hung."""
+    """Otherwise a former leader with much data is unresponsive for so long that it is considered hung."""
     for member in (one, two):
         await lead(member)
         await member.ask("SET", "a", "1")
@@ -309,7 +309,7 @@ async def test_who_stops_receiving_stays_a_replica_of_nobody(one: RedisMember, t
     assert int((await two.info())["master_repl_offset"]) == end
 
 
-# ------------------------------------------------------------------ the process
+# ------------------------------------------------------------------ process management
 
 
 async def test_a_server_outlives_whoever_started_it_and_is_found_by_its_folder(one: RedisMember) -> None:
@@ -348,7 +348,7 @@ async def test_what_an_earlier_life_left_is_fenced_first(one: RedisMember) -> No
     with pytest.raises(ActionError, match="fenced first"):
         await Start(one.instance).apply(one.guard)
     await one.do(Fence(one.instance, 1.0))
-    assert list(one.instance.data_dir.glob("temp-*.rdb")), "as large as the data"
+    assert list(one.instance.data_dir.glob("temp-*.rdb")), "a temporary file as large as the data remains"
     await one.do(Start(one.instance))
     assert not list(one.instance.data_dir.glob("temp-*.rdb"))
 

@@ -21,7 +21,7 @@ LATER = (
     *("agent.remediation", "agent.groups", "agent.jobs", "agent.monitoring", "agent.notifications", "agent.reloading", "agent.services"),
     *("agent.status_service", "agent.traffic", "agent.web.server", "aiohttp.web"),
 )
-"""What a lease does not need."""
+"""Modules that are not needed to renew the lease."""
 
 
 def imports_in(log: str, thread: str = r"\w+") -> set[str]:

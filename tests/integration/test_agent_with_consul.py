@@ -1,4 +1,4 @@
-"""An agent and a Consul that comes and goes: it starts without Consul, joins when Consul is there, and lives on when it is not."""
+"""Tests that an agent starts without Consul, joins when it becomes available, and survives its outages."""
 
 from __future__ import annotations
 
@@ -55,14 +55,14 @@ async def agent(folder: Path) -> AsyncIterator[tuple[asyncio.subprocess.Process,
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> ConsulCluster:
-    """Three servers, none of which runs yet."""
+    """Provide three Consul servers that are not started yet."""
     addresses = free_loopback_addresses(3)
     plans = plans_of(("c1", "c2", "c3"), addresses, tmp_path / "consul", require_part("Consul"), Acl())
     return ConsulCluster([ConsulServer(plan) for plan in plans])
 
 
 def sessions(cluster: ConsulCluster) -> list[str]:
-    """The names of all sessions, as whichever server answers knows them."""
+    """Return the names of all sessions, from the first server that responds."""
     for server in cluster.servers:
         try:
             return [str(each["Name"]) for each in json.loads(server.ask("/v1/session/list"))]
@@ -86,24 +86,24 @@ async def test_an_agent_starts_without_consul_and_outlives_it(cluster: ConsulClu
 
     try:
         async with agent(tmp_path) as (process, log):
-            await eventually_async(lambda: coordination_is(up=False), 60, "it says that its coordinator is away")
+            await eventually_async(lambda: coordination_is(up=False), 60, "the agent reports Consul as down")
             cluster.start()
             await asyncio.to_thread(cluster.wait_leader)
-            await eventually_async(lambda: "ACL not found" in log.read_text(), 60, "its token is not known")
+            await eventually_async(lambda: "ACL not found" in log.read_text(), 60, "Consul rejects the token")
             token = await asyncio.to_thread(cluster.token_for, POLICY)
             (tmp_path / "token").write_text(token, encoding="utf-8")
-            await eventually_async(lambda: coordination_is(up=True), 60, "it takes the new token and joins")
+            await eventually_async(lambda: coordination_is(up=True), 60, "the agent loads the new token and joins")
             assert any("quorate-pg-main-edge1" in name for name in sessions(cluster))
             cluster.kill()
-            await eventually_async(lambda: coordination_is(up=False), 60, "it notices that Consul is gone")
-            await eventually_async(lambda: "coordination.lost" in log.read_text(), 60, "it tells so")
+            await eventually_async(lambda: coordination_is(up=False), 60, "the agent notices that Consul is gone")
+            await eventually_async(lambda: "coordination.lost" in log.read_text(), 60, "the agent logs the outage")
             cluster.start()
-            await eventually_async(lambda: coordination_is(up=True), 60, "it finds Consul again")
-            await eventually_async(lambda: "coordination.found" in log.read_text(), 60, "it tells so")
+            await eventually_async(lambda: coordination_is(up=True), 60, "the agent reconnects to Consul")
+            await eventually_async(lambda: "coordination.found" in log.read_text(), 60, "the agent logs the recovery")
             process.terminate()
             async with asyncio.timeout(60):
                 assert await process.wait() == 0
-            assert not any("quorate-pg-main-edge1" in name for name in sessions(cluster)), "who does not lead closes its session"
+            assert not any("quorate-pg-main-edge1" in name for name in sessions(cluster)), "a non-leader closes its session"
             assert token not in log.read_text()
             assert "Traceback" not in log.read_text()
     finally:

@@ -1,4 +1,4 @@
-"""Alerts of a real Alertmanager."""
+"""Tests of alerts and remediations with a real Alertmanager."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def _sorted(labels: tuple[object, ...]) -> list[object]:
 
 @dataclass
 class Site:
-    """Three agents, and one Alertmanager that sends to one of them. The job is well when the file `healthy` is there."""
+    """Three agents and an Alertmanager that notifies one of them. The check `job` passes while the file `healthy` exists."""
 
     folder: Path
     alertmanager: Alertmanager
@@ -160,7 +160,7 @@ class Site:
 
     @property
     def steps(self) -> list[str]:
-        """What was done, in its order."""
+        """Return the steps that have run, in order."""
         file = self.folder / "steps"
         return file.read_text().split() if file.exists() else []
 
@@ -170,7 +170,10 @@ class Site:
 
 @asynccontextmanager
 async def site(folder: Path, *, fires: bool = True, **remediation: object) -> AsyncIterator[Site]:
-    """`remediation`: what it has beside its steps, of which the second one helps. `fires`: the alert does so from the beginning."""
+    """Run a deployment with a two-step remediation whose second step fixes the fault.
+
+    `remediation` overrides its settings. With `fires`, the alert is firing from the start.
+    """
     api = {node: f"127.0.0.1:{free_port()}" for node in NODES}
     first = f"echo one >> {folder}/steps"
     second = f"echo two >> {folder}/steps; touch {folder}/healthy"
@@ -210,7 +213,7 @@ async def site(folder: Path, *, fires: bool = True, **remediation: object) -> As
 
 
 async def test_prometheus_and_two_alertmanagers_carry_a_fault_that_is_mended_once(tmp_path: Path) -> None:
-    """They know nothing of each other, and each sends it to another agent."""
+    """The Alertmanagers are not clustered, and each notifies a different agent."""
     async with site(tmp_path, fires=False) as one:
         with Alertmanager(require_part("Alertmanager")) as second, Prometheus(require_part("Prometheus")) as prometheus:
             second.start(f"http://{one.api['n3']}/api/v1/alerts")
@@ -252,9 +255,9 @@ async def test_what_the_checks_do_not_confirm_is_left_alone_and_a_silence_ends_i
 async def test_a_host_that_says_nothing_any_more_has_its_power_switched_by_another_node(tmp_path: Path) -> None:
     async with answering_http(200, "{}") as switch:
         called = {"webhook": {"url": f"{switch}/{{node}}"}}
-        async with site(tmp_path, confirm={"agent": "there"}, steps=[called], settle="30s") as one:  # an agent has to start in it
+        async with site(tmp_path, confirm={"agent": "there"}, steps=[called], settle="30s") as one:  # long enough for an agent to start
             await eventually_async(one.runs, READY_S)
-            assert await one.ended() is None, "its agent is heard"
+            assert await one.ended() is None, "the agent is still reachable"
             program = one.supervisor.programs["n2"]
             await one.supervisor.stop("n2", signal.SIGKILL)
             await eventually_async(lambda: "remediation.step" in one.told("n1"), READY_S)
@@ -266,7 +269,7 @@ async def test_a_host_that_says_nothing_any_more_has_its_power_switched_by_anoth
 
 
 async def test_a_node_that_falls_silent_during_its_step_is_given_up(tmp_path: Path) -> None:
-    """Its step counts although nobody knows how it ended; what only it could do next is passed over; then a person has to look."""
+    """The step counts although its outcome is unknown. Later steps on that node are skipped, and an operator must intervene."""
     slow = {
         "command": {"run": ["/bin/sh", "-c", f"echo slow >> {tmp_path}/steps; while kill -0 $PPID; do sleep 1; done"], "timeout": "15m"}
     }

@@ -30,7 +30,7 @@ class Cluster:
     new: Member
 
     async def write(self, node: Member, row: int) -> str:
-        """One row in a WAL segment of its own; the segment's name."""
+        """Write one row, switch to a new WAL segment and return the name of the finished one."""
         node.server.psql(f"INSERT INTO t VALUES ({row})")  # noqa: S608 (a number)
         return node.server.psql("SELECT pg_walfile_name(pg_switch_wal())")
 
@@ -68,7 +68,7 @@ class Cluster:
 
 @asynccontextmanager
 async def archiving(*, can_restore: bool = True) -> AsyncIterator[Cluster]:
-    """The archive_command refuses to overwrite, as the one in Postgres's manual does."""
+    """Run a cluster whose archive_command refuses to overwrite files, like the example in the Postgres manual."""
     archive = server_folder("q-archive-")
     archive.chmod(0o777)
     restore = {"restore_command": f"cp {archive}/%f %p"}

@@ -34,7 +34,7 @@ async def json_of(main: BackedUpGroup, *words: str, code: int = 0) -> Any:
 
 
 async def reports(main: BackedUpGroup) -> list[dict[str, Any]]:
-    """Oldest first."""
+    """Return the job reports of the group, oldest first."""
     url = f"http://{main.group.cluster.api[main.group.leader]}/api/v1/jobs?subject=main"
     async with aiohttp.ClientSession() as session, session.get(url) as response:
         return list(reversed((await response.json())["reports"]))
@@ -45,7 +45,7 @@ def is_healthy(status: BackupStatus) -> bool:
 
 
 async def lose_wal(main: BackedUpGroup, leader: str, first_row: int, keeper: str | None) -> tuple[str, str]:
-    """Fail over with an unarchived segment that only `keeper` has. Returns the new leader and the segment."""
+    """Fail over with an unarchived segment that only `member_with_wal` has. Return the new leader and the segment."""
     await main.stop_archiver(leader)
     lost = await main.write(leader, first_row)
     await main.write(leader, first_row + 1)
@@ -86,7 +86,7 @@ async def test_wal_comes_from_any_member_and_a_remaining_hole_causes_a_backup(po
             assert [(job["who"], job["outcome"]) for job in await reports(main)][1:] == [("the backup check", "succeeded")]
             assert await asyncio.to_thread(main.restored_rows) == "1,2,3,4,5"
 
-            for name in MEMBERS:  # as after the loss of everything
+            for name in MEMBERS:  # simulate the loss of all servers
                 await main.group.cluster.supervisor.stop(f"agent {name}", signal.SIGKILL)
                 main.server(name).kill()
             (listed,) = (await json_of(main, "backup", "list", "main", "--node", third))["repositories"]
@@ -105,10 +105,10 @@ async def test_each_scheduled_time_has_one_backup_per_repository_across_a_failov
                 return len(await succeeded()) >= count
 
             await eventually_async(lambda: has(1), 300, "the first backup has ended")
-            before = len(await reports(main))  # a time may have come before the stanza existed
+            before = len(await reports(main))  # a scheduled time may have passed before the stanza existed
             old = main.group.leader
             is_backing_up = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgBackRest [backup]'"
-            await main.stop_archiver(old)  # the next backup cannot end here
+            await main.stop_archiver(old)  # the next backup cannot finish on this node
             await eventually_async(lambda: main.server(old).psql(is_backing_up) != "0", 300, "the second backup has begun")
             main.group.cluster.kill_service(old)
             new = await main.group.new_leader()
@@ -243,7 +243,9 @@ async def test_a_promotion_goes_above_a_foreign_timeline_and_fills_the_skipped_n
             new = await main.group.whole()
             last = await main.write(new, 2)
             assert last.startswith("00000005")
-            await eventually_async(lambda: repositories.archived(last) and repositories.archived("00000003.history"), what="it is archived")
+            await eventually_async(
+                lambda: repositories.archived(last) and repositories.archived("00000003.history"), what="WAL and history are archived"
+            )
             await main.check(old, is_healthy)
             assert await asyncio.to_thread(main.restored_rows) == "1,2"
 

@@ -24,7 +24,7 @@ async def test_wal_that_the_old_primary_had_not_archived_is_restorable_after_a_f
             unarchived = [await main.write(old, row) for row in (1, 2)]
             main.server(old).psql("INSERT INTO t VALUES (3)")
             assert [repositories.archived(name) for name in unarchived] == [[], []]
-            for name in main.group.others:  # longer than this test waits, so only quorate can have row 3 archived
+            for name in main.group.others:  # longer than this test waits, so only quorate can cause row 3 to be archived
                 main.server(name).psql("ALTER SYSTEM SET archive_timeout = 300")
                 main.server(name).psql("SELECT pg_reload_conf()")
             main.group.cluster.kill_service(old)

@@ -1,4 +1,4 @@
-"""Weights that follow two real Kubernetes clusters, on two real proxies."""
+"""Tests that the weights on two real proxies follow the capacity of two real Kubernetes clusters."""
 
 from __future__ import annotations
 

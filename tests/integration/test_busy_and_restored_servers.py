@@ -1,4 +1,4 @@
-"""What the readers make of a real server that is busy, frozen, or being restored."""
+"""Tests of what the Postgres reader reports for a real server that is busy, frozen or being restored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An agent that is no root and has capabilities: Postgres, which it starts, has none of them."""
+"""Tests that Postgres inherits no capabilities from a non-root agent that has some."""
 
 from __future__ import annotations
 
@@ -19,21 +19,21 @@ from pathlib import Path
 from agent import app
 from actions.program import Tail, run_to_end
 
-def of(pid):
+def capabilities_of(pid):
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return {line[:6]: int(line[7:], 16) for line in lines if line.startswith("Cap")}
 
 async def run(program, *arguments):
-    said = Tail(4096)
-    code = await run_to_end((f"{sys.argv[1]}/{program}", *arguments), os.environ, 60.0, said)
-    assert code == 0, said.text
+    output = Tail(4096)
+    code = await run_to_end((f"{sys.argv[1]}/{program}", *arguments), os.environ, 60.0, output)
+    assert code == 0, output.text
 
 async def start(_on_started):
     data = Path(sys.argv[2])
     await run("initdb", "-D", str(data), "-A", "trust", "-N")
     await run("pg_ctl", "start", "-s", "-w", "-D", str(data), "-l", str(data) + ".log", "-o", f"-c listen_addresses= -k {data}")
     try:
-        json.dump([of("self"), of((data / "postmaster.pid").read_text().split()[0])], sys.stdout)
+        json.dump([capabilities_of("self"), capabilities_of((data / "postmaster.pid").read_text().split()[0])], sys.stdout)
     finally:
         await run("pg_ctl", "stop", "-s", "-m", "immediate", "-D", str(data))
 
@@ -41,8 +41,8 @@ class Started:
     def __init__(self, *_): pass
     run = staticmethod(start)
 
-before = of("self")["CapAmb"]
-assert before, "no ambient capabilities: this shows nothing"
+before = capabilities_of("self")["CapAmb"]
+assert before, "no ambient capabilities: the test would prove nothing"
 app.App = Started
 app.run_agent(Path("/nowhere"), None, lambda: None)
 """

@@ -1,4 +1,4 @@
-"""The cloudspace check on a real Kubernetes API server with a real scheduler: what the cluster itself shows, and every way in."""
+"""Tests of the cloudspace check with a real Kubernetes API server and scheduler: cluster state and authentication methods."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ async def test_all_is_well(kubernetes: KubernetesServer) -> None:
 
 
 async def test_a_scheduler_that_is_stuck(kubernetes: KubernetesServer) -> None:
-    """Everything reads Ready, and new pods are never placed."""
+    """All nodes are Ready, but new pods are never scheduled."""
     add_nodes(kubernetes, 3)
     check = make(kubernetes, pods_wait=1.0)
     kubernetes.scheduler.freeze()
@@ -76,7 +76,7 @@ async def test_a_scheduler_that_is_stuck(kubernetes: KubernetesServer) -> None:
         assert facts_of(result).parts == {"runners": Status.HEALTHY}
     finally:
         kubernetes.scheduler.thaw()
-    eventually(lambda: kubernetes.node_of("canary"), what="it is placed")
+    eventually(lambda: kubernetes.node_of("canary"), what="the pod is scheduled")
     assert (await probe(check)).status is Status.HEALTHY
 
 
@@ -121,7 +121,7 @@ async def test_a_node_that_stopped_reporting(kubernetes: KubernetesServer) -> No
 
 
 async def test_scaling_up_and_down_is_no_loss(kubernetes: KubernetesServer) -> None:
-    """A new node is not ready for a minute, and one that is taken away stops before it is gone."""
+    """A new node is not ready for about a minute, and a node that is scaled down stops before it is deleted."""
     add_nodes(kubernetes, 3)
     kubernetes.add_node("new", "runners", ready="False")
     kubernetes.add_node("old", "runners", ready="Unknown", taints=[{"key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule"}])
@@ -161,7 +161,7 @@ async def test_a_server_that_is_about_to_be_taken_away(kubernetes: KubernetesSer
 
 
 async def test_a_command_speaks_for_a_provider(kubernetes: KubernetesServer) -> None:
-    """It hangs, too: what the cluster shows is known all the same."""
+    """If the command hangs, the state that the cluster itself reports is still available."""
     add_nodes(kubernetes, 2)
     (kubernetes.directory / "said.json").write_text(
         '{"phase": "Rebalancing", "pools": [{"name": "runners", "wanted": 3}]}', encoding="utf-8"
@@ -195,7 +195,7 @@ async def test_pods_are_listed_from_the_api_servers_cache(kubernetes: Kubernetes
     assert kubernetes.pods_read_from_etcd() == before + 1
 
 
-# ------------------------------------------------------------ the service beside it
+# ------------------------------------------------------------ service URL
 
 
 async def test_what_a_silent_cluster_api_means_the_service_says(kubernetes: KubernetesServer) -> None:
@@ -241,11 +241,11 @@ async def test_a_cluster_api_that_hangs_takes_nothing_from_the_service(kubernete
     assert "still available" in result.sentence
 
 
-# ------------------------------------------------------------ ways in
+# ------------------------------------------------------------ authentication
 
 
 def expired_token() -> str:
-    """As providers hand them out: the cluster refuses it, and it says itself when it ended."""
+    """Return an expired JWT like those that providers issue. The cluster rejects it, and it contains its expiry time."""
     parts = ({"alg": "RS256"}, {"iss": "https://login.example.test/", "exp": int(time.time()) - 3600})
     return ".".join([*(base64.urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in parts), "hunter2"])
 
@@ -289,7 +289,7 @@ async def test_who_may_not_look(kubernetes: KubernetesServer) -> None:
 
 
 def certificate(kubernetes: KubernetesServer, ends: datetime) -> tuple[bytes, bytes]:
-    """Of the user `reader`, and its key."""
+    """Return a client certificate for the user `reader`, and its private key."""
     made = kubernetes.authority.issue_cert("reader@example.test", common_name="reader", not_after=ends)
     return made.cert_chain_pems[0].bytes(), made.private_key_pem.bytes()
 
@@ -322,7 +322,7 @@ async def test_every_way_in(kubernetes: KubernetesServer, way: str) -> None:
 
 
 def command(kubernetes: KubernetesServer, status: dict[str, str]) -> dict[str, object]:
-    """A user whose credentials a program prints, and notes that it was run."""
+    """Return a kubeconfig user whose exec plugin prints the credentials and records each run."""
     said = json.dumps({"kind": "ExecCredential", "apiVersion": "client.authentication.k8s.io/v1", "status": status})
     (kubernetes.directory / "said.json").write_text(said, encoding="utf-8")
     script = kubernetes.directory / "login.py"
@@ -342,7 +342,7 @@ async def test_a_command_is_run_again_only_when_its_credentials_are_refused(kube
     command(kubernetes, {"token": "revoked-hunter2"})
     fresh = make(kubernetes, kubeconfig=kubernetes.directory / "command.yaml")
     assert (await probe(fresh)).status is Status.UNKNOWN
-    assert runs.read_text() == "xx", "once more, and not for ever"
+    assert runs.read_text() == "xx", "exactly one retry"
     command(kubernetes, {"token": READER})
     assert (await probe(fresh)).status is Status.HEALTHY
 

@@ -1,4 +1,4 @@
-"""The cloudspace check with a provider beside a real cluster: every situation that must be told apart, and a provider that fails."""
+"""Tests of the cloudspace check with a fake Spot provider and a real cluster: each distinct state, and provider failures."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ WON = {"bidStatus": "Fulfilled", "wonCount": 3}
 
 
 class Scene:
-    """A provider, a cluster and a service, and one check of them that is asked as often as a test wants."""
+    """A provider, a cluster and a service, with one check that a test can run repeatedly."""
 
     def __init__(self, provider: Spot, kubernetes: KubernetesServer, service: str, folder: Path) -> None:
         self.spot = provider
@@ -54,10 +54,10 @@ class Scene:
             self.node(number)
 
     def node(self, number: int, **more: object) -> None:
-        self.kubernetes.add_node(f"node-{number}", POOL, label=LABEL, **more)  # type: ignore[arg-type]  # as add_node takes them
+        self.kubernetes.add_node(f"node-{number}", POOL, label=LABEL, **more)  # type: ignore[arg-type]  # passed on to add_node
 
     def lose(self, *, cluster: bool = False, service: bool = False) -> None:
-        """Nothing listens there."""
+        """Point the cluster URL or the service URL at a closed port."""
         self.options |= {"url": "https://127.0.0.1:1"} if cluster else {}
         self.options |= {"service_url": "http://127.0.0.1:1/healthz"} if service else {}
 
@@ -186,12 +186,12 @@ async def provider_failing(scene: Scene) -> None:
     await all_good(scene)
     assert (await scene.look()).status is Status.HEALTHY
     scene.spot.trouble = 503
-    assert (await scene.look()).status is Status.HEALTHY, "one bad answer is no news"
+    assert (await scene.look()).status is Status.HEALTHY, "a single failure is tolerated"
     pass_minutes(scene, 3)
 
 
 def pass_minutes(scene: Scene, minutes: float) -> None:
-    """So much longer the provider has been silent."""
+    """Pretend that the provider has been unreachable for that many more minutes."""
     last_known = scene.check._provider
     assert last_known._unreachable_since_s is not None
     last_known._unreachable_since_s -= minutes * 60
@@ -295,7 +295,7 @@ async def test_its_pools_have_names_of_ones_own(scene: Scene) -> None:
 
 @pytest.mark.parametrize("trouble", [429, 500, HALF, HANGS])
 async def test_a_provider_that_fails_is_no_dead_region_and_is_heard_again(scene: Scene, trouble: int) -> None:
-    """For an hour: what the cluster shows stays known all the time."""
+    """The state that the cluster itself reports stays available during an hour of provider failures."""
     await all_good(scene)
     assert (await scene.look()).status is Status.HEALTHY
     scene.spot.trouble = trouble
@@ -314,7 +314,7 @@ async def test_an_ended_token_is_exchanged_anew_and_a_good_one_kept(scene: Scene
     for _ in range(3):
         await scene.look()
     assert scene.spot.exchanges == 1
-    scene.spot.exchanges = 5  # what was given out is not accepted any more
+    scene.spot.exchanges = 5  # invalidates the token that was issued
     assert (await scene.look()).status is Status.HEALTHY
     assert scene.spot.exchanges == 6
 

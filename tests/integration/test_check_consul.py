@@ -1,4 +1,4 @@
-"""The consul check on real servers: one alone, three of which one is killed, access control, TLS."""
+"""Tests of the consul check with real servers: a single server, three with failures, ACLs and TLS."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ def binary() -> Path:
 
 @pytest.fixture(scope="module")
 def one(binary: Path) -> Iterator[ConsulCluster]:
-    """One server that leads itself. Tests leave it as it was."""
+    """Provide a single server that is its own leader. Tests must not change it."""
     with loopback_cluster(binary, servers=1) as cluster:
         wait_autopilot(cluster.servers[0])
         yield cluster
 
 
 def wait_autopilot(server: ConsulServer) -> None:
-    """Until autopilot calls all servers healthy: it looks every other second only."""
+    """Wait until autopilot reports all servers as healthy. It checks only every two seconds."""
 
     def is_well() -> bool:
         with suppress(OSError):  # 429 until then
@@ -43,7 +43,7 @@ def wait_autopilot(server: ConsulServer) -> None:
             return True
         return False
 
-    eventually(is_well, 30.0, what="autopilot calls all servers healthy")
+    eventually(is_well, 30.0, what="autopilot reports all servers as healthy")
 
 
 async def probe(url: str, level: Level = Level.LIVENESS, timeout_s: float = TIMEOUT_S, **options: object) -> Result:

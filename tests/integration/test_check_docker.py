@@ -1,4 +1,4 @@
-"""The docker check on a real engine."""
+"""Tests of the docker check with a real Docker engine."""
 
 from __future__ import annotations
 

@@ -156,7 +156,7 @@ async def test_what_is_not_http_is_the_targets_fault(answer: bytes) -> None:
 
 
 def authority(folder: Path, name: str = "ca.pem", **certificate: object) -> tuple[Path, ssl.SSLContext]:
-    """The file of a fresh authority, and a server that has a certificate of it."""
+    """Create a CA, and return its certificate file and a server TLS context with a certificate that it signed."""
     ca = trustme.CA()
     ca.cert_pem.write_to_path(str(folder / name))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -1,4 +1,4 @@
-"""Checks on real servers: what they measure, and the failures that they detect."""
+"""Tests of the measurements that checks export, and the failures that they detect, with real servers."""
 
 from __future__ import annotations
 
@@ -28,13 +28,16 @@ MIB = 1 << 20
 
 
 def configured(**keys: object) -> AnyCheck:
-    """The check that a configuration file with these keys defines."""
+    """Return the check that a configuration file with these options defines."""
     file = {"nodes": {"a": {}}, "coordination": {"local": {"path": "/var/lib/quorate/coordination.sqlite"}}, "checks": {"it": keys}}
     return build_check(parse(json.dumps(file), "quorate.yaml", {}).checks["it"])
 
 
 async def run(timeout_s: float = 20.0, **keys: object) -> tuple[Result, dict[str, float]]:
-    """One run, and its measurements by the metric's name without its prefix, followed by the values of its labels."""
+    """Run a check once and return its result and measurements.
+
+    Each measurement's key is the metric name without its prefix, followed by its label values.
+    """
     check = configured(**keys)
     try:
         result = await check.probe(timeout_s, RunLog())

@@ -1,4 +1,4 @@
-"""The postgres check and its facts on real servers of every version that is here."""
+"""Tests of the postgres check and its measurements with real servers of the installed versions."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ Maker = Callable[[], PostgresServer]
 
 @pytest.fixture(scope="module", params=oldest_and_newest() or ["none"])
 def pair(request: pytest.FixtureRequest, postgres_bin: Path) -> Iterator[tuple[PostgresServer, PostgresServer]]:
-    """A primary and a standby that streams, of each Postgres on this machine. Tests leave them as they were."""
+    """Provide a primary and a streaming standby of each tested Postgres version. Tests must not change them."""
     bin_dir = all_bin_dirs().get(request.param, postgres_bin)
     with PostgresServer(bin_dir=bin_dir) as primary, PostgresServer(bin_dir=bin_dir) as standby:
         copy_new_cluster(primary)
@@ -47,7 +47,7 @@ def dsn(server: PostgresServer, user: str = "quorate", database: str = "postgres
 
 
 async def probe(server: PostgresServer, level: Level = Level.LIVENESS, timeout_s: float = TIMEOUT_S, **options: object) -> Result:
-    """One run; by default as `quorate` over TCP with its password."""
+    """Run the check once, by default as the user `quorate` over TCP with its password."""
     given = {"dsn": dsn(server), "password": PASSWORDS["quorate"], **options}
     check = PostgresCheck(level, PostgresOptions.model_validate(given))
     try:
@@ -79,7 +79,7 @@ def write(server: PostgresServer, kilobytes: int = 1) -> None:
     server.psql(f"SELECT pg_logical_emit_message(true, 'test', repeat('x', {kilobytes * 1024}))")
 
 
-# ------------------------------------------------------------------ facts
+# ------------------------------------------------------------------ server state
 
 
 @pytest.mark.parametrize("user", ["quorate", "postgres"])
@@ -142,7 +142,7 @@ async def test_a_promotion_shows_its_timeline_before_the_control_file_does(make_
     primary.start()
     standby.base_backup_from(primary)
     standby.start()
-    # So many dirty pages make the checkpoint after the promotion slow, and until it ends the control file names the old timeline.
+    # Many dirty pages slow down the checkpoint after the promotion. Until it ends, the control file has the old timeline.
     primary.psql("CREATE TABLE pages AS SELECT generate_series(1, 100000)")
     eventually(lambda: standby.psql("SELECT to_regclass('pages')") == "pages")
     standby.psql("SELECT pg_promote()")
@@ -162,7 +162,7 @@ async def test_a_standby_that_was_restarted_without_its_upstream_still_knows_its
     primary.stop()
     before = await facts_of(standby)
     standby.stop()
-    standby.start()  # now the receive position begins anew, at the start of a segment or not at all
+    standby.start()  # this resets the receive position to the start of a segment, or to null
     after = await facts_of(standby)
     assert after.lsn >= before.lsn
     assert (after.received_lsn or 0) < after.lsn
@@ -278,10 +278,10 @@ async def test_a_server_with_few_connections_left_is_degraded_and_with_none_it_i
     assert (seen.writable, seen.reason) == (None, Reason.FULL)
 
 
-# ------------------------------------------------------------------ the target's faults
+# ------------------------------------------------------------------ failures of the server
 
 
-@pytest.mark.parametrize("whole", [False, True], ids=["the postmaster", "all of it"])
+@pytest.mark.parametrize("whole", [False, True], ids=["the postmaster", "all processes"])
 async def test_a_stopped_server_is_unhealthy_at_the_deadline(postgres: PostgresServer, whole: bool) -> None:
     (postgres.signal_all if whole else postgres.signal_postmaster)(signal.SIGSTOP)
     result = await probe(postgres, timeout_s=0.5)
@@ -307,7 +307,7 @@ async def test_facts_on_an_open_connection_to_a_stopped_server_end_in_time(postg
 
 
 async def test_a_primary_that_waits_for_its_wal_disk_says_so(postgres: PostgresServer) -> None:
-    """One of its processes is stopped in the middle of a write to the WAL: for all others the disk hangs."""
+    """One backend is frozen during a WAL write, which looks like a hanging disk to all others."""
     loop = "DO $$ BEGIN LOOP PERFORM pg_logical_emit_message(true, 'test', repeat('x', 9999)); COMMIT; END LOOP; END $$"
     waits = "SELECT wait_event_type = 'IO' AND lower(wait_event) IN ('walwrite', 'walsync') FROM pg_stat_activity WHERE pid = {}"
     async with connected(postgres.socket_dsn()) as writer, connected(postgres.socket_dsn()) as other:
@@ -366,7 +366,7 @@ async def test_a_server_that_ends_in_the_middle_is_told(postgres: PostgresServer
         postgres.kill()
         with pytest.raises(ProbeFailed) as caught:
             await read_facts(connection, TIMEOUT_S)
-    assert caught.value.failure.reason in {Reason.CLOSED, Reason.STOPPING}  # a backend may still say why it goes
+    assert caught.value.failure.reason in {Reason.CLOSED, Reason.STOPPING}  # a backend may still send a shutdown message
     assert (await probe(postgres)).sentence.endswith("refuses connections")
     assert (await probe(postgres, dsn=postgres.socket_dsn(), password=None)).status is Status.UNHEALTHY
 
@@ -412,7 +412,7 @@ async def test_a_standby_that_may_not_answer_yet_is_starting(make_postgres: Make
     assert (seen.writable, seen.reason) == (False, Reason.STARTING)
 
 
-# ------------------------------------------------------------------ our faults
+# ------------------------------------------------------------------ configuration errors
 
 
 @pytest.mark.parametrize(
@@ -426,7 +426,7 @@ async def test_a_standby_that_may_not_answer_yet_is_starting(make_postgres: Make
         ({"extra": "sslmode=verify-full sslrootcert=/no/such/file"}, "TLS", Status.UNHEALTHY),
         ({"extra": "sslmode=sometimes"}, "TLS", Status.UNKNOWN),
     ],
-    ids=["wrong password", "no password", "no role", "no database", "no TLS", "no authority", "bad option"],
+    ids=["wrong password", "no password", "no role", "no database", "no TLS", "no CA file", "bad option"],
 )
 async def test_a_failed_login_causes_no_action(
     pair: tuple[PostgresServer, PostgresServer], options: dict[str, str | None], words: str, status: Status, monkeypatch: pytest.MonkeyPatch
@@ -470,7 +470,7 @@ async def test_a_certificate_of_another_authority_is_unhealthy(postgres_bin: Pat
     assert "certificate verification" in untrusted.sentence
 
 
-# ------------------------------------------------------------------ for voters
+# ------------------------------------------------------------------ writability probe of voters
 
 
 async def test_voters_see_who_takes_writes(pair: tuple[PostgresServer, PostgresServer]) -> None:

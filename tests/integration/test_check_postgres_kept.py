@@ -1,4 +1,4 @@
-"""Connections that postgres checks keep between their runs, and what is noticed all the same."""
+"""Tests that postgres checks reuse connections between runs and still detect failures."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def run(check: PostgresCheck, timeout_s: float = TIMEOUT_S) -> Result:
 
 
 def sessions(server: PostgresServer) -> list[str]:
-    """The process ids of our sessions."""
+    """Return the process IDs of the check's sessions."""
     return server.psql(f"SELECT coalesce(string_agg(pid::text, ' ' ORDER BY pid), '') {OURS}").split()
 
 
@@ -40,7 +40,7 @@ async def test_a_run_reuses_the_session_of_the_run_before(postgres: PostgresServ
     seen = set()
     for _ in range(4):
         assert (await run(check)).status is Status.HEALTHY
-        eventually(lambda: len(sessions(postgres)) == 1)  # a newcomer that only knocked is gone in a moment
+        eventually(lambda: len(sessions(postgres)) == 1)  # the short-lived test connection closes in a moment
         seen |= set(sessions(postgres))
     assert len(seen) == 1
     await check.close()
@@ -95,7 +95,7 @@ async def test_liveness_sees_at_once_that_newcomers_hang(postgres: PostgresServe
     ready = check_of(postgres)
     await run(alive)
     await run(ready)
-    postgres.signal_postmaster(signal.SIGSTOP)  # the sessions that are there go on
+    postgres.signal_postmaster(signal.SIGSTOP)  # existing sessions keep working
     result = await run(alive, 0.5)
     assert (result.status, "did not respond within 0.5 s (testing a new connection)" in result.sentence) == (Status.UNHEALTHY, True)
     assert (await run(alive, 0.5)).status is Status.UNHEALTHY
@@ -157,5 +157,5 @@ async def test_a_knock_leaves_no_word_in_the_servers_log(postgres_bin: Path, has
         before = server.log()
         results = [await run(check) for _ in range(5)]
         await check.close()
-        assert not any("connecting" in line for result in results for line in result.log), "it knocked"
+        assert not any("connecting" in line for result in results for line in result.log), "the check did not log in again"
         assert server.log() == before

@@ -1,4 +1,4 @@
-"""The redis check on real servers: a master and its replica, passwords, TLS, and what can be wrong with each."""
+"""Tests of the redis check with real servers: master and replica, passwords, TLS, and their failures."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def binary() -> Path:
 
 @pytest.fixture(scope="module")
 def pair(binary: Path) -> Iterator[tuple[RedisServer, RedisServer]]:
-    """A master and a replica that is up, with a password. Tests leave them as they were."""
+    """Provide a password-protected master and a connected replica. Tests must not change them."""
     with RedisServer(binary, password=PASSWORD) as master:
         master.start()
         with RedisServer(binary, password=PASSWORD, settings=replica_of(master)) as replica:
@@ -41,14 +41,14 @@ def pair(binary: Path) -> Iterator[tuple[RedisServer, RedisServer]]:
 
 @pytest.fixture
 def alone(binary: Path) -> Iterator[RedisServer]:
-    """A master of this test's own, without a password."""
+    """Provide a master without a password, for this test alone."""
     with RedisServer(binary, settings={"enable-protected-configs": "yes"}) as server:
         server.start()
         yield server
 
 
 async def probe(server: RedisServer, level: Level = Level.LIVENESS, timeout_s: float = TIMEOUT_S, **options: object) -> Result:
-    """One run, by default with the server's password."""
+    """Run the check once, by default with the server's password."""
     given = {"host": "127.0.0.1", "port": server.port, **({"password": server.password} if server.password else {}), **options}
     check = RedisCheck(level, RedisOptions.model_validate({key: value for key, value in given.items() if value is not None}))
     result = await check.probe(timeout_s, RunLog())
@@ -62,7 +62,7 @@ def facts_of(result: Result) -> RedisFacts:
     return result.facts
 
 
-# ------------------------------------------------------------------ well
+# ------------------------------------------------------------------ healthy servers
 
 
 @pytest.mark.parametrize("level", list(Level))
@@ -108,7 +108,7 @@ async def test_no_connection_is_left_behind(alone: RedisServer) -> None:
     await eventually_async(lambda: alone.do("CLIENT", "LIST", "TYPE", "normal").count(" addr=") == 1)
 
 
-# ------------------------------------------------------------------ the target's faults
+# ------------------------------------------------------------------ failures of the server
 
 
 async def test_the_wrong_role_and_too_few_replicas(pair: tuple[RedisServer, RedisServer], alone: RedisServer) -> None:
@@ -220,7 +220,7 @@ async def test_a_slow_answer_is_told(alone: RedisServer) -> None:
     assert (result.status, "PING took " in result.sentence) == (Status.DEGRADED, True)
 
 
-# ------------------------------------------------------------------ our faults
+# ------------------------------------------------------------------ configuration errors
 
 
 @pytest.mark.parametrize(
@@ -277,7 +277,7 @@ async def test_a_password_file_is_read_at_each_run(pair: tuple[RedisServer, Redi
 
 
 def certificates(folder: Path, **given: object) -> dict[str, str]:
-    """Settings of a server with a certificate of a fresh authority, whose file is `ca.pem`."""
+    """Create a CA (`ca.pem`) with server and client certificates, and return the server's TLS settings."""
     ca = trustme.CA()
     ca.cert_pem.write_to_path(str(folder / "ca.pem"))
     issued = ca.issue_cert("127.0.0.1", **given)  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""The sentinel check on real Sentinels: at each level, with a password, and with what can be wrong."""
+"""Tests of the sentinel check with real Sentinels: each level, passwords and failures."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The systemd check on a real systemd."""
+"""Tests of the systemd check with a real systemd."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The tcp check against real sockets."""
+"""Tests of the tcp check with real sockets."""
 
 from __future__ import annotations
 

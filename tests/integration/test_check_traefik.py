@@ -1,4 +1,4 @@
-"""The traefik check on a real Traefik, whose servers are real, refuse, or are not checked at all, and whose clients speak TLS or do not."""
+"""Tests of the traefik check with a real Traefik: working, refusing and unchecked backends, with and without TLS."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ class _Well(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 (the base class names it so)
-        """Says nothing."""
+        """the name is given by the base class"""
 
 
 @contextmanager
 def backend() -> Iterator[str]:
-    """A server that is well; gives its address."""
+    """Run an HTTP server that always returns 200, and yield its URL."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), _Well)
     thread = Thread(target=server.serve_forever, daemon=True)
     thread.start()
@@ -75,7 +75,7 @@ def binary() -> Path:
 
 @pytest.fixture
 def traefik(binary: Path) -> Iterator[TraefikServer]:
-    """A Traefik of this test's own; it serves nothing yet."""
+    """Provide a Traefik with an empty configuration, for this test alone."""
     with TraefikServer(binary, "http: {}\n") as server:
         server.start()
         yield server
@@ -91,7 +91,7 @@ async def probe(server: TraefikServer | str, level: Level = Level.READINESS, tim
 
 
 async def reached(server: TraefikServer, level: Level, status: Status, words: str, **options: object) -> Result:
-    """The first result that is so: Traefik takes a moment to read its file and to ask its servers."""
+    """Return the first result with this status and text. Traefik needs a moment to load its file and check its backends."""
     last: list[Result] = []
 
     async def is_so() -> bool:
@@ -209,14 +209,14 @@ async def test_one_that_drains_is_alive_but_not_ready_and_a_frozen_one_is_unheal
 
 @pytest.fixture(scope="module")
 def metered(binary: Path) -> Iterator[TraefikServer]:
-    """One for all tests of what clients see and metrics tell; each sets what it serves."""
+    """Provide one Traefik with metrics for the request and metrics tests. Each test sets its own configuration."""
     with TraefikServer(binary, "http: {}\n", "--metrics.prometheus=true") as server:
         server.start()
         yield server
 
 
 class Site:
-    """Certificates of an authority that only the check knows, and the part of Traefik's file that names them."""
+    """Issues certificates from a CA that only the check trusts, and returns their entries for Traefik's configuration."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -294,7 +294,7 @@ async def test_certificates_that_end_are_told_in_time(metered: TraefikServer, tm
     metered.change(f"tls: {{certificates: [{issued[-1]}, {renewed}]}}\n")
     await reached(metered, Level.DEEP, Status.HEALTHY, "", **names["later"])
     after = await probe(metered, Level.DEEP, **by_metrics)
-    assert "soon.example.test" in after.sentence  # Traefik shows it until it is started anew
+    assert "soon.example.test" in after.sentence  # Traefik exports it until it is restarted
     assert "later.example.test" not in after.sentence
 
 
@@ -306,7 +306,7 @@ async def test_a_file_that_traefik_refuses_is_told(metered: TraefikServer) -> No
     taken = await probe(metered, Level.DEEP, **watched)
     assert words not in taken.sentence
     assert isinstance(taken.facts, TraefikFacts)
-    next_second = (taken.facts.reloaded_wall_s or 0) + 1  # Traefik tells no fractions
+    next_second = (taken.facts.reloaded_wall_s or 0) + 1  # Traefik reports whole seconds
     await eventually_async(lambda: time.time() >= next_second)
     metered.change("http: {services: [}\n")
     await reached(metered, Level.DEEP, Status.DEGRADED, words, **watched)
@@ -341,7 +341,7 @@ async def test_a_check_with_only_a_url_reports_a_server_that_is_down(traefik: Tr
 
 async def test_the_default_check_notices_lost_routers_and_services(traefik: TraefikServer, tmp_path: Path) -> None:
     async def becomes(status: Status, *causes: str, **options: object) -> None:
-        """Each run has a new check, as after a restart of the agent."""
+        """Wait for this status and these causes. Each run uses a new check, as after a restart of the agent."""
         tree = {
             "state_dir": str(tmp_path),
             "coordination": {"local": {"path": str(tmp_path / "store.sqlite")}},

@@ -1,4 +1,4 @@
-"""Checks in real worker processes, with a plugin that blocks, spins, exhausts memory or crashes."""
+"""Tests of checks in real worker processes, with a plugin that blocks, spins, exhausts memory or crashes."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def write_configuration(directory: Path, checks: Checks, health: tuple[str, ...]
 
 @dataclass
 class Node:
-    """The scheduler and the pool as the agent wires them."""
+    """A scheduler and a worker pool, connected as in the agent."""
 
     configuration: Configuration
     pool: WorkerPool

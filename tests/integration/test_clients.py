@@ -1,4 +1,4 @@
-"""The connection string in docs/routing.md finds the primary, whichever other member is down."""
+"""Tests that the connection string in docs/routing.md finds the primary, whichever other member is down."""
 
 from __future__ import annotations
 

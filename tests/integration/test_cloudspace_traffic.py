@@ -1,4 +1,4 @@
-"""The example that routes traffic to the healthy one of two cloudspaces, with its five agents, Consul and BIND."""
+"""Tests of the example that routes traffic to the healthy one of two cloudspaces, with five agents, Consul and BIND."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ class Traffic:
         self.tree = yaml.safe_load(EXAMPLE.read_text(encoding="utf-8").replace(" on:", " 'on':"))  # YAML 1.1 would read true
         self.down: set[str] = set()
         self.targets: list[str] = []
-        """What the name has pointed to, in order."""
+        """The successive targets of the DNS name."""
 
     async def answer(self, request: web.BaseRequest) -> web.Response:
-        """Both load balancers."""
+        """Respond as either of the two load balancers."""
         return web.Response(status=503 if request.path.strip("/") in self.down else 200)
 
     def start(self, consul_urls: list[str], balancer_port: int) -> None:

@@ -1,4 +1,4 @@
-"""The data volumes of compose.yaml, in a real Docker Engine, with the directory layouts of the official Postgres images."""
+"""Tests of the data volumes of compose.yaml in a real Docker Engine, with the layouts of the official Postgres images."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Consul server configurations that quorate ships or generates, on a real server."""
+"""Tests of the Consul server configurations that quorate ships or generates, with a real server."""
 
 from __future__ import annotations
 

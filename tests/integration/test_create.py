@@ -1,4 +1,4 @@
-"""`quorate create` beside an existing cluster, in the layouts of common container images."""
+"""Tests of `quorate create` next to an existing cluster, in the layouts of common container images."""
 
 from __future__ import annotations
 

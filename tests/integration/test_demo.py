@@ -1,4 +1,4 @@
-"""The README's first command, as a newcomer types it."""
+"""Tests the first command in the README, run as a new user would run it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ ROOT = Path(__file__).parents[2]
 
 def test_make_demo_shows_a_failover_without_a_lost_row() -> None:
     assert "\n$ make demo " in (ROOT / "README.md").read_text(encoding="utf-8")
-    command = ["env", "-u", "MAKEFLAGS", "-u", "MAKELEVEL", "make", "demo", "ARGS=--output json"]  # a make that is no part of `make test`
+    command = ["env", "-u", "MAKEFLAGS", "-u", "MAKELEVEL", "make", "demo", "ARGS=--output json"]  # independent of the outer `make test`
     done = subprocess.run(command, cwd=ROOT, check=False, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr + done.stdout
     told = json.loads(done.stdout)

@@ -1,4 +1,4 @@
-"""Scheduled drills of two groups that share three real agents."""
+"""Tests of scheduled drills for two groups that share three real agents."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate drill` with real agents and real Postgres, without any drill settings. The lab has the other engines and client routing."""
+"""Tests of `quorate drill` with real agents, real Postgres and default settings. The lab covers other engines and routing."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ async def answer(group: TestGroup, *words: str) -> tuple[int, Any]:
 
 
 async def is_ready(group: TestGroup) -> bool:
-    """Every agent has its own view, and the drill asks several."""
+    """Return whether every agent would allow a kill drill. Each has its own view, and the drill queries several."""
     for address in group.cluster.api.values():
         status = await fetch_status(address)
         if status is None or not status.groups or refusal(evaluate(status, status.groups[0], (), GuardOptions(is_kill=True))):

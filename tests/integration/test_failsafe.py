@@ -1,7 +1,7 @@
-"""Failsafe end to end on loopback: a holder's whole control loop, voters that are asked over real HTTP, and a coordinator that goes away.
+"""End-to-end tests of failsafe mode on loopback: the leader's control loop, voters over real HTTP, and a coordinator outage.
 
-The local coordinator cannot be cut off from one node alone, so the wires to it are; service and watchdog are stand-ins. What real Consul,
-real Postgres and partitions make of it, the lab shows.
+The local coordinator cannot be partitioned from a single node, so the tests cut the node's connection to it. The service and the watchdog
+are fakes. The lab covers real Consul, real Postgres and network partitions.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ from tests.unit.agent.web.face import Face
 KEYS = PeerKeys((b"k" * 32,))
 TTL_S = 2.0
 GROUP = replace(SPEC, members={NODE: SPEC.members[NODE]}, witnesses=("edge1", "edge2"), terms=Terms(TTL_S, 0.3), renew_s=0.2, failsafe=True)
-"""It forms itself; two promises are needed, and the holder's own is one."""
-GONE = CoordinationError("nobody is there")
+"""A group with one member and two witnesses. Failsafe mode needs two acknowledgements, of which the leader gives one."""
+GONE = CoordinationError("the coordinator is unreachable")
 
 
 class RunningClock(ShiftedClock):
-    """Follows the machine's clock: these tests run whole control loops against each other over real HTTP."""
+    """A clock that follows real time, because these tests run complete control loops over real HTTP."""
 
     def now(self) -> Instant:
         return self._clock.now()
@@ -55,7 +55,7 @@ class RunningClock(ShiftedClock):
 
 @dataclass
 class Voter:
-    """Another agent's HTTP edge with its own memory and disk."""
+    """The HTTP server of another agent, with its own runtime state and disk."""
 
     stage: Stage
     serving: RunningServer
@@ -63,7 +63,7 @@ class Voter:
 
 @dataclass
 class Cluster:
-    """The holder's loop and its voters."""
+    """The leader's control loop and its voters."""
 
     group: Looped
     voters: dict[str, Voter] = field(default_factory=dict)
@@ -74,12 +74,12 @@ class Cluster:
         return self.group.decided[-1][1].situation
 
     def left_s(self) -> float:
-        """What the watchdog was given, as the holder believes it."""
+        """Return the time left until the deadline that the leader believes it gave to its watchdog."""
         deadline = self.group.stage.tools.effective_deadline
         return 0.0 if deadline is None else remaining_s(deadline, self.group.stage.clock.now())
 
     def cut(self) -> None:
-        """No packet between the holder and its coordinator."""
+        """Make the coordinator unreachable for the leader."""
         self.group.stage.wires.away = GONE
 
     def fences(self) -> int:
@@ -98,7 +98,7 @@ async def voter(stack: AsyncExitStack, name: str) -> Voter:
 
 @asynccontextmanager
 async def cluster() -> AsyncIterator[Cluster]:
-    """Not started yet."""
+    """Yield a cluster whose control loop is not started yet."""
     async with AsyncExitStack() as stack:
         group = await stack.enter_async_context(looped(GROUP, clock=RunningClock()))
         made = Cluster(group)
@@ -113,32 +113,32 @@ async def cluster() -> AsyncIterator[Cluster]:
 
 @pytest.fixture
 async def leading() -> AsyncIterator[Cluster]:
-    """The holder leads and renews by its coordinator."""
+    """Provide a cluster whose leader renews its lease through the coordinator."""
     async with cluster() as made:
         await made.group.loop.start()
         await made.group.until("PromoteService")
         await made.group.until("RenewLease")
-        await eventually_async(lambda: made.situation is Situation.LEADING, 10, "it leads")
+        await eventually_async(lambda: made.situation is Situation.LEADING, 10, "the node leads")
         yield made
 
 
 async def test_the_lease_lives_by_promises_while_nothing_commits_and_by_the_coordinator_after(leading: Cluster) -> None:
     leading.cut()
-    await eventually_async(lambda: leading.situation is Situation.FAILSAFE, TTL_S, "it lives by promises")
-    await holds_async(lambda: leading.left_s() > 0 and leading.fences() == 0, 2 * TTL_S, "the lease lives on")
+    await eventually_async(lambda: leading.situation is Situation.FAILSAFE, TTL_S, "the leader enters failsafe mode")
+    await holds_async(lambda: leading.left_s() > 0 and leading.fences() == 0, 2 * TTL_S, "the lease stays valid")
     for other in leading.voters.values():
-        assert other.stage.folder.load(GROUP.name).promise is not None, "on the voter's disk"
+        assert other.stage.folder.load(GROUP.name).promise is not None, "the acknowledgement is stored on the voter's disk"
     leading.group.stage.wires.away = None
-    await eventually_async(lambda: leading.situation is Situation.LEADING, 10, "it renews again")
+    await eventually_async(lambda: leading.situation is Situation.LEADING, 10, "the leader renews normally again")
     assert leading.fences() == 0
 
 
 async def test_one_voter_of_two_is_enough_and_none_is_not(leading: Cluster) -> None:
     await leading.voters["edge1"].serving.close()
     leading.cut()
-    await holds_async(lambda: leading.left_s() > 0, 1.5 * TTL_S, "the lease lives on by one")
+    await holds_async(lambda: leading.left_s() > 0, 1.5 * TTL_S, "one witness keeps the lease valid")
     await leading.voters["edge2"].serving.close()
-    await eventually_async(lambda: leading.fences() == 1, TTL_S + 3, "it is fenced at its deadline")
+    await eventually_async(lambda: leading.fences() == 1, TTL_S + 3, "the leader is fenced at its deadline")
     assert leading.situation is not Situation.FAILSAFE
 
 
@@ -146,31 +146,31 @@ async def test_voters_with_a_vote_out_promise_nothing(leading: Cluster) -> None:
     for other in leading.voters.values():
         other.stage.runtime_state.own_vote = SentVote(1, down=True, over_index=0, settled=True)
     leading.cut()
-    await eventually_async(lambda: leading.fences() == 1, TTL_S + 3, "it is fenced at its deadline")
+    await eventually_async(lambda: leading.fences() == 1, TTL_S + 3, "the leader is fenced at its deadline")
     asked = [f for f in leading.group.finished if f.command.stored_as == "AskPromises"]
     assert not any(f.ok for f in asked)
     refusal = "edge1: this node has voted for a failover in this epoch, or such a vote may still commit"
-    assert any(refusal in f.sentence for f in asked), "not only the last: that one may come after the deadline, and ask nobody"
+    assert any(refusal in f.sentence for f in asked), "the last request may be too late to reach any voter"
 
 
 async def test_a_coordinator_that_hangs_is_no_outage_either(leading: Cluster) -> None:
-    """Connections stand and nothing is answered: each renewal takes its whole deadline, and is asked beside."""
+    """The coordinator accepts connections but never responds. Each renewal times out, while the voters are asked in parallel."""
 
     async def hang(_: Transaction) -> None:
         await asyncio.sleep(2 * GROUP.renew_s)
         raise GONE
 
     leading.group.stage.wires.before_transact = hang
-    await eventually_async(lambda: leading.situation is Situation.FAILSAFE, TTL_S, "it lives by promises")
-    await holds_async(lambda: leading.left_s() > 0.2 * TTL_S, 2 * TTL_S, "with time in hand")
+    await eventually_async(lambda: leading.situation is Situation.FAILSAFE, TTL_S, "the leader enters failsafe mode")
+    await holds_async(lambda: leading.left_s() > 0.2 * TTL_S, 2 * TTL_S, "the lease keeps a safety margin")
     leading.group.stage.wires.before_transact = None
-    await eventually_async(lambda: leading.situation is Situation.LEADING, 10, "it renews again")
+    await eventually_async(lambda: leading.situation is Situation.LEADING, 10, "the leader renews normally again")
     assert leading.fences() == 0
 
 
 @pytest.fixture
 async def restarted() -> AsyncIterator[Cluster]:
-    """A new life of the holder's agent: its coordinator is away, its service takes writes, its watchdog holds the deadline."""
+    """Provide a restarted leader agent: the coordinator is down, the service is a primary and the watchdog is armed."""
     async with cluster() as before:
         await before.group.loop.start()
         await before.group.until("PromoteService")
@@ -192,8 +192,8 @@ async def restarted() -> AsyncIterator[Cluster]:
 
 async def test_a_restarted_agent_asks_at_once_without_its_coordinator(restarted: Cluster) -> None:
     await restarted.group.loop.start()
-    await eventually_async(lambda: restarted.group.stage.watchdog.handed, 1.2, "the deadline moves before it is over")
-    await holds_async(lambda: restarted.left_s() > 0 and restarted.fences() == 0, 1.5 * TTL_S, "the lease lives on")
+    await eventually_async(lambda: restarted.group.stage.watchdog.handed, 1.2, "the deadline is extended in time")
+    await holds_async(lambda: restarted.left_s() > 0 and restarted.fences() == 0, 1.5 * TTL_S, "the lease stays valid")
 
 
 def refusals(made: Cluster) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""What goes wrong on one host, on real servers: never two instances that take a write over TCP at once, and it ends by itself, whole."""
+"""Tests of faults on one host with real servers: there is never a split brain, and the group recovers by itself."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def test_primary_started_by_hand_without_its_agent_takes_no_writes(group: 
     await eventually_async(lambda: not group.cluster.servers[old].processes(), 10, "the watchdog has fenced the old primary")
     spans = len(group.sampler.members[old].spans)
     group.cluster.servers[old].start()
-    await holds_async(lambda: len(group.sampler.members[old].spans) == spans, 3, "it takes no write")
+    await holds_async(lambda: len(group.sampler.members[old].spans) == spans, 3, "the old primary accepts no write")
     assert group.cluster.servers[old].psql("SELECT pg_is_in_recovery()") == "t"
     group.cluster.start_agent(old)
     assert await group.whole() == heir
@@ -40,12 +40,12 @@ async def test_primary_started_by_hand_without_its_agent_takes_no_writes(group: 
 
 @pytest.mark.timed
 async def test_promotion_by_hand_is_ended_at_once_and_mended(postgres_bin: Path) -> None:
-    """Outside the promise (nobody can keep a superuser from it), so two may write for a moment; the watchdog ends it."""
+    """A superuser cannot be prevented from doing this, so a brief split brain is possible until the watchdog ends it."""
     async with running_group(ClusterOptions(bin_dir=postgres_bin)) as group:
         victim = group.others[0]
         server = group.cluster.servers[victim]
         before = set(server.processes())
         server.psql("SELECT pg_promote(false)")
-        await eventually_async(lambda: before.isdisjoint(server.processes()), 5, "the watchdog has fenced it")
+        await eventually_async(lambda: before.isdisjoint(server.processes()), 5, "the watchdog has fenced the server")
         assert await group.whole() == group.leader
         assert group.sampler.overlap_s() < limit_s(1.0)

@@ -1,4 +1,4 @@
-"""Gates as a CI job meets them: real agents, a real server as what they need, and the script of docs/gates.md word for word."""
+"""Tests of gates as a CI job uses them: real agents, a real HTTP server, and the unmodified script from docs/gates.md."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ READY_S = 60.0
 
 @dataclass
 class Regions:
-    """Two regions that answer as a test says, three agents that look at them, and a command line."""
+    """Two regions whose HTTP status a test controls, three agents that check them, and a way to run commands."""
 
     folder: Path
     api: dict[str, str]
@@ -39,7 +39,7 @@ class Regions:
         return web.Response(status=self.status[request.match_info["region"]])
 
     async def start(self, *words: str | Path, node: str = "n1") -> asyncio.subprocess.Process:
-        """A program that finds `quorate` and `terragrunt`; the latter notes that it was called."""
+        """Start a program with `quorate` and a fake `terragrunt` on its PATH. The fake records that it was called."""
         return await asyncio.create_subprocess_exec(
             *words,
             env={
@@ -52,7 +52,7 @@ class Regions:
         )
 
     async def run(self, *words: str | Path, node: str = "n1") -> tuple[int | None, str]:
-        """Its exit code and what it printed."""
+        """Run a program and return its exit code and output."""
         process = await self.start(*words, node=node)
         async with asyncio.timeout(READY_S):
             out, _ = await process.communicate()
@@ -132,7 +132,7 @@ async def test_a_job_that_may_not_wait_is_turned_away(regions: Regions) -> None:
     file = regions.folder / "quorate.yaml"
     file.write_text(file.read_text(encoding="utf-8").replace("    - west\n", ""), encoding="utf-8")
     regions.supervisor.send_signal("n1", signal.SIGHUP)
-    await eventually_async(lambda: regions.says("n1", "open"), READY_S, "a reload takes the changed gate")
+    await eventually_async(lambda: regions.says("n1", "open"), READY_S, "a reload applies the changed gate")
 
 
 async def test_an_agent_that_hears_too_few_others_does_not_know(regions: Regions) -> None:
@@ -141,7 +141,7 @@ async def test_an_agent_that_hears_too_few_others_does_not_know(regions: Regions
         await eventually_async(lambda node=node: regions.says(node, "open"), READY_S, f"{node} finds the gate open")  # type: ignore[misc]
     for node in ("n2", "n3"):
         assert regions.supervisor.send_signal(node, signal.SIGSTOP)
-    await eventually_async(lambda: regions.says("n1", "unknown"), READY_S, "nobody is left who sees the west")
+    await eventually_async(lambda: regions.says("n1", "unknown"), READY_S, "no reachable node checks the west region")
     assert (await regions.run("quorate", "gate", "ha"))[0] == 3
     regions.supervisor.send_signal("n3", signal.SIGCONT)
     await eventually_async(lambda: regions.says("n1", "open"), READY_S, "two of three are enough")

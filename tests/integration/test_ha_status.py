@@ -1,4 +1,4 @@
-"""The example with two cloudspaces as its users run it: a real agent, two real clusters, and what the command line says of them."""
+"""Tests of the example with two cloudspaces: a real agent, two real clusters, and what the CLI reports about them."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Team:
         self.supervisor.start(Program("ops1", command, self.file.with_suffix(".log")))
 
     async def ask(self, *words: str) -> tuple[int | None, str]:
-        """`quorate WORDS`: its exit code and what it printed."""
+        """Run `quorate` with these arguments and return its exit code and output."""
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "agent", *words),
             env={**os.environ, "QUORATE_CONFIG": str(self.file), "QUORATE_NODE": "ops1"},

@@ -1,4 +1,4 @@
-"""`quorate init` beside a real primary: what it writes is right, and the roles can log in."""
+"""Tests that `quorate init` next to a real primary writes a correct configuration and creates roles that can log in."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_a_running_primary_is_found_and_made_ready(primary: PostgresServer, tmp_
     again = init(*words, "--apply")
     assert again.returncode == 0, again.stderr
     assert output.read_text() == before
-    assert not [*output.parent.glob("quorate.yaml.*")], "nothing changed, so nothing was kept"
+    assert not [*output.parent.glob("quorate.yaml.*")], "nothing changed, so no backup file was made"
 
 
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)
@@ -75,7 +75,7 @@ def test_without_apply_it_prints_what_is_to_do(primary: PostgresServer, tmp_path
     assert (tmp_path / "monitor.password").read_text().strip() not in done.stdout
     assert 'host  replication  "replicator"  127.0.0.1/32  scram-sha-256' in done.stdout
     assert "quorate init" not in Path(primary.psql("SHOW hba_file")).read_text()
-    assert tmp_path.stat().st_uid == os.geteuid(), "a folder that was there stays whose it was"
+    assert tmp_path.stat().st_uid == os.geteuid(), "an existing directory keeps its owner"
 
 
 @pytest.mark.parametrize("primary", oldest_and_newest()[-1:], indirect=True)

@@ -1,4 +1,4 @@
-"""The checks that `quorate init` writes notice each common failure of real servers, with the credentials that it sets up."""
+"""Tests that the checks which `quorate init` generates detect common failures of real servers, using its credentials."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.slow
 
 
 def init(file: Path, *words: object) -> Callable[..., None]:
-    """Run init on the node `one`. Returns a function that waits until a check reports the given status and cause."""
+    """Run init on the node `one`. Return a function that waits until a check reports the given status and cause."""
     assert run(["init", "--yes", "--node", "one", "--address", "127.0.0.1", "--output", str(file), *map(str, words)]) == 0
     configuration = load(file, {})
 

@@ -1,4 +1,7 @@
-"""The job runner in three real agents with a real Consul, while agents are killed and frozen. agents/job_agent.py has the kind of job."""
+"""Tests of the job runner in three real agents with real Consul, while agents are killed and frozen.
+
+The job type is defined in agents/job_agent.py.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The kernel alone: agent and watchdog of a primary are frozen together, and clients on another host are cut off in time all the same.
+"""Tests that the kernel fence alone cuts off remote clients in time when both the agent and the watchdog are frozen.
 
-A real Postgres, agent and watchdog in a network namespace; clients and a peer in namespaces of their own.
+A real Postgres, agent and watchdog run in one network namespace. The clients and a peer have their own namespaces.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ ROOT = Path(__file__).parents[2]
 
 @dataclass(frozen=True)
 class Attempt:
-    """What a client met. `ended_s`: by CLOCK_MONOTONIC, which is one for all namespaces."""
+    """One write attempt of a client. `ended_s` uses CLOCK_MONOTONIC, which all namespaces share."""
 
     ended_s: float
     took_s: float
@@ -40,7 +40,7 @@ class Attempt:
 
 @dataclass
 class Site:
-    """pg1 with its Postgres, a peer (a witness that need not run), and a host of clients."""
+    """pg1 with its Postgres, a peer (a witness that need not run), and a client host."""
 
     network: Network
     server: PostgresServer
@@ -53,7 +53,7 @@ class Site:
         return f"host={address} port={self.server.port} user=plain password={PASSWORDS['plain']} dbname=postgres"
 
     def write(self, host: Host, address: str, seconds: float, pause_s: float = 0.0) -> Path:
-        """Begin a steady writer; the file of its attempts."""
+        """Start a writer on `host` and return the file in which it logs its attempts."""
         told = self.network.folder / f"writer-{len(self.writers)}"
         command = [sys.executable, str(WRITER), self.conninfo(address), str(seconds), str(pause_s)]
         with told.open("wb") as output:
@@ -61,11 +61,11 @@ class Site:
         return told
 
     def local_write(self) -> str:
-        """Whether Postgres itself still takes writes, over its local socket."""
+        """Write a row over the local socket, to show whether Postgres itself still accepts writes."""
         return self.server.psql("INSERT INTO written VALUES (0) RETURNING 'taken'")
 
     def freeze(self) -> float:
-        """Agent and watchdog together; when."""
+        """Freeze the agent and the watchdog, and return the time."""
         for unit in ("agent", "watchdog"):
             self.pg1.signal(unit, signal.SIGSTOP)
         return time.monotonic()
@@ -129,7 +129,7 @@ def _configuration(site: Site, fence: list[str]) -> str:
 
 @asynccontextmanager
 async def running(bin_dir: Path, fence: list[str]) -> AsyncIterator[Site]:
-    """A primary that takes writes from everywhere."""
+    """Run a primary that accepts writes from all hosts."""
     missing = why_impossible()
     if missing is not None:
         left_out(f"{missing}: whether the kernel alone cuts clients off", "run the tests as root with iproute2 and nftables")
@@ -167,23 +167,23 @@ async def test_with_agent_and_watchdog_frozen_the_kernel_cuts_clients_off(postgr
     async with running(postgres_bin, ["seal", "kernel", "watchdog"]) as site:
         steady = [site.write(site.clients, address, 120) for address in (site.pg1.address, site.pg1.address6)]
         peer = site.write(site.peer, site.pg1.address, 120)
-        await eventually_async(lambda: all(last_ok_s(told) > 0 for told in (*steady, peer)), 10, "all write")
+        await eventually_async(lambda: all(last_ok_s(told) > 0 for told in (*steady, peer)), 10, "all clients write")
         slow = site.write(site.clients, site.pg1.address, 120, TTL_S + 4)
         sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
         await eventually_async(lambda: site.server.psql(sleeping) == "1", 10, "the slow statement runs")
         frozen_s = site.freeze()
-        await eventually_async(lambda: all(len(_shut(told)) >= 5 for told in steady), TTL_S + 5, "clients find the port shut")
-        assert site.local_write() == "taken", "Postgres itself was not fenced: only the kernel stands between it and clients"
+        await eventually_async(lambda: all(len(_shut(told)) >= 5 for told in steady), TTL_S + 5, "clients find the port closed")
+        assert site.local_write() == "taken", "Postgres itself was not fenced: only the kernel blocks the clients"
         assert all(last_ok_s(told) <= frozen_s + TTL_S for told in steady), "nothing is acknowledged after the deadline"
-        assert all(_learnt_s(told) < limit_s(0.5) for told in steady), "whoever is cut off is told at once"
+        assert all(_learnt_s(told) < limit_s(0.5) for told in steady), "a disconnected client gets an error at once"
         await eventually_async(lambda: time.monotonic() > frozen_s + TTL_S + 6.5, 10, "the slow statement has ended")
-        assert last_ok_s(slow) == 0.0, "what was asked for before the deadline is not acknowledged after it"
-        assert last_ok_s(peer) > frozen_s + TTL_S + 2, "replication and observers are let in"
+        assert last_ok_s(slow) == 0.0, "a commit requested before the deadline is not acknowledged after it"
+        assert last_ok_s(peer) > frozen_s + TTL_S + 2, "replication and observers still have access"
         thawed_s = time.monotonic()
         for unit in ("watchdog", "agent"):
             site.pg1.signal(unit, signal.SIGCONT)
         fresh = site.write(site.clients, site.pg1.address, 30)
-        await eventually_async(lambda: last_ok_s(fresh) > thawed_s, 20, "it leads again, fenced in between")
+        await eventually_async(lambda: last_ok_s(fresh) > thawed_s, 20, "pg1 leads again after it was fenced")
 
 
 def _shut(told: Path) -> list[Attempt]:
@@ -191,25 +191,25 @@ def _shut(told: Path) -> list[Attempt]:
 
 
 def _learnt_s(told: Path) -> float:
-    """How long the attempt took in which the client lost its connection."""
+    """Return the duration of the attempt in which the client lost its connection."""
     return next(a.took_s for a in attempts(told) if a.outcome.startswith("lost"))
 
 
 async def test_without_the_kernel_they_write_on(postgres_bin: Path) -> None:
-    """The same with the other fences only: seen to be able to fail."""
+    """The control case: with only the other fences, the same scenario lets writes through."""
     async with running(postgres_bin, ["seal", "watchdog"]) as site:
         steady = site.write(site.clients, site.pg1.address, 20)
-        await eventually_async(lambda: last_ok_s(steady) > 0, 10, "it writes")
+        await eventually_async(lambda: last_ok_s(steady) > 0, 10, "the client writes")
         frozen_s = site.freeze()
-        await eventually_async(lambda: last_ok_s(steady) > frozen_s + TTL_S + 1, 10, "it writes after the deadline")
+        await eventually_async(lambda: last_ok_s(steady) > frozen_s + TTL_S + 1, 10, "the client writes after the deadline")
 
 
 async def test_a_service_that_died_is_reached_again_when_it_takes_writes_again(postgres_bin: Path) -> None:
     async with running(postgres_bin, ["seal", "kernel", "watchdog"]) as site:
         steady = site.write(site.clients, site.pg1.address, 30)
-        await eventually_async(lambda: last_ok_s(steady) > 0, 10, "it writes")
+        await eventually_async(lambda: last_ok_s(steady) > 0, 10, "the client writes")
         site.server.signal_all(signal.SIGKILL)
         killed_s = time.monotonic()
-        await eventually_async(lambda: last_ok_s(steady) > killed_s, 20, "it writes again")
+        await eventually_async(lambda: last_ok_s(steady) > killed_s, 20, "the client writes again")
         log = (site.network.folder / "agent.log").read_text()
         assert "port.unleased" not in log, log

@@ -1,4 +1,4 @@
-"""Nothing that anybody asks of an agent holds up its lease: a real agent leads with a short one while everything is asked of it at once."""
+"""Tests that API load does not delay lease renewal: a real agent leads with a short lease while it is flooded with requests."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ REQUESTS = 250
 ASKED_FOR_S = 8.0
 MESSAGES = 20
 MESSAGE = json.dumps({"alerts": [{"labels": {"alertname": "Nobody", "pod": "a" * 400, "number": str(n)}} for n in range(1600)]})
-"""As long as one may be."""
+"""An alert message of nearly the maximum allowed size."""
 READY_S = 60.0
 LOOK_S = 0.005
 ALERTS = "/api/v1/alerts"
@@ -43,7 +43,7 @@ ALERTS = "/api/v1/alerts"
 
 @dataclass(slots=True)
 class Renewals:
-    """When the lease's record was seen to change, in the file that is the coordinator."""
+    """The times at which the lease record changed in the coordinator's SQLite file."""
 
     seen: list[float] = field(default_factory=list)
 
@@ -54,7 +54,7 @@ class Renewals:
 
 @contextlib.contextmanager
 def watched(coordination: Path) -> Iterator[Renewals]:
-    """The renewals from now on; a thread looks, so that whoever asks holds it up as little as can be."""
+    """Record lease renewals from now on. A thread polls for them, so that the test's requests delay it as little as possible."""
     renewals = Renewals()
     ended = threading.Event()
 
@@ -78,7 +78,7 @@ def watched(coordination: Path) -> Iterator[Renewals]:
 
 @dataclass(slots=True)
 class Leader:
-    """An agent that leads a group of its own, with many checks."""
+    """An agent with many checks that leads a group with one member."""
 
     folder: Path
     address: str
@@ -93,7 +93,7 @@ class Leader:
 
     @property
     def service_pid(self) -> list[int]:
-        """The processes that work in the service's folder."""
+        """Return the processes whose working directory is the service's directory."""
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             try:
@@ -147,7 +147,7 @@ async def leader(tmp_path: Path) -> AsyncIterator[Leader]:
 
 
 async def ask_everything(leader: Leader) -> dict[str, int]:
-    """All at once: many for each document; how many answers came by path. Several come from addresses of their own, as they would."""
+    """Send many concurrent requests to every endpoint from several source addresses. Return the successes per path."""
     answers: dict[str, int] = {}
 
     async def ask(session: aiohttp.ClientSession, path: str) -> None:
@@ -173,7 +173,7 @@ async def ask_everything(leader: Leader) -> dict[str, int]:
 
 @contextlib.asynccontextmanager
 async def open_pages(leader: Leader) -> AsyncIterator[list[int]]:
-    """As many as may listen; each asks for the document whenever it is told to. How many bytes each answer had."""
+    """Open the maximum number of live pages, each of which fetches the status on every update. Yield the response sizes."""
     asked: list[int] = []
 
     async def page(session: aiohttp.ClientSession) -> None:
@@ -204,8 +204,8 @@ async def test_nothing_that_is_asked_of_a_leader_holds_up_its_lease(leader: Lead
                 leader.supervisor.send_signal("agent", signal.SIGHUP)
                 answers = await ask_everything(leader)
                 assert answers["/metrics"] == REQUESTS
-                assert answers[ALERTS], "alerts are heard meanwhile"
-    assert len(asked) >= MAX_PAGES, "the pages are told"
+                assert answers[ALERTS], "alerts are still accepted"
+    assert len(asked) >= MAX_PAGES, "the pages receive updates"
     log = (leader.folder / "agent.log").read_text(encoding="utf-8")
     assert log.count("configuration.reloaded"), "no reload came through"
     assert leader.service_pid == before, "the service was fenced"

@@ -1,6 +1,7 @@
-"""A host name that stops resolving pages, and causes no failover. The agents use the C library's resolver, in a network of the test's own.
+"""Tests that a host name that stops resolving raises a critical alert but causes no failover.
 
-Docker forwards the name of a dead container upstream, so the result is NXDOMAIN, SERVFAIL or no response.
+The agents use the C library's resolver in a private network namespace. Docker forwards the name of a dead container upstream, so the result
+is NXDOMAIN, SERVFAIL or no response.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ async def name_server() -> AsyncIterator[NameServer]:
 
 
 def configure(folder: Path, **sections: object) -> list[str]:
-    """Returns the command `quorate` with this configuration and the test's name server."""
+    """Write the configuration and return a `quorate` command line that uses it and the test's name server."""
     tree = {"state_dir": str(folder / "state"), "coordination": {"local": {"path": str(folder / "store.sqlite")}}, **sections}
     (folder / "quorate.yaml").write_text(json.dumps(tree))
     (folder / "resolv.conf").write_text("nameserver 127.0.0.11\n")

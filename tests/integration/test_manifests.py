@@ -1,4 +1,7 @@
-"""config/kubernetes: a real API server takes each object and each pod that would come of it. tests/lab/test_containers.py runs the pods."""
+"""Tests that a real API server accepts every object in config/kubernetes and the pods that they create.
+
+tests/lab/test_containers.py runs the pods.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 
 def dry_run(kubernetes: KubernetesServer, thing: dict[str, Any]) -> str:
-    """Why it is refused, in a namespace with the strictest standard for pods; empty: it is not."""
+    """Return why the API server rejects the object in a namespace with the restricted pod standard, or "" if it accepts it."""
     version = f"/{'apis' if '/' in thing['apiVersion'] else 'api'}/{thing['apiVersion']}"
     kind = next(each for each in kubernetes.ask("GET", version)["resources"] if each["kind"] == thing["kind"])
     space = f"/namespaces/{thing['metadata'].get('namespace', 'strict')}" if kind["namespaced"] else ""
@@ -35,7 +38,7 @@ def test_an_api_server_takes_them_and_their_pods(kubernetes: KubernetesServer) -
     kubernetes.ask("POST", "/api/v1/namespaces", {"metadata": strict})
     files = yaml.safe_load((MANIFESTS / "kustomization.yaml").read_text())["resources"]
     assert {*files, "kustomization.yaml"} == {file.name for file in MANIFESTS.glob("*.yaml")}
-    for thing in manifests(*(file for file in files if file != "account.yaml")):  # that one it has installed already
+    for thing in manifests(*(file for file in files if file != "account.yaml")):  # the test server has already installed that one
         assert dry_run(kubernetes, thing) == ""
         if template := thing.get("spec", {}).get("template"):
             claims = [claim["metadata"]["name"] for claim in thing["spec"].get("volumeClaimTemplates", ())]

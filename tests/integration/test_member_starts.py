@@ -1,4 +1,4 @@
-"""A member comes back by itself wherever a Postgres that quorate does not manage would."""
+"""Tests that a member recovers by itself in every case in which an unmanaged Postgres would."""
 
 from __future__ import annotations
 

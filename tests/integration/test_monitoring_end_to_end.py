@@ -1,7 +1,7 @@
-"""Ten common failures of real servers each raise an alert that names the cause, turn the web UI's banner and fail `status --check`.
+"""Tests that each of ten common failures raises an alert with its cause, changes the web UI's banner and fails `status --check`.
 
-The checks are those that `quorate init` writes, and a Traefik, an HTTP and a TLS check with the fewest keys. One agent runs them all,
-without the failover groups, which would repair the failures. Only the checks' intervals and the `for` of the shipped rules are shortened.
+The servers are real. The checks are those that `quorate init` writes, plus minimal Traefik, HTTP and TLS checks. One agent runs them all,
+without the failover groups, which would repair the failures. Only the check intervals and the `for` of the shipped rules are shortened.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Endpoint(ThreadingHTTPServer):
 
 
 class Site:
-    """The servers, and everything that watches them."""
+    """The servers and everything that monitors them."""
 
     def __init__(self, stack: ExitStack, folder: Path) -> None:
         self.folder = folder
@@ -109,7 +109,8 @@ class Site:
         assert run(["init", "--yes", *map(str, (*options, *words))]) == 0
         checks = yaml.safe_load(file.read_text(encoding="utf-8"))["checks"]
         checks.pop("consul", None)
-        return {name: {str(key): value for key, value in check.items() if key is not True} for name, check in checks.items()}  # True: `on`
+        # YAML 1.1 reads the key `on` as True.
+        return {name: {str(key): value for key, value in check.items() if key is not True} for name, check in checks.items()}
 
     def _start_postgres(self, stack: ExitStack) -> dict[str, dict]:
         self.primary = stack.enter_context(new_server(oldest_and_newest()[-1]))
@@ -137,7 +138,9 @@ class Site:
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._ca.cert_pem.write_to_path(self.folder / "ca.pem")
         self.issue_certificate(days=90)
-        self.shop, self.backend, secure = Endpoint(stack), Endpoint(stack), Endpoint(stack, self._context)
+        self.shop = Endpoint(stack)
+        self.backend = Endpoint(stack)
+        secure = Endpoint(stack, self._context)
         servers = [{"url": f"http://{each.address}"} for each in (self.backend, Endpoint(stack))]
         balancer = {"loadBalancer": {"healthCheck": {"path": "/", "interval": "2s", "timeout": "1s"}, "servers": servers}}
         routes = {"routers": {"web": {"rule": "Path(`/`)", "service": "web", "entryPoints": ["web"]}}, "services": {"web": balancer}}
@@ -159,7 +162,7 @@ class Site:
         return done
 
     def alerts(self, check: str) -> list[tuple[str, str]]:
-        """The severity and the summary of each alert of this check that Alertmanager would send."""
+        """Return the severity and summary of each alert for this check that Alertmanager would send."""
         alerts = json.loads(self.alertmanager.request("/api/v2/alerts?inhibited=false"))
         return [(each["labels"]["severity"], each["annotations"]["summary"]) for each in alerts if each["labels"].get("check") == check]
 
@@ -171,8 +174,8 @@ class Site:
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
         left_out("mount namespaces are not available", "run as root, or allow user namespaces")
-    # All checks must respond within their timeouts at once. In pytest's session, the whole site would get no more CPU time than
-    # each single daemon of the tests that run beside it.
+    # All checks must respond within their timeouts at the same time. In pytest's session, the whole deployment would get no more CPU time
+    # than any single daemon of the tests that run in parallel.
     with share_of_the_processor(), ExitStack() as stack:
         be_modest(modest=True)
         yield Site(stack, tmp_path_factory.mktemp("site"))
@@ -280,4 +283,4 @@ def test_a_failure_is_reported_everywhere(
         eventually(lambda: site.banner_level() == level and check in site.browser.text("#banner"), WAIT_S, f"the banner is {level}")
     finally:
         print(site.alerts(check))  # noqa: T201 - shown if the test fails
-        next(failing, None)  # repairs it
+        next(failing, None)  # repairs the fault

@@ -1,4 +1,4 @@
-"""Two agents with checks alone: each knows the other's checks, their history survives a restart, and a lost node is noticed."""
+"""Tests of two agents that only run checks: each sees the other's checks, history survives a restart, and a lost node is noticed."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Nodes:
         replace_file(self._folder / "code", str(code).encode(), durable=False)
 
     async def overview(self, asked: str) -> dict:
-        """The overview of n2's checks; empty while the agent does not listen."""
+        """Return the overview of n2's checks from the agent `via_node`, or {} if that agent is not listening."""
         try:
             async with aiohttp.ClientSession() as session, session.get(f"http://{self._api[asked]}/api/v1/overview") as response:
                 return next(node for node in (await response.json())["nodes"] if node["node"] == "n2")
@@ -77,7 +77,7 @@ async def test_one_node_reports_the_checks_of_another(tmp_path: Path) -> None:
             for code, status in ((1, "degraded"), (2, "unhealthy")):
                 nodes.exit_with(code)
                 await eventually_async(lambda status=status: nodes.lists("n1", status), WAIT_S, f"the check is {status}")
-                await eventually_async(lambda code=code: len(people.told()) >= code, WAIT_S, "that is notified")
+                await eventually_async(lambda code=code: len(people.told()) >= code, WAIT_S, "a notification is sent")
                 assert await nodes.status_check() == (code, ["quorate check job"])
             await nodes.supervisor.stop("n2")
             await eventually_async(lambda: len(people.told()) > 2, WAIT_S, "the silence of n2 is notified")

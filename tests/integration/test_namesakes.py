@@ -1,4 +1,4 @@
-"""Two real agents that have one node's name, as a copied file or a cloned host makes them."""
+"""Tests of two real agents with the same node name, as a copied configuration or a cloned host produces."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.polling import eventually_async
 
 
 def start(folder: Path, copy: str, api: str, supervisor: Supervisor) -> Path:
-    """An agent of the witness `edge1`; its log."""
+    """Start an agent for the witness `edge1` and return its log file."""
     tree = {
         "state_dir": str(folder / copy),
         "coordination": {"local": {"path": str(folder / "coordination.sqlite")}},
@@ -46,7 +46,7 @@ async def supervisor() -> AsyncIterator[Supervisor]:
     await running.close()
 
 
-@pytest.mark.parametrize("serves", [True, False], ids=["it serves", "its address is taken and it starts over and over"])
+@pytest.mark.parametrize("serves", [True, False], ids=["own address", "address in use, restart loop"])
 async def test_another_agent_of_the_same_name_is_told_with_where_it_is(tmp_path: Path, supervisor: Supervisor, serves: bool) -> None:
     api = f"127.0.0.1:{free_port()}"
 
@@ -65,9 +65,9 @@ async def test_another_agent_of_the_same_name_is_told_with_where_it_is(tmp_path:
         )
 
     log = start(tmp_path, "one", api, supervisor)
-    await eventually_async(is_well, 60, "one agent is well")
+    await eventually_async(is_well, 60, "the first agent is healthy")
     start(tmp_path, "copy", f"127.0.0.1:{free_port()}" if serves else api, supervisor)
-    await eventually_async(is_told, 60, "status tells of both")
+    await eventually_async(is_told, 60, "the status reports both agents")
     async with aiohttp.ClientSession(trust_env=False) as session, session.get(f"http://{api}/api/v1/explain/main") as response:
         assert "edge1: two agents use this node name" in await response.text()
     assert "name.taken_twice" in log.read_text(encoding="utf-8")

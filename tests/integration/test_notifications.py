@@ -1,4 +1,4 @@
-"""What people are told of a real group, by three agents that all see the same."""
+"""Tests of the notifications about a real group, sent by three agents that all observe the same events."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TOLD_S = 60.0
 
 
 async def order(group: RedisGroup, *words: str) -> None:
-    """What an operator types."""
+    """Run a `quorate` command as an operator and assert that it succeeds."""
     command = (*words, "--reason", "a test", "--config", str(group.folder / "quorate.yaml"))
     process = await asyncio.create_subprocess_exec(sys.executable, "-m", "agent", *command)
     async with asyncio.timeout(60):
@@ -27,17 +27,17 @@ async def order(group: RedisGroup, *words: str) -> None:
 
 
 async def all_live_on(people: Receiver, group: RedisGroup) -> None:
-    """Until each node's pulse has come three times more: whoever wanted to say something has said it."""
+    """Wait for three more heartbeat notifications from each node, by which time all pending notifications have been sent."""
 
     def pulses() -> Counter[str]:
         return Counter(body["node"] for body in people.taken if "notices" not in body)
 
     before = pulses()
-    await eventually_async(lambda: all(pulses()[node] >= before[node] + 3 for node in group.ports), TOLD_S, "all pulses come")
+    await eventually_async(lambda: all(pulses()[node] >= before[node] + 3 for node in group.ports), TOLD_S, "all heartbeats arrive")
 
 
 async def test_an_outage_is_told_once_and_its_end_once_by_three_nodes_together(tmp_path: Path) -> None:
-    """Who is more patient is never told of it, but of the new leader."""
+    """A channel with a longer delay is not notified of the outage, only of the new leader."""
     async with receiving() as people, receiving() as patient:
         sections = {
             "notifications": {
@@ -52,10 +52,10 @@ async def test_an_outage_is_told_once_and_its_end_once_by_three_nodes_together(t
             await order(group, "pause", "cache", "--yes")
             first = await group.leader()
             group.kill(first)
-            await eventually_async(people.told, TOLD_S, "the outage is told")
+            await eventually_async(people.told, TOLD_S, "the outage is notified")
             await order(group, "resume", "cache")
             leader = await group.whole()
-            await eventually_async(lambda: len(people.told()) > 1 and patient.told(), TOLD_S, "and its end")
+            await eventually_async(lambda: len(people.told()) > 1 and patient.told(), TOLD_S, "the recovery is notified")
             await all_live_on(people, group)
 
             began, over = people.told()

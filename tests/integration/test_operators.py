@@ -1,4 +1,4 @@
-"""What an operator asks of a running group, by the real command line: switchover, pause, resume, and the daemons' signals."""
+"""Tests of operator commands on a running group with the real CLI: switchover, pause, resume, and signals to the daemons."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.servers.group import ClusterOptions, TestGroup, running_group
 
 PATIENT = {"ttl": "8s", "renew": "1s", "fence_budget": "500ms"}
 OUTLASTS_A_START = PATIENT | {"ttl": "20s"}
-"""An agent's start needs seconds of the processor, and on a busy machine gets them slowly."""
+"""Starting an agent takes seconds of CPU time, which can take much longer on a busy machine."""
 
 
 @pytest.fixture
@@ -27,7 +27,7 @@ async def group(postgres_bin: Path, request: pytest.FixtureRequest) -> AsyncIter
 
 
 async def quorate(group: TestGroup, *words: str) -> tuple[int, str]:
-    """One command of a user; its exit code and everything it printed."""
+    """Run a `quorate` command and return its exit code and combined output."""
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "agent", *words, "--config", str(group.cluster.config_file),
         stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
@@ -57,7 +57,7 @@ async def test_a_switchover_goes_to_whoever_is_named_but_not_to_who_cannot_lead(
     await group.whole()
     leader = group.leader
     sync = await sync_set(group)
-    outside = next(name for name in group.others if name not in sync)  # the set is changed first
+    outside = next(name for name in group.others if name not in sync)  # for this target the sync set must change first
     for heir in (*sync, outside, leader):
         code, said = await quorate(group, "switchover", "main", "--to", heir, "--reason", "a test", "--yes")
         assert code == 0, f"{said}\n{group.logs()}"
@@ -71,7 +71,9 @@ async def test_pause_keeps_everything_as_it_is_and_resume_ends_it(group: TestGro
     code, said = await quorate(group, "pause", "main", "--reason", "longer work", "--yes")
     assert code == 0, said
     await group.freeze_agent(group.leader)
-    await holds_async(lambda: group.sampler.wrote() == (group.leader,) and group.sampler.members[group.leader].running, 12, "it leads on")
+    await holds_async(
+        lambda: group.sampler.wrote() == (group.leader,) and group.sampler.members[group.leader].running, 12, "the leader stays primary"
+    )
     group.signal_agent(group.leader, signal.SIGCONT)
     code, said = await quorate(group, "resume", "main", "--reason", "done")
     assert code == 0, f"{said}\n{group.logs()}"
@@ -93,7 +95,7 @@ async def test_a_leaders_agent_goes_on_after_a_restart_within_ttl_and_says_what_
     log = (group.cluster.directory / f"{group.leader}.agent.log").read_text()
     assert "fenced in" in log.splitlines()[-2], log[-2000:]
     await group.new_leader()
-    assert not group.cluster.servers[group.leader].processes(), "the watchdog has fenced it"
+    assert not group.cluster.servers[group.leader].processes(), "the watchdog has fenced the server"
     group.cluster.start_agent(group.leader)
     await group.whole()
 
@@ -114,5 +116,5 @@ async def test_reload_takes_a_good_file_and_leaves_all_as_it_is_for_a_bad_one(gr
         seen = await group.status(group.leader)
         return seen is not None and (seen.lease_remaining_s or 0) > 8
 
-    await eventually_async(longer, 5, "the longer ttl is in force")
+    await eventually_async(longer, 5, "the longer ttl is in effect")
     assert await group.whole() == group.leader

@@ -1,4 +1,4 @@
-"""`failover`, `recover` and `reinit` as an operator uses them: the real command line, with the command that `status` names."""
+"""Tests of `failover`, `recover` and `reinit` with the real CLI, using the commands that `status` recommends."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ async def group(postgres_bin: Path) -> AsyncIterator[TestGroup]:
 
 
 async def quorate(group: TestGroup, *words: str) -> tuple[int, Any]:
-    """Run a command without a terminal. Returns its exit code and its JSON output."""
+    """Run a command without a terminal. Return its exit code and its JSON output."""
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "agent", *words, "--config", str(group.cluster.config_file), "--output", "json",
         stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE,
@@ -52,7 +52,7 @@ async def status_when(group: TestGroup, node: str, condition: Callable[[GroupSta
 
 
 async def advised(group: TestGroup, node: str, kind: str) -> list[str]:
-    """The arguments of the command of this kind, once the node's status names it."""
+    """Wait until the node's status recommends a command of this type, and return its arguments."""
     status = await status_when(group, node, lambda seen: seen.verdict and seen.verdict.step.command.startswith(f"quorate {kind} "))
     assert status.verdict is not None
     return status.verdict.step.command.split()[1:]

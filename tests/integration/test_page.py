@@ -1,4 +1,4 @@
-"""The web UI in a real browser, with an agent whose status the test sets: groups, operator requests, and an unreachable agent.
+"""Tests of the web UI in a real browser with a fake agent: groups, operator requests, and an unreachable agent.
 
 test_page_checks.py covers the list of checks, and test_page_of_a_group.py a real group.
 """
@@ -33,12 +33,12 @@ async def face() -> Face:
 
 @pytest.fixture
 async def page(browser: Browser, face: Face) -> AsyncIterator[Page]:
-    """Open, and it has asked its agent."""
+    """Provide the page, opened and showing the agent's status."""
     async with serving(face) as port:
         page = Page(browser)
         await asyncio.to_thread(browser.open, f"http://127.0.0.1:{port}/")
         await page.says("h1", "pg-main")
-        await asyncio.to_thread(browser.errors)  # those of the page before
+        await asyncio.to_thread(browser.errors)  # discard the errors of the previous page
         yield page
         assert await asyncio.to_thread(browser.errors) == []
 
@@ -79,7 +79,7 @@ async def test_an_order_is_asked_twice_and_recorded_with_its_reason(page: Page, 
     await page.press(".orders button")
     await page.run("document.querySelector('input[name=why]').value = '<b>kernel</b> update'")
     await page.press("#order-go")
-    assert face.intents == {}, "asked once more"
+    assert face.intents == {}, "the page asks for confirmation first"
     assert await page.text("#order-go") == "Yes, switch over now"
     await page.press("#order-go")
     await page.says("#order-answer", "done: pg2 leads")
@@ -156,7 +156,7 @@ async def test_recent_failovers_stay_in_the_banner_and_their_phases_are_to_scale
 
 
 async def test_who_stands_on_a_button_stays_there_and_hears_each_change_once(page: Page, face: Face) -> None:
-    """With a keyboard and a screen reader: for_s moves on, and is no news."""
+    """The growing duration `for_s` must not make a screen reader repeat the announcement."""
     count = "window.said = 0; new MutationObserver(() => { window.said += 1; }).observe(document.getElementById('said'), {childList: true})"
     await page.run(f"document.querySelector('.orders button').focus(); {count}")
     for for_s in (41.0, 42.0, 43.0):

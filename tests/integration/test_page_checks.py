@@ -1,4 +1,4 @@
-"""The web UI's list of checks in a real browser, on a phone and on a desktop, with an agent whose results the test sets."""
+"""Tests of the web UI's list of checks in a real browser, at phone and desktop widths, with a fake agent."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ DISK_LOW = replace(DISK, status="degraded")
 
 @dataclass
 class TwoNodes(Face):
-    """pg1 answers, and knows the checks of pg2. There is no group."""
+    """A fake agent on pg1 that also knows the checks of pg2. There is no group."""
 
     own: tuple[CheckStatus, ...] = (DB, SHOP)
     other: tuple[CheckStatus, ...] = (DISK,)
@@ -78,7 +78,7 @@ class TwoNodes(Face):
 
 @dataclass
 class Site:
-    """The agent, and a browser that can open its page."""
+    """The fake agent and a browser that can open its page."""
 
     nodes: TwoNodes
     browser: Browser

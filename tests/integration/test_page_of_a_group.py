@@ -1,8 +1,8 @@
-"""The status page while a real group is in trouble: a failover, a pause, a dead leader in it, a lost host, and nobody who takes writes.
+"""Tests of the web UI for a real group during a failover, a pause, a crash while paused, a lost host and a write outage.
 
-In each state the verdict and the next step are visible without scrolling, on a phone and on a desktop. This test takes the pictures of a
-failover and an outage in docs/status.md: `PICTURES=docs/images .venv/bin/python -m pytest tests/integration/test_page_of_a_group.py`
-replaces those that the directory has, and fills an empty one with all.
+In each state the verdict and the next step must be visible without scrolling, on a phone and on a desktop. This test also takes the
+screenshots in docs/status.md: `PICTURES=docs/images .venv/bin/python -m pytest tests/integration/test_page_of_a_group.py` replaces the
+screenshots that exist in that directory, or writes all of them if it is empty.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 
 class Page:
-    """What somebody sees who opens the page of one agent."""
+    """The web UI of one agent, open in a browser."""
 
     def __init__(self, browser: Browser, group: RedisGroup) -> None:
         self._browser = browser
@@ -45,7 +45,7 @@ class Page:
         await self._do(self._browser.open, f"http://{self._group.api[node]}/")
 
     async def shows(self, name: str, level: str, *said: str, command: str = "") -> None:
-        """Wait until the page that is open says this by itself; then it does so on each screen, all in sight."""
+        """Wait until the open page shows this state without a reload, then assert that it is visible at each screen size."""
 
         async def is_said() -> bool:
             text = " ".join((await self._do(self._browser.text, "main")).split())
@@ -61,7 +61,7 @@ class Page:
         assert await self._do(self._browser.errors) == []
 
     async def lists_as_unhealthy(self, check: str) -> None:
-        """On every node, with its latencies."""
+        """Wait until the check is listed as unhealthy on every node, with its latency graph."""
         script = "return [...document.querySelectorAll('.check[data-status=unhealthy]:has(.line)')].map((row) => row.dataset.key)"
 
         async def is_listed() -> bool:
@@ -77,7 +77,7 @@ class Page:
             await self._do(self._browser.picture, self._pictures / file)
 
     async def order(self, words: str, why: str) -> None:
-        """Press a button as a person does: asked twice, with a reason and a token."""
+        """Click an action button, enter a reason and a token, confirm, and wait for the result."""
         press = partial(self._do, self._browser.run)
         await press("[...document.querySelectorAll('.orders button')].find((one) => one.textContent === arguments[0]).click()", words)
         for field, value in (("why", why), ("token", TOKEN)):
@@ -91,13 +91,13 @@ class Page:
         async def is_done() -> bool:
             return (await answer()).startswith("done")
 
-        await eventually_async(is_done, WITHIN_S, "the order is carried out")
+        await eventually_async(is_done, WITHIN_S, "the request is carried out")
         await press("document.getElementById('order-leave').click()")
 
 
 @pytest.fixture
 async def shop() -> AsyncIterator[asyncio.Server]:
-    """What a check asks."""
+    """Provide a TCP server as the target of a check."""
 
     async def hang_up(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.close()
@@ -165,6 +165,6 @@ async def test_whoever_is_woken_sees_what_is_wrong_and_what_to_do(group: RedisGr
 
 
 def end(group: RedisGroup, name: str) -> None:
-    """The whole host is gone: its agent, then its server."""
+    """Simulate the loss of a host by killing its agent and then its server."""
     group.end_agent(name)
     group.kill(name)

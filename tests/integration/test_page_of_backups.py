@@ -1,4 +1,4 @@
-"""The web UI of a real group with backups, drills and a staged restore."""
+"""Tests of the web UI for a real group with backups, drills and a staged restore."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The web UI during a rollout through real proxies."""
+"""Tests of the web UI during a rollout through real proxies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chromium signs in to the web UI at an address that is not loopback, in a network of the test's own."""
+"""Tests that Chromium can sign in to the web UI at a non-loopback address, in a private network namespace."""
 
 from __future__ import annotations
 

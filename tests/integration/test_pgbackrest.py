@@ -1,4 +1,4 @@
-"""The module that drives pgBackRest, against the real program."""
+"""Tests of the pgBackRest wrapper with the real program."""
 
 from __future__ import annotations
 
@@ -45,7 +45,8 @@ async def test_a_backup_is_listed_and_each_failure_names_its_cause(monkeypatch):
                 await stanza.back_up(2, "full", from_standby=False, on_progress=print)
 
             name = "main-archive.lock" if repositories.version < (2, 53) else "main-archive-1.lock"
-            with (config.with_suffix(".lock") / name).open("w") as lock:  # as by the archiver, which fails without a stanza
+            # Like the archiver, which holds the lock while it fails without a stanza.
+            with (config.with_suffix(".lock") / name).open("w") as lock:
                 chown_to_os_user(Path(lock.name))
                 fcntl.flock(lock, fcntl.LOCK_EX)
                 creation = asyncio.create_task(stanza.create())
@@ -97,7 +98,7 @@ async def test_root_can_set_up_backups_although_peer_authentication_rejects_it(t
 
 
 async def backup_command(server: PostgresServer, config: Path, directory: Path, *words: str) -> tuple[int | None, str]:
-    """`quorate backup ...` on a group of this one server, which has no agent."""
+    """Run `quorate backup ...` on a group that has only this server and no agent."""
     instance = {"data_dir": server.data_dir, "socket_dir": server.socket_dir, "bin_dir": server.bin_dir}
     members = {"n1": {"port": server.port, **instance}}
     group = {"engine": "postgres", "members": members, "backups": {"pgbackrest": {"config": config}}}
@@ -172,7 +173,7 @@ async def test_the_archiver_cannot_run_while_a_file_is_sent_to_one_repository():
                 await eventually_async(lambda: failures() > before, what="the archiver has tried again")
                 assert (bool(frozen), runs()) == (True, set())
 
-                with pytest.raises(ActionError):  # as by the next agent
+                with pytest.raises(ActionError):  # a second sender, like that of a restarted agent
                     await archive_relay.send(stanza, options, 1, path)
                 await archive_relay.send(stanza, options, 2, path)
                 assert [len(repositories.archived(name, number)) for number in (1, 2)] == [0, 1]

@@ -1,4 +1,4 @@
-"""Servers as people have them: settings elsewhere than quorate writes them, an archive that hangs, a standby that somebody else started."""
+"""Tests with existing servers: settings outside quorate's files, a hanging archive, a standby that was started manually."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ VERSIONS = oldest_and_newest()
 
 @dataclass
 class Pair:
-    """A primary, and a standby of it that its tests started."""
+    """A primary and a standby that the test started without quorate."""
 
     a: Member
     b: Member
 
 
 def set_in_file(server: PostgresServer, **settings: str) -> None:
-    """In its own configuration, as an administrator does."""
+    """Append settings to the server's main configuration file, as an administrator would."""
     with server.config_file.open("a", encoding="utf-8") as file:
         file.writelines(f"{name} = '{value}'\n" for name, value in settings.items())
 
@@ -50,13 +50,13 @@ async def pair(request: pytest.FixtureRequest) -> AsyncIterator[Pair]:
 
 
 async def start_anew(one: Member) -> None:
-    """As its agent does."""
+    """Stop and start the server as its agent would."""
     await one.do(Stop(one.instance, one.session))
     await one.do(Start(one.instance, one.session))
 
 
 async def test_whatever_the_configuration_says_quorates_settings_count(pair: Pair) -> None:
-    """Names for which commits wait, as Patroni leaves them; an encoding that answers bytes; ALTER SYSTEM that is forbidden."""
+    """The configuration has sync names as Patroni leaves them, an encoding that returns bytes, and ALTER SYSTEM disabled."""
     a = pair.a
     b = pair.b
     for server in (a.server, b.server):
@@ -94,7 +94,7 @@ async def test_a_standby_starts_with_at_least_what_its_primary_had(pair: Pair) -
         return seen.restart_reason if seen.state is ServiceState.STANDBY and "max_connections" in seen.restart_reason else ""
 
     b.server.psql("SELECT 1")
-    assert "max_connections is" in await eventually_async(must_restart, 30, "its replay is paused, and it is known why")
+    assert "max_connections is" in await eventually_async(must_restart, 30, "replay is paused and the cause is reported")
     await service.close()
     await start_anew(b)
     assert (b.server.psql("SHOW max_connections"), b.server.psql("SHOW max_worker_processes")) == ("77", "33")
@@ -118,13 +118,13 @@ async def test_a_clean_end_does_not_wait_for_the_archive(pair: Pair, tmp_path: P
 
 
 async def test_an_archive_that_hangs_holds_up_no_choice(pair: Pair) -> None:
-    """The startup process waits for the program, and hears nothing meanwhile."""
+    """The startup process handles no requests while it waits for restore_command."""
     a = pair.a
     b = pair.b
     set_in_file(b.server, restore_command="sleep 100")
     b.server.psql("SELECT pg_reload_conf()")
     a.server.kill()
-    await eventually_async(lambda: "sleep 100" in "".join(_commands_of(b.server)), 20, "it asks the archive")
+    await eventually_async(lambda: "sleep 100" in "".join(_commands_of(b.server)), 20, "restore_command is running")
     position = await b.do(StopReceiving(b.instance, b.session))
     assert position.lsn > 0
     await b.do(Promote(b.instance, b.session))
@@ -157,7 +157,7 @@ async def test_a_slot_of_a_server_outside_is_kept_and_moved_on(pair: Pair) -> No
 
 
 async def test_the_slot_of_a_node_that_left_the_group_is_dropped(pair: Pair) -> None:
-    """It would keep WAL until the disk is full."""
+    """The slot would retain WAL until the disk is full."""
     a = pair.a
     b = pair.b
     for node in ("b", "left"):
@@ -171,5 +171,5 @@ async def test_the_slot_of_a_node_that_left_the_group_is_dropped(pair: Pair) -> 
     async def is_dropped() -> bool:
         return await slots() == slot_name("b")
 
-    await eventually_async(is_dropped, 30, "only the member's own is left")
+    await eventually_async(is_dropped, 30, "only the current member's slot is left")
     await service.close()

@@ -1,4 +1,4 @@
-"""A Postgres that ran before quorate came: clients go on while agents are installed, and when the last one is there."""
+"""Tests that a running Postgres keeps serving clients while the agents are installed and when the group bootstraps."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ pytestmark = pytest.mark.slow
 
 WRITE = "INSERT INTO quorate_demo SELECT coalesce(max(id), 0) + 1 FROM quorate_demo RETURNING id"
 ALONE_S = 8.0
-"""Longer than the agent's and the watchdog's patience with a service that takes writes without a lease."""
+"""Longer than the agent and the watchdog tolerate a service that accepts writes without a lease."""
 
 
 async def test_agents_that_are_installed_one_by_one_leave_the_running_primary_alone(postgres_bin: Path) -> None:
-    cluster = Cluster(ClusterOptions(postgres_bin, {"ttl": "2s", "renew": "400ms", "fence_budget": "300ms"}))  # ALONE_S outlasts it
+    cluster = Cluster(ClusterOptions(postgres_bin, {"ttl": "2s", "renew": "400ms", "fence_budget": "300ms"}))  # shorter than OBSERVE_S
     try:
         await cluster.prepare()
         first = cluster.servers[MEMBERS[0]]
@@ -38,7 +38,7 @@ async def test_agents_that_are_installed_one_by_one_leave_the_running_primary_al
         group = TestGroup(cluster, "", Sampler({}))
         leader = await group.whole()
         assert leader == MEMBERS[0], "it has the newest data"
-        assert first.psql("SELECT pg_postmaster_start_time()") == life, "it leads as it runs"
+        assert first.psql("SELECT pg_postmaster_start_time()") == life, "it became the leader without a restart"
         assert cluster.servers[leader].psql("SELECT count(*) FROM quorate_demo") == written
     finally:
         await cluster.close_uninterruptibly()

@@ -1,4 +1,4 @@
-"""What the first command says of a team's own Postgres, and what the last one leaves of it: `config check --node` and `leave`."""
+"""Tests of `config check --node` before quorate takes over an existing Postgres, and of `leave` when it hands it back."""
 
 from __future__ import annotations
 
@@ -63,13 +63,13 @@ async def test_a_slot_that_a_failover_would_lose_is_told_before(pair: tuple[Post
 async def test_a_standby_that_was_handed_back_waits_for_nobody_once_it_is_promoted(
     pair: tuple[PostgresServer, PostgresServer], tmp_path: Path
 ) -> None:
-    """It led once, and has kept for whom its commits waited then."""
+    """The standby is a former leader and still has its synchronous_standby_names."""
     standby = pair[1]
     standby.psql("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (\"quorate/a\")'")
     standby.psql("SELECT pg_reload_conf()")
     standby.psql("SELECT pg_create_physical_replication_slot('archive', true)")
     assert (await hand_back(load(write_file(tmp_path, pair, KEPT), {}), "main", "b")).startswith("a standby")
-    assert standby.psql("SELECT count(*) FROM pg_replication_slots") == "0", "nobody moves it on any more"
+    assert standby.psql("SELECT count(*) FROM pg_replication_slots") == "0", "no agent would advance the slot any more"
     standby.psql("SELECT pg_promote()")
     assert standby.psql("SHOW synchronous_standby_names") == ""
     standby.psql("CREATE TABLE t AS SELECT 1")

@@ -1,4 +1,4 @@
-"""What `failover`, `recover` and `reinit` need of the Postgres adapter, on real servers that share a WAL archive."""
+"""Tests of the Postgres adapter operations behind `failover`, `recover` and `reinit`, with servers that share a WAL archive."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Pair:
         return service
 
     async def archives(self, node: Member) -> None:
-        """Wait until everything that it has written is in the archive."""
+        """Wait until all WAL that the node has written is in the archive."""
         segment = node.server.psql("SELECT pg_walfile_name(pg_logical_emit_message(false, '', ''))")
         node.server.psql("SELECT pg_switch_wal()")
         await eventually_async(lambda: (self.archive / segment).exists() and not files.waiting_for_archive(node.server.data_dir))
@@ -89,7 +89,7 @@ def promotions(*timelines: int) -> tuple[Promotion, ...]:
     return tuple(Promotion(timeline, "x", timeline, 1, 1) for timeline in timelines)
 
 
-# ------------------------------------------------------------------ a held member
+# ------------------------------------------------------------------ a diverged member that is kept read-only
 
 
 @pytest.mark.parametrize(
@@ -195,7 +195,7 @@ async def test_a_restore_stays_at_its_target_and_archives_beside_a_timeline_of_i
     b.server.psql("INSERT INTO t VALUES (4)")
     await pair.archives(b)
     b.server.kill()
-    for number in (3, 5):  # one that the group knows of, and a test restore beyond a gap
+    for number in (3, 5):  # a timeline that the group knows, and one from a test restore after a gap
         shutil.copy(pair.archive / "00000002.history", pair.archive / f"{number:08X}.history")
         chown_to_os_user(pair.archive / f"{number:08X}.history")
     assert (await service.read(5.0)).position.timeline == 1

@@ -1,4 +1,4 @@
-"""ACL users and modules that differ between real Redis servers."""
+"""Tests that differences in ACL users and modules between real Redis servers are reported."""
 
 from __future__ import annotations
 

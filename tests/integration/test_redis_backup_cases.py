@@ -1,4 +1,4 @@
-"""The slower cases of Redis backups, with real agents, Redis and restic."""
+"""Slower tests of Redis backups, with real agents, Redis and restic."""
 
 from __future__ import annotations
 
@@ -109,8 +109,10 @@ async def test_append_only(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("part", "settings"), [("Redis", APPEND_ONLY), ("Valkey", {})], ids=["Redis", "Valkey"])
 async def test_new_hosts(tmp_path: Path, part: str, settings: dict[str, str]) -> None:
+    """A group is created from a backup on new hosts. The name is short because tmp_path contains it, and socket paths are limited."""
     repositories = ResticRepositories(tmp_path, 2)
-    (old, new) = (tmp_path / "o", tmp_path / "n")
+    old = tmp_path / "o"
+    new = tmp_path / "n"
     old.mkdir()
     new.mkdir()
     async with running_redis_group(require_part(part), old, settings, repositories.keys()) as group:
@@ -294,7 +296,7 @@ async def test_damaged_metadata_does_not_silently_select_an_older_snapshot(tmp_p
 
 
 async def test_copies_leave_production_alone(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Every group has other ports. The copies keep nothing, so they would delete every snapshot that they could."""
+    """Each group has different ports. The clones retain nothing, so they would delete every snapshot that they could."""
     tmp_path = tmp_path_factory.mktemp("copies")  # short enough for the socket of a restored copy
     repositories = ResticRepositories(tmp_path)
 

@@ -1,4 +1,4 @@
-"""Back up and restore a Redis group as a user does, with real agents, Redis and restic."""
+"""Tests of backing up and restoring a Redis group through the CLI, with real agents, Redis and restic."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Servers that ran before quorate came: whose data a new group begins with."""
+"""Tests of which data a new group starts with when its Redis servers were already running."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 @asynccontextmanager
 async def unformed(folder: Path, settings: Mapping[str, str], keys: Mapping[str, object] | None = None) -> AsyncIterator[RedisGroup]:
-    """Nothing of it runs yet."""
+    """Yield a group that is not bootstrapped and of which nothing is running."""
     group = RedisGroup(require_part("Redis"), folder, settings, keys or {})
     try:
         yield group
@@ -26,7 +26,7 @@ async def unformed(folder: Path, settings: Mapping[str, str], keys: Mapping[str,
 
 
 async def test_the_running_master_leads_and_not_a_replica_that_was_cut_off_long_ago(tmp_path: Path) -> None:
-    """An append-only file keeps no offset, so that after its stop the master's is lower than the replica's."""
+    """An append-only file stores no offset, so after a stop the master's offset is lower than the replica's."""
     async with unformed(tmp_path, {"appendonly": "yes"}) as group:
         with group.config_file("r2").open("a", encoding="utf-8") as file:
             file.write(f"replicaof 127.0.0.1 {group.ports['r1']}\nmasteruser quorate-replica\nmasterauth {PASSWORD}\n")
@@ -34,7 +34,7 @@ async def test_the_running_master_leads_and_not_a_replica_that_was_cut_off_long_
             group.start_by_hand(name)
         await eventually_async(lambda: group.facts("r2").get("master_link_status") == "up", 15, "r2 follows")
         assert await group.ask("r1", "SET", "a", "old") == "OK"
-        await eventually_async(lambda: "old" in group.said("r2", "GET", "a"), 5, "r2 has it")
+        await eventually_async(lambda: "old" in group.said("r2", "GET", "a"), 5, "r2 has the key")
         await group.ask("r1", "ACL", "SETUSER", "quorate-replica", "off")
         await group.ask("r1", "CLIENT", "KILL", "TYPE", "replica")
         assert await group.ask("r1", "SET", "a", "new") == "OK"
@@ -44,7 +44,7 @@ async def test_the_running_master_leads_and_not_a_replica_that_was_cut_off_long_
 
 
 async def test_a_master_that_saves_for_long_before_it_joins_is_not_killed(tmp_path: Path) -> None:
-    """While it saves it answers nobody, and nobody else has its data."""
+    """The master is unresponsive while it saves, and no other server has its data."""
     async with unformed(tmp_path, {"save": "3600 1"}, {"quorum": {"patience": "500ms"}}) as group:
         group.start_by_hand("r1")
         await eventually_async(lambda: "PONG" in group.said("r1", "PING"), 5, "r1 answers")

@@ -1,4 +1,4 @@
-"""Three agents, three Redis servers and no Sentinel on one host: who leads after each kind of end, and that nobody's data is wiped."""
+"""Tests with three agents and three Redis servers, without Sentinel: which member leads after each failure, and that no data is wiped."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CONFIRMED = ("--yes", "--accept-data-loss")
 
 
 async def command(group: RedisGroup, *words: str) -> str:
-    """What a person types."""
+    """Run a `quorate` command and return its combined output."""
     config = ("--config", str(group.folder / "quorate.yaml"))
     # Its own session gives it the same share of the CPU as each agent. In pytest's, it would compete with all other workers for one share.
     process = await asyncio.create_subprocess_exec(
@@ -42,7 +42,7 @@ async def command(group: RedisGroup, *words: str) -> str:
 
 
 async def says(group: RedisGroup, word: str, sentence: str) -> None:
-    """Wait until `status` or `explain` tells people this."""
+    """Wait until the output of `status` or `explain` contains the sentence."""
 
     async def said() -> bool:
         return sentence in " ".join((await command(group, word, "cache")).split())
@@ -51,17 +51,19 @@ async def says(group: RedisGroup, word: str, sentence: str) -> None:
 
 
 async def replicated(group: RedisGroup, key: str, value: str) -> None:
-    """Write to the leader, and wait until everybody has it."""
+    """Write to the leader and wait until all replicas have the value."""
     (leader,) = group.masters()
     assert group.said(leader, "SET", key, value).startswith("+OK")
     others = [name for name in group.ports if name != leader]
-    await eventually_async(lambda: all(f"\r\n{value}\r\n" in group.said(name, "GET", key) for name in others), 5, "all have it")
+    await eventually_async(lambda: all(f"\r\n{value}\r\n" in group.said(name, "GET", key) for name in others), 5, "all replicas have it")
 
 
 async def on_disk(group: RedisGroup) -> None:
-    """Wait until each append-only file holds the copy that a replica began with: Redis writes it beside its work."""
+    """Wait until no append-only file is being rewritten. A replica writes its initial copy to that file in the background."""
     idle = {"aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"}
-    await eventually_async(lambda: all(idle <= set(group.said(name, "INFO", "persistence").split()) for name in group.ports), 10, "on disk")
+    await eventually_async(
+        lambda: all(idle <= set(group.said(name, "INFO", "persistence").split()) for name in group.ports), 10, "rewrites end"
+    )
 
 
 async def test_the_master_is_killed_and_comes_back_as_a_replica(tmp_path: Path) -> None:
@@ -96,7 +98,7 @@ async def test_hosts_that_shut_down_one_after_another_hand_over_and_keep_the_dat
 
 
 async def test_a_leader_restarted_in_place_lets_whoever_has_the_data_lead(tmp_path: Path) -> None:
-    """Nothing is saved here: promoted again, it would have its replicas throw away what they have."""
+    """Persistence is off, so promoting the empty server again would make its replicas discard their data."""
     keys = {"on_crash": "restart"}
     async with running_redis_group(require_part("Redis"), tmp_path, keys=keys) as group:
         first = await group.whole()
@@ -123,16 +125,16 @@ async def test_a_switchover_loses_nothing_and_copies_nothing(tmp_path: Path) -> 
 
 
 async def test_without_its_agent_the_watchdog_ends_the_master_wherever_it_saves(tmp_path: Path) -> None:
-    """CONFIG SET dir changes its working directory, by which its processes are found."""
+    """CONFIG SET dir changes the working directory, which quorate uses to find the server's processes."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"enable-protected-configs": "yes"}) as group:
         first = await group.whole()
         await replicated(group, "a", "one")
         (tmp_path / "elsewhere").mkdir()
         assert await group.ask(first, "CONFIG", "SET", "dir", str(tmp_path / "elsewhere")) == "OK"
-        await holds_async(lambda: group.masters() == (first,), 6.0, "it leads on")
+        await holds_async(lambda: group.masters() == (first,), 6.0, "the master keeps leading")
         group.end_agent(first)
         second = await group.leader(but=first)
-        assert group.said(first, "PING") == "", "its watchdog has ended it"
+        assert group.said(first, "PING") == "", "the watchdog has killed the server"
         assert not service_pids(str(group.data_dir(first)), os.geteuid())
         assert "one" in group.said(second, "GET", "a")
 
@@ -142,7 +144,7 @@ async def test_status_speaks_of_it_as_of_any_group(tmp_path: Path) -> None:
         await group.whole()
 
         async def names_the_master() -> bool:
-            """On a busy machine another one may lead by now."""
+            """On a busy machine the leader may have changed, so compare with the current master."""
             (seen,) = json.loads(await command(group, "status", "--output", "json"))["groups"]
             return seen["engine"] == "redis" and (seen["leader"],) == group.masters()
 
@@ -150,7 +152,7 @@ async def test_status_speaks_of_it_as_of_any_group(tmp_path: Path) -> None:
 
 
 async def test_a_leader_that_came_back_without_its_data_wipes_nobody_whose_agent_is_away(tmp_path: Path) -> None:
-    """It has followed before: what it knew of the leader's data then must not pass for its own."""
+    """The leader was a replica before. The position that it recorded then must not be taken for its current data."""
     async with running_redis_group(require_part("Redis"), tmp_path) as group:
         first = await group.whole()
         leader, *_ = (name for name in group.ports if name != first)
@@ -169,7 +171,7 @@ async def test_a_leader_that_came_back_without_its_data_wipes_nobody_whose_agent
 
 
 async def test_the_last_member_that_is_left_is_not_killed_while_it_saves(tmp_path: Path) -> None:
-    """Somebody restarts it; its final save takes longer than the lease lasts."""
+    """An operator restarts the server, and its final save takes longer than the lease."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"save": "3600 1"}) as group:
         last = await group.whole()
         for name in group.ports:
@@ -180,7 +182,7 @@ async def test_the_last_member_that_is_left_is_not_killed_while_it_saves(tmp_pat
         await group.fill(last, keys=2000, save_s=8.0)
         (pid, *_) = service_pids(str(group.data_dir(last)), os.geteuid())
         os.kill(pid, signal.SIGTERM)
-        await eventually_async(lambda: pid not in service_pids(str(group.data_dir(last)), os.geteuid()), 30, "it ends")
+        await eventually_async(lambda: pid not in service_pids(str(group.data_dir(last)), os.geteuid()), 30, "the server exits")
         assert await group.leader() == last
         assert ":2000" in group.said(last, "DBSIZE")
 
@@ -215,13 +217,13 @@ async def test_a_replica_whose_files_do_not_load_copies_the_leader(tmp_path: Pat
 
 
 async def test_after_a_power_cut_whose_append_only_file_loads_leads(tmp_path: Path) -> None:
-    """The last leader's is damaged. Redis keeps no replication id in that file; how old it is was noted beside it."""
+    """The last leader's file is damaged. Redis stores no replication ID in that file, so quorate records its age next to it."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes"}) as group:
         await group.whole()
         await replicated(group, "a", "one")
         await on_disk(group)
         await eventually_async(
-            lambda: all((group.data_dir(name) / POSITIONS_FILE).exists() for name in group.ports), 10, "all have noted it"
+            lambda: all((group.data_dir(name) / POSITIONS_FILE).exists() for name in group.ports), 10, "all ages are recorded"
         )
         first = await group.power_cut()
         for file in (group.data_dir(first) / "appendonlydir").glob("*.incr.aof"):
@@ -235,7 +237,7 @@ async def test_after_a_power_cut_whose_append_only_file_loads_leads(tmp_path: Pa
 
 
 async def test_a_replica_with_an_append_only_file_is_recovered_alone(tmp_path: Path) -> None:
-    """What `explain` tells people to do when only it came back after a power cut, and nothing says how old its data is."""
+    """Only one replica returns after a power cut, and the age of its data is unknown."""
     async with running_redis_group(require_part("Redis"), tmp_path, {"appendonly": "yes", "appendfsync": "always"}) as group:
         await group.whole()
         await replicated(group, "a", "one")
@@ -252,7 +254,7 @@ async def test_a_replica_with_an_append_only_file_is_recovered_alone(tmp_path: P
         async def recovered() -> bool:
             return "done:" in await command(group, "recover", "cache", "--to", left, "--assume-down", down, *CONFIRMED)
 
-        await eventually_async(recovered, 180, "the others have been silent for long enough")
+        await eventually_async(recovered, 180, "the others have been unreachable for long enough")
         assert await group.leader() == left
         assert "one" in group.said(left, "GET", "a")
 

@@ -1,4 +1,4 @@
-"""What a Redis that ended has lost, on real servers: whoever lost the data must never have those who still have it copy that."""
+"""Tests with real servers that a Redis which has lost its data never makes the others copy that loss."""
 
 from __future__ import annotations
 
@@ -48,24 +48,24 @@ async def test_a_replica_that_came_back_empty_is_on_none_of_the_groups_timelines
     await replica.follow("n1", two.guard)
     await two.becomes(master_link_status="up")
     await one.ask("SET", "a", "1")
-    await eventually_async(lambda: two.ask("GET", "a"), 5, "it is received")
+    await eventually_async(lambda: two.ask("GET", "a"), 5, "the replica has the key")
     one.kill()
     two.kill()
     (two.instance.data_dir / "dump.rdb").unlink(missing_ok=True)
     before = read_history(two.instance.data_dir)
     await replica.start(two.guard)
     assert await position(replica) == EMPTY_POSITION
-    assert read_history(two.instance.data_dir) == before, "no false id is remembered"
+    assert read_history(two.instance.data_dir) == before, "no wrong replication ID is recorded"
     await leader.close()
     await replica.close()
 
 
-# ------------------------------------------------------------------ a copy in vain
+# ------------------------------------------------------------------ a full resync that cannot succeed
 
 
 @pytest.mark.parametrize(("comes_back", "why"), [(False, "refuses connections"), (True, "n1 is no longer the primary")])
 async def test_nobody_waits_for_a_copy_of_a_leader_that_is_gone(one: RedisMember, two: RedisMember, why: str, *, comes_back: bool) -> None:
-    """Redis itself would ask it for ever, and meanwhile this replica could not be made the leader."""
+    """Redis itself would retry forever, and this replica could not be promoted in the meantime."""
     await one.do(Start(one.instance))
     replica = service(two, one)
     await replica.start(two.guard)
@@ -79,7 +79,7 @@ async def test_nobody_waits_for_a_copy_of_a_leader_that_is_gone(one: RedisMember
 
 
 async def test_a_copy_that_never_ends_is_told_with_the_setting_that_is_too_small(redis_binary: Path, two: RedisMember) -> None:
-    """Redis begins it anew each second; in between it says that it is receiving."""
+    """Redis restarts the resync every second, and reports that it is receiving in between."""
     with RedisMember(redis_binary, "n1", {"client-output-buffer-limit": "replica 100kb 100kb 1", "repl-backlog-size": "16kb"}) as one:
         leader = service(one, two)
         replica = service(two, one)
@@ -94,12 +94,12 @@ async def test_a_copy_that_never_ends_is_told_with_the_setting_that_is_too_small
             await one.ask("SET", "b", "x" * 200_000)
             return "client-output-buffer-limit" in (await replica.read(2.0)).unhealthy_reason
 
-        await eventually_async(told, 60, "it is unwell")
+        await eventually_async(told, 60, "the replica is reported as unhealthy")
         await leader.close()
         await replica.close()
 
 
-# ------------------------------------------------------------------ what a leader is made with
+# ------------------------------------------------------------------ prerequisites for promotion
 
 
 @ON_BOTH
@@ -110,7 +110,7 @@ async def test_a_copy_that_never_ends_is_told_with_the_setting_that_is_too_small
         ({"rename-command": "REPLICAOF hidden"}, "REPLICAOF is disabled"),
         ({"user": "default on nopass ~* &* +@all -config|set"}, "user default (`admin`) may not run CONFIG SET"),
     ],
-    ids=["no CONFIG", "no REPLICAOF", "no right"],
+    ids=["no CONFIG", "no REPLICAOF", "no permission"],
 )
 async def test_a_server_that_could_not_be_made_leader_says_so_before(
     redis_binary: Path, two: RedisMember, settings: dict[str, str], why: str
@@ -123,7 +123,7 @@ async def test_a_server_that_could_not_be_made_leader_says_so_before(
 
 
 async def test_a_master_that_could_not_be_made_leader_again_is_not_stopped(redis_binary: Path) -> None:
-    """It ran before the group was formed, and its operator hears of it while it still serves."""
+    """The server ran before the group was bootstrapped. The operator learns of the problem while it still serves."""
     with RedisMember(redis_binary, "n1", {"rename-command": 'CONFIG ""'}) as one:
         one.start_by_hand()
         await one.becomes(role="master")
@@ -133,7 +133,7 @@ async def test_a_master_that_could_not_be_made_leader_again_is_not_stopped(redis
 
 
 async def test_why_it_does_not_start_is_known_until_it_does(redis_binary: Path, two: RedisMember) -> None:
-    """As after a power cut that broke its append-only file."""
+    """The append-only file is corrupt, as after a power cut."""
     with RedisMember(redis_binary, "n1", {"appendonly": "yes", "logfile": "own.log"}) as one:
         member = service(one, two)
         await member.start(one.guard)
@@ -167,7 +167,7 @@ async def test_a_lone_master_that_saves_nothing_is_saved_before_it_is_stopped(on
 
 
 async def test_a_master_that_was_found_is_saved_although_its_replica_has_all(one: RedisMember, two: RedisMember) -> None:
-    """It may be the one that the group begins with: an old snapshot must not pass for what it had."""
+    """The group may bootstrap from this server, so an old snapshot must not be taken for its data."""
     one.start_by_hand()
     await one.becomes(role="master")
     await one.ask("SET", "a", "old")
@@ -181,7 +181,7 @@ async def test_a_master_that_was_found_is_saved_although_its_replica_has_all(one
 
 
 async def test_what_was_saved_for_a_stop_is_not_taken_for_the_data_of_a_later_crash(one: RedisMember) -> None:
-    """Its replicas have newer data by then."""
+    """By then the replicas have newer data."""
     one.start_by_hand()
     await one.becomes(role="master")
     await one.ask("SET", "a", "1")
@@ -191,7 +191,7 @@ async def test_what_was_saved_for_a_stop_is_not_taken_for_the_data_of_a_later_cr
     one.kill()
     await one.do(Start(one.instance))
     assert await one.ask("DBSIZE") == 0
-    assert (one.instance.data_dir / f"dump.rdb{SET_ASIDE_SUFFIX}").exists(), "a person may want it"
+    assert (one.instance.data_dir / f"dump.rdb{SET_ASIDE_SUFFIX}").exists(), "an operator may need the file"
 
 
 async def test_a_master_whose_replica_is_behind_is_saved_before_it_is_stopped(redis_binary: Path, two: RedisMember) -> None:
@@ -210,7 +210,7 @@ async def test_a_master_whose_replica_is_behind_is_saved_before_it_is_stopped(re
 
 
 async def test_a_master_that_only_a_stranger_copies_is_saved_before_it_ends(redis_binary: Path, one: RedisMember, two: RedisMember) -> None:
-    """A restored copy or somebody's test: it announces the member's address, as its redis.conf has it, and leads nobody."""
+    """The replica is a restored clone or a test server. It announces a member's address from redis.conf but can never lead."""
     await one.do(Start(one.instance))
     await one.do(Promote(one.instance, 1))
     await one.ask("SET", "a", "1")
@@ -224,7 +224,7 @@ async def test_a_master_that_only_a_stranger_copies_is_saved_before_it_ends(redi
 
 
 async def test_a_dead_replica_makes_no_stop_slow_when_another_one_has_all(redis_binary: Path, one: RedisMember, two: RedisMember) -> None:
-    """Its master lists it as online for a minute."""
+    """The master lists a dead replica as online for a minute."""
     await one.do(Start(one.instance))
     await one.do(Promote(one.instance, 1))
     with RedisMember(redis_binary, "n3") as dead:
@@ -236,12 +236,12 @@ async def test_a_dead_replica_makes_no_stop_slow_when_another_one_has_all(redis_
         os.kill(server.pid, signal.SIGSTOP)
         await one.ask("SET", "a", "1")
         assert await one.do(Stop(one.instance, (two.instance.local, dead.instance.local))) is not None
-    assert not (one.instance.data_dir / "dump.rdb").exists(), "it saves nothing, as it is configured"
+    assert not (one.instance.data_dir / "dump.rdb").exists(), "persistence is off, so nothing is saved"
     assert await two.ask("GET", "a") == "1"
 
 
 async def test_nobody_waits_for_a_long_save_when_a_replica_has_all(redis_binary: Path, two: RedisMember) -> None:
-    """It was killed in the middle of it, so that the save was worth nothing."""
+    """Regression: the server was killed in the middle of the save, which made the save useless."""
     with RedisMember(redis_binary, "n1", {"save": "3600 1000000"}) as one:
         await one.do(Start(one.instance))
         await one.do(Promote(one.instance, 1))
@@ -259,7 +259,7 @@ async def test_nobody_waits_for_a_long_save_when_a_replica_has_all(redis_binary:
         async def took_long() -> bool:
             return int((await one.info())["rdb_last_bgsave_time_sec"]) >= 2
 
-        await eventually_async(took_long, 20, "it has saved")
+        await eventually_async(took_long, 20, "the save has finished")
         one.instance = replace(one.instance, stop_timeout_s=3.0)
         assert await one.do(Stop(one.instance)) is not None
     assert await two.ask("DBSIZE") == 1000
@@ -273,13 +273,13 @@ async def test_a_lone_master_that_saves_for_long_is_left_to_end_by_itself(one: R
     hasty = replace(one.instance, start_timeout_s=0.2, stop_timeout_s=0.1)
     with pytest.raises(ActionError, match="still saving"):
         await Stop(hasty).apply(one.guard)
-    await eventually_async(lambda: find_server(one.instance.data_dir) is None, 20, "it has saved")
+    await eventually_async(lambda: find_server(one.instance.data_dir) is None, 20, "the server has saved and exited")
     await one.do(Start(one.instance))
     assert await one.ask("DBSIZE") == 1000
 
 
 async def test_a_master_without_a_free_connection_goes_on(one: RedisMember) -> None:
-    """Ended by a signal it would save nothing."""
+    """If it were stopped by a signal, it would not save its data."""
     one.start_by_hand()
     await one.becomes(role="master")
     async with connected(one.instance.local) as client:
@@ -291,7 +291,7 @@ async def test_a_master_without_a_free_connection_goes_on(one: RedisMember) -> N
 
 
 async def test_a_master_that_hangs_while_it_is_asked_goes_on(one: RedisMember, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A slow command or disk: nobody can tell whether it has the only copy."""
+    """With a slow command or disk, quorate cannot determine whether the server has the only copy."""
     one.instance = replace(one.instance, query_timeout_s=0.2)
     server = await one.do(Start(one.instance))
     await one.do(Promote(one.instance, 1))
@@ -306,7 +306,7 @@ async def test_a_master_that_hangs_while_it_is_asked_goes_on(one: RedisMember, m
         await Stop(one.instance).apply(one.guard)
     os.kill(server.pid, signal.SIGCONT)
     async with asyncio.timeout(60):
-        assert await one.ask("SET", "b", "2") == "OK", "its writes are paused no more"
+        assert await one.ask("SET", "b", "2") == "OK", "writes are no longer paused"
     assert await one.ask("GET", "a") == "1"
 
 

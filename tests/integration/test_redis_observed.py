@@ -1,4 +1,4 @@
-"""Whether a real Redis takes writes, asked by a write that changes nothing; and what its agent makes of one that is busy."""
+"""Tests of the write probe that changes no data, and of how the agent classifies a busy server, with real Redis."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ async def test_one_that_cannot_save_refuses_writes(master: RedisMember) -> None:
     await eventually_async(cannot_save, 10, "MISCONF")
     text = TEXT.format(port=master.port, folder=Path(master.folder))
     told = await redis_service(parse(text, "f", {}), "cache", "r1").read(2.0)
-    assert "cannot save its data to disk" in told.write_refusal, "its own agent tells it, too"
+    assert "cannot save its data to disk" in told.write_refusal, "the local agent reports it too"
     await master.ask("CONFIG", "SET", "stop-writes-on-bgsave-error", "no")
     assert (await redis_service(parse(text, "f", {}), "cache", "r1").read(2.0)).write_refusal == ""
 
@@ -140,7 +140,7 @@ async def test_one_that_is_busy_with_a_script_hangs(master: RedisMember) -> None
         view = await service.read(2.0)
         return view.state is ServiceState.HUNG and "long-running script" in view.sentence
 
-    await eventually_async(is_hung, 10, "it is busy")
+    await eventually_async(is_hung, 10, "the server is reported as hung")
     await master.ask("SCRIPT", "KILL")
     with suppress(ActionError):
         await script

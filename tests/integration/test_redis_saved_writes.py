@@ -1,4 +1,4 @@
-"""A Redis primary crashes with saved writes that its replicas lack. They are served again, or kept in files that Redis can load."""
+"""Tests that saved but unreplicated writes of a crashed Redis primary are served again, or kept in loadable files."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ FILL = "for i = 1, ARGV[1] do redis.call('SET', 'lagging:' .. i, string.rep('x',
 
 
 async def write_unreplicated(group: RedisGroup, leader: str, keys: int) -> None:
-    """The replicas are disconnected and cannot log in again, until the primary restarts."""
+    """Disconnect the replicas and block their login until the primary restarts, then write keys."""
     await group.ask(leader, "ACL", "SETUSER", "quorate-replica", "off")
     await group.ask(leader, "CLIENT", "KILL", "TYPE", "replica")
     await group.ask(leader, "EVAL", FILL, 0, keys)
@@ -37,7 +37,7 @@ async def write_unreplicated(group: RedisGroup, leader: str, keys: int) -> None:
     ids=["appendonly", "rewrite", "dump"],
 )
 async def test_a_primary_without_a_candidate_restarts_from_its_files(tmp_path: Path, settings: dict[str, str], last_command: str) -> None:
-    """A fork for a rewrite is when Redis usually runs out of memory, and the file is then a new one."""
+    """Redis typically runs out of memory when it forks for a rewrite, and by then it has started a new file."""
     async with running_redis_group(require_part("Redis"), tmp_path, settings | SLOW_LOAD) as group:
         first = await group.whole()
         await on_disk(group)

@@ -1,4 +1,4 @@
-"""What a remediation starts anew, on real servers."""
+"""Tests of the remediation steps that restart a container or a unit, with real Docker and systemd."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Certificates, authorities and passwords are renewed under a running agent: nobody restarts it, and nobody tells it."""
+"""Tests that a running agent picks up renewed certificates, CAs and passwords without a restart or reload."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ defaults: {{every: 200ms, rise: 1, fall: 1}}
 
 
 async def shown_by_api(port: int) -> bytes:
-    """The certificate that the agent shows to a new client."""
+    """Return the certificate that the agent presents to a new client, or b"" if it is not listening."""
     anybody = ssl.create_default_context()
     anybody.check_hostname = False
     anybody.verify_mode = ssl.CERT_NONE
@@ -69,7 +69,7 @@ async def test_what_is_renewed_is_taken_at_once(redis_binary: Path, tmp_path: Pa
             shown = await eventually_async(lambda: shown_by_api(api), 60, "the API listens")
             renewed = certificates(tmp_path / "renewed")
             server.do("CONFIG", "SET", "requirepass", "second", *(word for pair in renewed.items() for word in pair))
-            await eventually_async(lambda: says("cache is unhealthy", 1), 60, "nobody here knows the new authority")
+            await eventually_async(lambda: says("cache is unhealthy", 1), 60, "the check does not trust the new CA yet")
             (tmp_path / "password").write_text("second\n", encoding="utf-8")
             shutil.copy(tmp_path / "renewed" / "ca.pem", tmp_path / "ca.pem")
             await eventually_async(lambda: says("cache is healthy", 2), 60, "the check is healthy again")

@@ -1,4 +1,4 @@
-"""What real agents recorded during a failover of a real Postgres is decided again, from the files alone, by the command itself."""
+"""Tests that `quorate replay` reproduces the decisions that real agents recorded during a Postgres failover."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def test_the_records_of_a_failover_are_decided_again(postgres_bin: Path) -
         group.cluster.kill_service(group.leader)
         heir = await group.new_leader()
         assert await group.whole() == heir
-        await eventually_async(lambda: heir in group.sampler.wrote(), what="the sampler has come round to it")
+        await eventually_async(lambda: heir in group.sampler.wrote(), what="the sampler has seen the new leader write")
         assert group.sampler.wrote() == (group.leader, heir)
         assert group.sampler.overlap_s() <= 0, group.logs()
         for name in MEMBERS:
@@ -44,6 +44,6 @@ async def test_the_records_of_a_failover_are_decided_again(postgres_bin: Path) -
 
 
 def _forge(file: Path) -> None:
-    """As if another command had been given."""
+    """Change the record so that its commands differ from the replayed decision."""
     record = json.loads(file.read_text())
     file.write_text(json.dumps(record | {"commands": []}))

@@ -1,4 +1,7 @@
-"""`quorate restart` with real agents and real Postgres. No backups or drills are configured, so only the job's marker wakes the agents."""
+"""Tests of `quorate restart` with real agents and Postgres.
+
+No backups or drills are configured, so only the job's marker wakes the agents.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate restore`, `create --from-backup` and the restore drill, with real agents, Postgres and pgBackRest."""
+"""Tests of `quorate restore`, `create --from-backup` and the restore drill, with real agents, Postgres and pgBackRest."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ pytestmark = pytest.mark.timeout(900)
 
 
 async def command(ready: BackedUpGroup, *words: str, code: int = 0) -> str:
-    """Standard output, or standard error if that is empty. A restore takes longer than other commands."""
+    """Run a `quorate` command with a timeout long enough for a restore. Return standard output, or standard error if that is empty."""
     process = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "agent", *words, "--config", str(ready.group.cluster.config_file),
         stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
@@ -65,7 +65,7 @@ async def timeline_of(ready: BackedUpGroup, name: str) -> int:
 
 
 async def all_have(ready: BackedUpGroup, rows: str) -> str:
-    """Wait until the group is whole and every member has these rows. Returns the leader."""
+    """Wait until the group is healthy and every member has these rows. Return the leader."""
     leader = await ready.group.whole(3 * PATIENCE_S)
     for name in MEMBERS:
         await asyncio.to_thread(eventually, lambda name=name: ready.server(name).psql(ROWS) == rows, PATIENCE_S, f"{name} has {rows}")
@@ -207,7 +207,7 @@ async def test_restores_without_a_member_leave_it_its_data(postgres_bin: Path) -
     with Repositories() as repositories:
         async with backed_up_group(postgres_bin, repositories) as ready:
             leader = ready.group.leader
-            (standby, absent) = ready.group.others
+            standby, absent = ready.group.others
             cluster = ready.group.cluster
             await sql(ready, leader, "INSERT INTO t VALUES (1)")
             await all_have(ready, "1")
@@ -239,7 +239,7 @@ async def test_restores_without_a_member_leave_it_its_data(postgres_bin: Path) -
 
 
 def open_job(ready: BackedUpGroup) -> Any:
-    """From the coordinator's file, because steps are shorter than a command takes to start."""
+    """Return the open job, or None. It is read from the coordinator's file, because a step can be shorter than a CLI start."""
     return next(map(json.loads, stored(ready, "_jobs/open/main")), None)
 
 
@@ -294,11 +294,12 @@ async def test_a_restore_that_cannot_succeed_leaves_the_group_untouched(postgres
             ready.group.signal_agent(leader, signal.SIGHUP)
 
             async def is_backed_up_again() -> bool:  # the check answers the hole with a backup, during which a restore cannot start
+                """the check reacts to the gap with a backup, which blocks a restore"""
                 return len((await job(ready, "job", "list", "--kind", "backup"))["reports"]) == 2
 
             await eventually_async(is_backed_up_again)
             sentence = await refusal(late)
-            assert "hole" in sentence or "ends before the target" in sentence  # the hole is known only to the second
+            assert "hole" in sentence or "ends before the target" in sentence  # the gap is known only to the second
 
             await eventually_async(lambda: open_job(ready) is None)
             after = await ready.group.status(leader)
@@ -424,7 +425,7 @@ async def test_the_drill_passes_and_names_each_fault(postgres_bin: Path) -> None
             assert ("cannot restore the files" in sentence, "encryption key" in sentence) == (True, False), sentence
             bundle.write_bytes(content)
 
-            # The backup check answers a hole with a backup, after which the drill would pass. So that backup has to fail first.
+            # The backup check reacts to a gap with a backup, after which the drill would pass. So that backup must fail first.
             ready.config(leader).write_text(f"{ready.config(leader).read_text()}\n[global:backup]\nrepo1-path=/nowhere\n")
             for name in MEMBERS:
                 (ready.server(name).data_dir / "pg_wal" / lost).unlink(missing_ok=True)

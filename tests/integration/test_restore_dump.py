@@ -1,4 +1,4 @@
-"""`quorate restore --dump`, with real agents, Postgres and pgBackRest. The dump is loaded with the commands that it prints."""
+"""Tests of `quorate restore --dump` with real agents, Postgres and pgBackRest. The dump is loaded with the printed commands."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rollouts and the status report what clients get from real proxies, although the sides' checks pass."""
+"""Tests that rollouts and the status reflect what clients get from real proxies, even when the sides' checks pass."""
 
 from __future__ import annotations
 

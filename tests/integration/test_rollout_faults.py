@@ -1,4 +1,4 @@
-"""Rollouts while agents, Consul, proxies and sides fail, and weights that an operator sets."""
+"""Tests of rollouts while agents, Consul, proxies and sides fail, and of weights that an operator sets."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ STAYS_AT_A_QUARTER = ROLLOUT | {"steps": [25, 100], "hold": "30m"}
 
 
 async def started(shop, *words):
-    """The ID of a rollout that has reached 25 % on both proxies."""
+    """Start a rollout, wait until it has reached 25 % on both proxies, and return its ID."""
     _, job = await shop.rollout("--detach", *words)
     await shop.until_weights(QUARTER)
     return job["identity"]
@@ -52,7 +52,7 @@ async def test_without_consul_each_proxy_returns_to_the_old_side_and_stays_there
         identity = await started(shop)
         shop.consul.kill()
         stopped_s = time.monotonic()
-        await shop.kill("edge2")  # it has only its disk to go by
+        await shop.kill("edge2")  # after its restart it has only its local state
         shop.start("edge2")
         for node in EDGES:
             await shop.until(lambda split, node=node: {proxy.node: proxy.weights for proxy in split.proxies}[node] == BLUE, node)

@@ -1,4 +1,4 @@
-"""Rollouts through two real proxies, with three agents, Consul and 50 requests a second."""
+"""Tests of rollouts through two real proxies, with three agents, Consul and 50 requests a second."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 @pytest.mark.parametrize("kind", ["traefik", "haproxy", "nginx"])
 async def test_a_good_version_goes_out_without_a_failed_request(kind, tmp_path):
-    drain = "5m" if kind == "haproxy" else "20s"  # HAProxy tells when the old side is idle
+    drain = "5m" if kind == "haproxy" else "20s"  # HAProxy reports when the old side is idle
     async with shop_behind(kind, tmp_path, is_sticky=True, rollout=ROLLOUT | {"drain": drain}) as shop, browser() as session:
         blue = shop.sides["blue"]
         long = shop.spawn(fetch(session, f"{shop.proxies['edge1'].clients}/long", 600))
@@ -34,7 +34,7 @@ async def test_a_good_version_goes_out_without_a_failed_request(kind, tmp_path):
         code, job = await rollout
 
         assert (code, await long, shop.failures, blue.open) == (0, "blue", {}, 0)
-        assert blue.requests - requests <= 2  # those that were on their way
+        assert blue.requests - requests <= 2  # requests that were already in flight
         steps = job["results"]["steps"]
         assert [(step["percent"], step["has_passed"]) for step in steps] == [(5, True), (25, True), (50, True), (100, True)]
         assert job["results"]["open_requests"] == (0 if kind == "haproxy" else None)
@@ -116,7 +116,7 @@ async def test_with_one_step_the_old_side_is_measured_first_and_the_way_back_is_
 
 
 async def test_with_prometheus_a_proxy_needs_no_counters(tmp_path):
-    """The queries read the counters of the Traefiks, as they would read those of an application behind nginx."""
+    """The queries read Traefik's counters, as they would read those of an application behind nginx."""
     with Prometheus(require_part("Prometheus")) as prometheus:
         series = 'traefik_service_requests_total{service="{side}@file"%s}'
         counts = {

@@ -1,4 +1,4 @@
-"""The safety tests can fail: without a fence the same schedule as in test_faults.py has two primaries, and they are seen."""
+"""A control test for the safety tests: without fences, a fault causes a split brain, and the sampler detects it."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from tests.servers.group import ClusterOptions, running_group
 
 
 async def test_frozen_agent_without_fences_overlaps(postgres_bin: Path) -> None:
-    """The primary's host is cut off from the observers (a wire that this test holds), and a client beside it still reaches it."""
+    """The test's relay cuts the primary's host off from the voters, while a local client still reaches the primary."""
     async with running_group(ClusterOptions(bin_dir=postgres_bin, group={"fence": []}), cuttable=True) as group:
         group.relays[group.leader].cut()
         await group.freeze_agent(group.leader)
         await group.new_leader()
-        await eventually_async(lambda: group.sampler.overlap_s() > 1.0, what="without a fence two take writes")
+        await eventually_async(lambda: group.sampler.overlap_s() > 1.0, what="without a fence, two servers accept writes")
         group.signal_agent(group.leader, signal.SIGCONT)

@@ -1,7 +1,6 @@
-"""Real Redis servers under real Sentinels: what the agents' loops of such a group see, and where they have everything point.
+"""Tests with real Redis servers and Sentinels of what the agents' loops observe and where they route clients.
 
-The routes are stand-ins on one wire that note who points where and when; tests/integration/test_sentinel_vip.py does the same with a real
-address between hosts.
+The VIP is a fake that records which node holds it and when. test_sentinel_vip.py tests the same with a real VIP between hosts.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ groups:
 
 @dataclass
 class Wire:
-    """What an address would be: whoever raised it has it until it lets go or its lifetime is over."""
+    """The shared state of a fake VIP. A node that assigns it holds it until it removes it or its lifetime expires."""
 
     until_s: dict[str, float] = field(default_factory=dict)
     raised: list[tuple[str, float]] = field(default_factory=list)
@@ -63,7 +62,7 @@ class Wire:
 
 @dataclass
 class Pointer:
-    """One node's end of the wire."""
+    """One node's handle on the fake VIP."""
 
     wire: Wire
     node: str
@@ -83,7 +82,7 @@ class Pointer:
 
     async def renew(self, lifetime: Lifetime) -> bool:
         left_s = lifetime()
-        assert left_s is not None, "it must fall by itself"
+        assert left_s is not None, "the VIP must expire by itself"
         self.wire.until_s[self.node] = time.monotonic() + left_s
         return True
 
@@ -91,12 +90,12 @@ class Pointer:
         self.wire.until_s.pop(self.node, None)
 
     async def announce(self) -> None:
-        """Nobody listens."""
+        """Do nothing, because the fake network has no ARP caches."""
 
 
 @dataclass
 class Scene:
-    """Servers, Sentinels, and a loop for each node."""
+    """Redis servers, Sentinels, and one loop for each node."""
 
     redis: SentinelGroup
     wire: Wire
@@ -115,13 +114,13 @@ class Scene:
         await eventually_async(lambda: loop.verdict.situation is situation, 20, f"{situation.value}; {loop.verdict.sentence}")
 
     async def all_follow(self, leader: str) -> None:
-        """Each node hears Sentinel for itself, and none of them is the first always."""
+        """Wait until all nodes follow this leader. Each node queries Sentinel itself, so they switch in any order."""
         await eventually_async(lambda: {loop.status().leader for loop in self.loops.values()} == {leader}, 20, f"all follow {leader}")
 
 
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Four nodes share this process, and a busy machine: a Sentinel that is slow is not yet silent."""
+    """Raise the timeout so that a slow Sentinel does not count as unreachable. Four nodes share this process on a busy machine."""
     monkeypatch.setattr(watch, "TIMEOUT_S", PATIENCE_S)
 
 
@@ -136,7 +135,7 @@ def binary() -> Path:
 async def played(
     binary: Path, folder: Path, *, sentinels: int = 3, hooks: tuple[HookSpec, ...] = (), file: str = FILE
 ) -> AsyncIterator[Scene]:
-    """A scene that has come to rest: everybody knows everybody, and the wire points to the master."""
+    """Yield a settled environment: all Sentinels know each other, and the master holds the VIP."""
     with SentinelGroup(binary, sentinels=sentinels) as redis:
         await asyncio.to_thread(redis.start)
         names = [f"127.0.0.1:{sentinel.port}" for sentinel in redis.sentinels]
@@ -154,7 +153,7 @@ async def played(
                 loop = scene.loops[node] = build_sentinel_loop(configuration, "cache", node, clock, audit, memory, hooks, routes)
                 await loop.start()
                 stack.push_async_callback(loop.stop)
-            await eventually_async(lambda: wire.holders == ["n0"], 20, "the wire points to the master")
+            await eventually_async(lambda: wire.holders == ["n0"], 20, "the master holds the VIP")
             await scene.all_follow("n0")
             yield scene
             assert [loop.failed for loop in scene.loops.values()] == [None] * 4
@@ -167,7 +166,7 @@ async def test_the_wire_follows_a_master_that_dies(binary: Path, tmp_path: Path)
         assert scene.loops["n0"].serves().leader
         assert scene.loops["n1"].serves().replica
         scene.redis.servers[0].kill()
-        await eventually_async(lambda: scene.wire.holders not in ([], ["n0"]), 20, "the wire moves")
+        await eventually_async(lambda: scene.wire.holders not in ([], ["n0"]), 20, "the VIP moves")
         assert scene.wire.holders == [scene.leader]
         await scene.all_follow(scene.leader)
         status = scene.loops["eye"].status()
@@ -201,15 +200,15 @@ async def test_an_operators_switchover_is_handed_to_sentinel_and_hooks_are_told(
         identity = await eye.submit(IntentKind.SWITCHOVER, None, "me", "kernel update")
         ended = await eventually_async(lambda: (found := eye.intent(identity)) is not None and found.outcome is not None and found, 30)
         assert ended
-        assert (ended.outcome, ended.who) == (IntentOutcome.DONE, "me")  # type: ignore[attr-defined]  # what eventually_async answers
+        assert (ended.outcome, ended.who) == (IntentOutcome.DONE, "me")  # type: ignore[attr-defined]  # the result of eventually_async
         heir = scene.leader
-        await eventually_async(lambda: scene.wire.holders == [heir], 5, "the wire moves")
+        await eventually_async(lambda: scene.wire.holders == [heir], 5, "the VIP moves")
         wanted = {"n0 elected 0", "n0 defeated 0", f"{heir} elected 1"}
-        await eventually_async(lambda: set(said.read_text().splitlines()) == wanted, 10, "each node's hooks are told what it became")
+        await eventually_async(lambda: set(said.read_text().splitlines()) == wanted, 10, "each node's hooks report its new role")
 
 
 async def test_sentinels_that_are_gone_take_nothing_away_and_refuse_a_switchover(binary: Path, tmp_path: Path) -> None:
-    """Their hosts answer, so there is no cut beyond which they could have chosen another master."""
+    """Their hosts refuse connections, so there is no partition behind which they could have elected another master."""
     async with played(binary, tmp_path) as scene:
         await scene.is_in(SentinelSituation.AGREED, "eye")
         for sentinel in scene.redis.sentinels[1:]:
@@ -219,7 +218,7 @@ async def test_sentinels_that_are_gone_take_nothing_away_and_refuse_a_switchover
         assert "no replica" not in str(scene.loops["eye"].status().blocking)
         assert not scene.loops["eye"].status().failover_possible
         await eventually_async(lambda: "NOQUORUM" in (scene.redis.sentinels[0].said("SENTINEL", "CKQUORUM", MASTER) or ""))
-        refusals = "refused the failover: NOQUORUM|master is unknown"  # the second once `hold` is over
+        refusals = "refused the failover: NOQUORUM|master is unknown"  # the second message applies once `hold` has passed
         with pytest.raises(CoordinationRefused, match=refusals):
             await scene.loops["eye"].submit(IntentKind.SWITCHOVER, None, "me", "")
         scene.redis.sentinels[1].start()
@@ -234,14 +233,14 @@ async def test_behind_a_silence_that_could_hide_a_failover_the_wire_falls(
         await scene.is_in(SentinelSituation.AGREED, "n0")
         for sentinel in scene.redis.sentinels[1:]:
             sentinel.freeze()
-        await eventually_async(lambda: scene.wire.holders == [], 10, "it falls by its lifetime")
+        await eventually_async(lambda: scene.wire.holders == [], 10, "the VIP expires")
         await scene.is_in(SentinelSituation.UNHEARD)
         assert not scene.loops["n0"].serves().leader
         await eventually_async(lambda: scene.loops["n0"].verdict.choice is None)
         for sentinel in scene.redis.sentinels[1:]:
             sentinel.thaw()
-        await eventually_async(lambda: scene.wire.holders == ["n0"], 10, "it comes back")
-        assert len(scene.told(EventKind.LEADER_CHANGED)) == len(scene.loops), "each told of the master once: it is the same one"
+        await eventually_async(lambda: scene.wire.holders == ["n0"], 10, "the VIP comes back")
+        assert len(scene.told(EventKind.LEADER_CHANGED)) == len(scene.loops), "each node logged the unchanged master once"
 
 
 async def test_a_sentinel_that_names_another_master_is_told_of_and_outvoted(binary: Path, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Switchovers under real Sentinels, with the manual's ACL and a client that finds the master through Sentinel."""
+"""Tests of switchovers with real Sentinels, the ACL from the manual, and a client that finds the master through Sentinel."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ async def test_a_bad_outcome_is_not_reported_as_done(scene: Scene, monkeypatch: 
 
 async def test_without_the_permissions_the_loss_is_stated_before_and_after(scene: Scene) -> None:
     loop = scene.loops["eye"]
-    loop._tasks[-1].cancel()  # the survey, so that the request finds out first
+    loop._tasks[-1].cancel()  # stop the periodic survey, so that the switchover finds the problem first
     scene.redis.servers[0].do("ACL", "SETUSER", "quorate", "-replicaof")
     assert (await switch_over(scene)).outcome is IntentOutcome.REFUSED
     assert loop.status().switchover_loses_writes

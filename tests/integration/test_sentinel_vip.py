@@ -1,4 +1,4 @@
-"""Three hosts, each with Redis, Sentinel and an agent, and a client that knows one address: how soon it answers where the master is."""
+"""Tests of how soon a VIP follows the master, on three hosts with Redis, Sentinel and an agent each."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 VIP = "192.0.2.100"
 CLIENT = Path(__file__).parent / "agents" / "redis_client.py"
 LATEST_S = 2.0
-"""From the first `+switch-master` to the first answer at the new place."""
+"""The limit from the first `+switch-master` to the first response of the new master at the VIP."""
 REDIS = "port 6379\nbind 0.0.0.0\nprotected-mode no\nsave ''\nrepl-diskless-sync-delay 0\ndir {folder}\n"
 SENTINEL = """port 26379
 bind 0.0.0.0
@@ -37,7 +37,7 @@ sentinel failover-timeout {master} 3000
 
 @dataclass
 class Site:
-    """The hosts, and what the client has noted so far."""
+    """The hosts, and the events that the client has logged so far."""
 
     network: Network
     redis: Path
@@ -45,7 +45,7 @@ class Site:
     client: Host
 
     def begin(self, name: str, replica_of: str | None = None) -> None:
-        """Start the host's Redis; it comes back as what it is told, not as what it was."""
+        """Start the host's Redis with a fresh configuration file, so that it does not keep its former role."""
         folder = self.network.folder / name
         folder.mkdir(exist_ok=True)
         file = folder / f"{name}.conf"
@@ -68,19 +68,19 @@ class Site:
 
     @property
     def master(self) -> str:
-        """Who answers at the address."""
+        """Return the node that currently responds at the VIP."""
         return self.noted("answers")[-1][1].removesuffix(".conf")
 
     def has_it(self, name: str) -> bool:
-        """Whether the address stands on this host."""
+        """Return whether the VIP is assigned to this host."""
         return f"{VIP}/" in self.hosts[name].run(["ip", "-o", "-4", "addr", "show"]).stdout
 
     def ask(self, name: str, question: str) -> str:
-        """What the host's Sentinel answers, a word a line."""
+        """Return the reply of the host's Sentinel, one value per line."""
         return self.hosts[name].run([str(self.redis.with_name("redis-cli")), "-p", "26379", "SENTINEL", question, MASTER]).stdout
 
     def is_whole(self) -> bool:
-        """Every Sentinel knows two others and two replicas that follow."""
+        """Return whether every Sentinel knows two other Sentinels and two connected replicas."""
         for name in self.hosts:
             linked = self.ask(name, "REPLICAS").count("master-link-status\nok\n")
             if linked != 2 or "num-other-sentinels\n2\n" not in self.ask(name, "MASTER"):
@@ -88,7 +88,7 @@ class Site:
         return True
 
     def moved_after_s(self, cause: Callable[[], object]) -> float:
-        """Bring a failover about, and wait until the address answers elsewhere; how long after the first word of that new place."""
+        """Cause a failover, and return the time from Sentinel's first announcement until the new master responds at the VIP."""
         before = len(self.noted("answers"))
         began_s = time.monotonic()
         cause()
@@ -98,7 +98,7 @@ class Site:
         return answered_s - next(at_s for at_s, where in self.noted("switched") if at_s > began_s and where == address)
 
     def fail_over(self) -> float:
-        """Kill the master, wait, bring it back as a replica; how long the address took to follow."""
+        """Kill the master, restart it as a replica after the failover, and return how long the VIP took to follow."""
         old = self.master
         took_s = self.moved_after_s(lambda: self.hosts[old].hold("redis", signal.SIGKILL))
         self.begin(old, self.master)
@@ -108,7 +108,7 @@ class Site:
 
 @contextmanager
 def running(scripts: str = "") -> Iterator[Site]:
-    """All agree on r1, and the address answers there. `scripts`: lines for the Sentinel of r1."""
+    """Run the testbed with r1 as the master and holder of the VIP. `scripts` is added to the configuration of r1's Sentinel."""
     missing = why_impossible()
     if missing is not None:
         left_out(f"{missing}: whether a VIP follows Sentinel", "run the tests as root with iproute2 and nftables")
@@ -159,7 +159,7 @@ def test_the_address_follows_the_master() -> None:
         assert site.master == "r1"
         assert site.fail_over() < limit_s(LATEST_S)
         route = site.network.folder / "route.yaml"
-        eventually(lambda: site.hosts[site.master].address in route.read_text(), 15, "so does what sends clients there from elsewhere")
+        eventually(lambda: site.hosts[site.master].address in route.read_text(), 15, "the Traefik route follows too")
         here = site.hosts["r1"]
         order = ["env", f"PYTHONPATH={ROOT}", *site.agent("r1", "switchover", "cache", "--yes", "--reason", "a test")]
         said: list[str] = []
@@ -174,19 +174,19 @@ def test_where_nobody_can_renew_it_the_address_falls_by_itself() -> None:
     with running() as site:
         rest = ["r2", "r3", "client"]
         assert site.moved_after_s(lambda: site.network.partition(["r1"], rest)) < limit_s(LATEST_S)
-        eventually(lambda: not site.has_it("r1"), 10, "a master that is cut off loses the address")
+        eventually(lambda: not site.has_it("r1"), 10, "a partitioned master loses the VIP")
         site.network.heal()
         eventually(site.is_whole, 60, "the old master follows the new one")
         assert [name for name in site.hosts if site.has_it(name)] == [site.master]
         site.hosts[site.master].hold("agent", signal.SIGKILL)
-        eventually(lambda: not site.has_it(site.master), 10, "so does one whose agent is dead")
+        eventually(lambda: not site.has_it(site.master), 10, "a master whose agent is dead loses the VIP")
 
 
 def test_sentinels_own_scripts_tell_the_agent() -> None:
     scripts = f"sentinel notification-script {MASTER} {{folder}}/event\nsentinel client-reconfig-script {MASTER} {{folder}}/event\n"
     with running(scripts) as site:
         site.hosts["r1"].hold("redis", signal.SIGKILL)
-        # Every Sentinel tells of the switch. One that the others are ahead of never says +odown.
+        # Every Sentinel reports the switch, but one that lags behind the others never reports +odown.
         wanted = ("Sentinel: +switch-master mymaster 192.0.2.11 6379", "is moving mymaster from 192.0.2.11:6379 to 192.0.2.1")
         log = site.network.folder / "r1.log"
-        eventually(lambda: all(words in log.read_text() for words in wanted), 60, "the agent has heard both scripts")
+        eventually(lambda: all(words in log.read_text() for words in wanted), 60, "the agent has logged both scripts")

@@ -1,4 +1,4 @@
-"""A plain service in a container of a real Docker Engine: what the kernel knows of it, and what only Docker can say or do."""
+"""Tests of the service engine with a container in a real Docker Engine: what it learns from the kernel and what needs Docker."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from tests.servers.watchdog_process import Running
 pytestmark = pytest.mark.slow
 
 PATIENT = "trap '' TERM; sleep 60 & sleep 60"
-"""It heeds no stop signal, and has a child."""
+"""A container command that ignores the stop signal and has a child process."""
 POLITE = "trap 'exit 0' TERM; sleep 60 & wait"
 
 Make = Callable[..., ServiceAdapter]
@@ -42,7 +42,7 @@ Make = Callable[..., ServiceAdapter]
 
 @pytest.fixture
 def make(docker: DockerServer, tmp_path: Path) -> Iterator[Make]:
-    """Makes the service of a container `job`, as an agent that starts does."""
+    """Provide a factory for the adapter of the container `job`, created as a starting agent would."""
 
     def new(runs: str = "leader", **keys: object) -> ServiceAdapter:
         section = Section.model_validate({"runs": runs, "container": "job", "docker_host": docker.host, **keys})
@@ -68,7 +68,7 @@ async def is_unwell(service: ServiceAdapter, said: str) -> bool:
 
 
 async def is_fenced(service: ServiceAdapter) -> bool:
-    """Docker may be just starting it again, and then waits long for its end: such a fence says that it proved nothing."""
+    """Fence the service and return whether that was confirmed. It fails if Docker is just restarting the container."""
     try:
         await service.fence(GUARD)
     except ActionError:
@@ -94,7 +94,7 @@ async def test_it_leads_is_stopped_by_its_signal_and_killed_after_its_grace(dock
     docker.create("job", PATIENT)
     service = make(stop_timeout="500ms")
     await service.promote(None, (), GUARD)
-    assert await service.stop(GUARD) is None, "by force"
+    assert await service.stop(GUARD) is None, "the container had to be killed"
     assert service.main_pid() is None
 
 
@@ -128,7 +128,7 @@ async def test_while_docker_has_not_heard_of_its_end_it_is_down_and_can_lead_aga
         await service.fence(GUARD)
         await eventually_async(lambda: not first.exists())
         assert state_of(docker) == "running 0"
-        await service._container.refresh()  # type: ignore[union-attr]  # a look would not wait for the answer
+        await service._container.refresh()  # type: ignore[union-attr]  # a normal poll would not wait for the reply
         seen = await read(service)
         assert (seen.state, seen.unhealthy_reason) == (ServiceState.DOWN, "")
         asyncio.get_running_loop().call_later(0.3, os.kill, containerd, signal.SIGCONT)
@@ -145,10 +145,10 @@ async def test_a_daemon_that_hangs_or_is_away_proves_nothing(docker: DockerServe
     docker.freeze()
     began_s = time.monotonic()
     seen = await read(leader)
-    assert (seen.state, seen.unhealthy_reason) == (ServiceState.PRIMARY, ""), "it runs, whatever its daemon does"
-    assert time.monotonic() - began_s < PATIENCE_S, "nobody waits for it"
+    assert (seen.state, seen.unhealthy_reason) == (ServiceState.PRIMARY, ""), "the container runs regardless of the daemon"
+    assert time.monotonic() - began_s < PATIENCE_S, "the read does not wait for Docker"
     stranger = make(docker_host="unix:///nowhere/docker.sock")
-    stranger._container._link.unlink()  # type: ignore[union-attr]  # an agent that never heard of this container
+    stranger._container._link.unlink()  # type: ignore[union-attr]  # simulate an agent that has never seen this container
     seen = await read(stranger)
     assert (seen.state, seen.unhealthy_reason) == (ServiceState.UNKNOWN, "Docker is unreachable: No such file or directory")
     with pytest.raises(ActionError, match="Docker is unreachable"):
@@ -156,7 +156,7 @@ async def test_a_daemon_that_hangs_or_is_away_proves_nothing(docker: DockerServe
     with pytest.raises(ActionError, match="Docker is unreachable"):
         await stranger.fence(GUARD)
     docker.thaw()
-    await eventually_async(lambda: is_in(make(), ServiceState.PRIMARY), what="an agent that restarts finds it")
+    await eventually_async(lambda: is_in(make(), ServiceState.PRIMARY), what="a restarted agent finds the container")
     await leader.close()
 
 
@@ -187,9 +187,9 @@ async def test_a_stray_that_docker_would_start_again_stays_down(docker: DockerSe
     docker.create("job", PATIENT, "--restart=always")
     docker.tell("start", "job")
     service = make()
-    await eventually_async(lambda: is_in(service, ServiceState.PRIMARY), what="somebody started it")
-    await eventually_async(lambda: is_fenced(service), 60.0, "as the agent does: again until it is proven")
-    assert state_of(docker).startswith("exited"), "docker gives up, too"
+    await eventually_async(lambda: is_in(service, ServiceState.PRIMARY), what="the manually started container is seen")
+    await eventually_async(lambda: is_fenced(service), 60.0, "a fence succeeds, retried as the agent would")
+    assert state_of(docker).startswith("exited"), "Docker does not restart the container"
     assert service.main_pid() is None
 
 
@@ -230,10 +230,10 @@ async def test_the_watchdog_ends_it_when_the_agent_is_dead_and_docker_hangs(dock
         await service.promote(None, (), GUARD)
         place = service._target
         assert place is not None
-        eventually(lambda: len(pids_of(place)) == 3, what="its shell has begun both children")
+        eventually(lambda: len(pids_of(place)) == 3, what="its shell has started both children")
         docker.freeze()
         eventually(lambda: service.main_pid() is None, what="the deadline passed")
         docker.thaw()
-        with contextlib.suppress(subprocess.CalledProcessError):  # it may be killed before Docker calls it started
+        with contextlib.suppress(subprocess.CalledProcessError):  # the container may be killed before Docker reports it as started
             docker.tell("start", "job")
-        eventually(lambda: not state_of(docker).startswith("running"), what="without a deadline it may not run at all")
+        eventually(lambda: not state_of(docker).startswith("running"), what="the container is killed again without a valid deadline")

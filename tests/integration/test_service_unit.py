@@ -1,4 +1,4 @@
-"""Units that a real systemd would start without a lease."""
+"""Tests of units that a real systemd would start without a lease."""
 
 from __future__ import annotations
 

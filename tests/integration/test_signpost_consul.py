@@ -1,4 +1,4 @@
-"""The signposts that stand in Consul: with just the rights of config/consul, between two leaders at once, beside what others wrote."""
+"""Tests of the endpoints stored in Consul: minimal ACL permissions, concurrent leaders, and entries written by others."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ def leader(epoch: int, group: str = "pg-main") -> Leader:
 
 @pytest.fixture(scope="module")
 def consul() -> Iterator[ConsulCluster]:
-    """With access control: who has no token may do nothing."""
+    """Provide a Consul with ACLs that denies everything without a token."""
     with loopback_cluster(require_part("Consul"), servers=1, acl=Acl()) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def token_file(consul: ConsulCluster, tmp_path: Path) -> Iterator[Path]:
-    """A token with the rights of config/consul/signposts.hcl. What was written with it is gone afterwards."""
+    """Provide a token with the policy in config/consul/signposts.hcl, and delete what it wrote afterwards."""
     file = tmp_path / "token"
     file.write_text(consul.token_for(POLICY.read_text(encoding="utf-8")), encoding="utf-8")
     yield file
@@ -72,7 +72,7 @@ async def test_of_two_leaders_at_once_the_newer_one_stays(kind: str, consul: Con
         assert outcomes[1] is None or isinstance(outcomes[1], Superseded), outcomes
         assert (await endpoint(kind, consul, token_file).read_state(both[0])).is_current
         overtaken += outcomes[1] is not None
-    assert overtaken, "they never met"
+    assert overtaken, "the updates never conflicted"
 
 
 @KINDS
@@ -84,7 +84,7 @@ async def test_another_groups_signpost_is_left_alone(kind: str, consul: ConsulCl
 
 
 async def test_instances_of_somebody_else_are_told_of_and_stay(consul: ConsulCluster, token_file: Path) -> None:
-    """An agent would register its own again and again; clients get both until a person decides."""
+    """A Consul agent would register its instance again. Clients get both instances until an operator intervenes."""
     strange = {"Node": "strange", "Address": "192.0.2.99", "Service": {"Service": "pg-main", "Port": 5432}}
     consul.servers[0].ask("/v1/catalog/register", "PUT", json.dumps(strange))
     one = endpoint("consul_service", consul, token_file)

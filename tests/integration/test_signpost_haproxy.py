@@ -1,4 +1,4 @@
-"""The haproxy signpost where its contract (tests/contract/test_signpost.py) does not look: one of two away, sessions, weights, refusals."""
+"""Tests of the haproxy endpoint beyond its contract tests: an unreachable instance, sessions, weights and errors."""
 
 from __future__ import annotations
 
@@ -128,10 +128,10 @@ async def test_a_leader_that_haproxy_calls_down_is_said(ports: Mapping[str, int]
 
         async def said() -> bool:
             direction = await endpoint(haproxy).read_state(PG2)
-            assert direction.is_current, "it points there, and another turn would change nothing"
+            assert direction.is_current, "the route is correct, so another update would not help"
             return direction.sentence.endswith("has pg2 ready, but its health check reports DOWN")
 
-        await eventually_async(said, what="HAProxy calls it down")
+        await eventually_async(said, what="HAProxy marks the server down")
 
 
 async def test_what_haproxy_refuses_is_one_sentence(haproxy: HAProxyServer) -> None:

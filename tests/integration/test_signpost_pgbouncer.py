@@ -1,4 +1,4 @@
-"""The pgbouncer signpost as clients feel it: who stays connected, who is waited for, and who is cut off when the old host is gone."""
+"""Tests of the pgbouncer endpoint as clients see it: which stay connected, which are waited for, and which are disconnected."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def nodes() -> Iterator[Mapping[str, PostgresServer]]:
 
 @pytest.fixture
 def make(nodes: Mapping[str, PostgresServer]) -> Iterator[Make]:
-    """A running PgBouncer of this pool mode; it leads to pg1."""
+    """Provide a function that starts a PgBouncer with the given pool mode, routing to pg1."""
     with ExitStack() as stack:
 
         def start(mode: str) -> PgBouncerServer:
@@ -74,7 +74,7 @@ async def test_a_console_without_tls_is_refused_if_tls_is_required(make: Make, n
 
 
 async def test_clients_that_all_wait_are_let_on(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    """PAUSE without a name: each database says that it is not paused."""
+    """After PAUSE without a database name, each database still reports that it is not paused."""
     server = make("transaction")
     server.console("PAUSE")
     await endpoint(server).update(leader(nodes, "pg2"), GUARD)
@@ -96,7 +96,7 @@ async def test_a_running_transaction_is_waited_for(make: Make, nodes: Mapping[st
             return (await endpoint(server).read_state(to)).sentence == said
 
         await eventually_async(is_turned, what="only the transaction is left")
-        assert port_behind(other) == nodes["pg2"].port, "nobody else waits"
+        assert port_behind(other) == nodes["pg2"].port, "other clients do not wait"
         assert not turning.done()
         assert port_behind(client) == nodes["pg1"].port
         client.execute("COMMIT")
@@ -119,7 +119,7 @@ async def test_clients_of_a_host_that_is_gone_without_a_word_are_cut_off(
             await endpoint(server, patience="300ms").update(to, GUARD)
             assert await asyncio.wait_for(asyncio.shield(waiting), PATIENCE_S) is None
         finally:
-            nodes["pg1"].kill()  # whoever still waited for it would wait for ever
+            nodes["pg1"].kill()  # otherwise a client that is still waiting would block forever
             await waiting
     assert (await endpoint(server).read_state(to)).is_current
     with server.connect() as client:
@@ -141,7 +141,7 @@ async def test_after_a_crash_clients_have_the_new_leader_within_seconds(make: Ma
 
 
 async def test_connections_that_were_renewed_by_hand_are_none_with_an_old_leader(make: Make, nodes: Mapping[str, PostgresServer]) -> None:
-    """RECONNECT marks them, too, and in session mode they stay for long: nobody may be cut off for that."""
+    """RECONNECT also marks connections for closing, and in session mode they last long. They must not be killed for that."""
     server = make("session")
     with server.connect() as client:
         assert port_behind(client) == nodes["pg1"].port

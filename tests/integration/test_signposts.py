@@ -1,4 +1,4 @@
-"""Clients are sent to the leader by DNS: real agents and Postgres, a real BIND and its secondary, and a provider that is away."""
+"""Tests of DNS routing with real agents and Postgres, a real BIND with a secondary, and an unreachable provider."""
 
 from __future__ import annotations
 
@@ -48,14 +48,14 @@ async def told(server: BindServer) -> set[str]:
 
 
 def events(group: TestGroup, node: str) -> list[str]:
-    """What its agent told of signposts."""
+    """Return the endpoint and circuit breaker events that the node's agent has logged."""
     lines = (group.cluster.directory / f"{node}.agent.log").read_text(encoding="utf-8").splitlines()
     found = [json.loads(line) for line in lines if line.startswith("{") and ('"signpost.' in line or '"circuit.' in line)]
     return [f"{each['event']} {each['sentence']}" for each in found]
 
 
 async def tells(group: TestGroup, node: str, beginning: str) -> None:
-    """Within the time of two looks its agent tells of this."""
+    """Wait up to two polling intervals for the node's agent to log an event with this prefix."""
     await eventually_async(lambda: any(line.startswith(beginning) for line in events(group, node)), 25, f"{beginning}\n{group.logs()}")
 
 

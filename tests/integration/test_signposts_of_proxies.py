@@ -1,4 +1,4 @@
-"""A failover as clients of HAProxy, PgBouncer and Consul's catalogue see it: real agents, Postgres and proxies; the primary is killed."""
+"""Tests of a failover as clients of HAProxy, PgBouncer and Consul's catalogue see it, with real agents, Postgres and proxies."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.slow
 
 
 def primary_behind(port: int, database: str) -> int | None:
-    """The port of the primary that a new client reaches there; None: nobody, or a standby."""
+    """Return the port of the primary that a new client reaches through `port`, or None if it reaches no primary."""
     where = f"host=127.0.0.1 port={port} dbname={database} user=postgres password={PASSWORDS['postgres']} connect_timeout=2"
     try:
         with psycopg.connect(where, autocommit=True, prepare_threshold=None) as client:

@@ -1,4 +1,4 @@
-"""`quorate drill --site` for a Postgres and a Redis group on the same agents, with one Consul and with two."""
+"""Tests of `quorate drill --site` for a Postgres and a Redis group on the same agents, with one Consul and with two."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Jobs of a group whose two sites each have their own Consul, with real agents, Postgres and pgBackRest."""
+"""Tests of jobs in a group whose two sites each have their own Consul, with real agents, Postgres and pgBackRest."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def backed_up(postgres_bin: Path, *schedules: str) -> AsyncIterator[TwoSit
 
 
 async def get(url: str) -> Any:
-    """Empty unless the request succeeds."""
+    """Return the JSON response, or {} if the status is not 200."""
     async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(PATIENCE_S)) as session, session.get(url) as answer:
         return json.loads(await answer.read()) if answer.status == 200 else {}
 
@@ -52,12 +52,12 @@ async def ask(sites: TwoSites, node: str, path: str) -> Any:
 
 
 async def stored_backups(sites: TwoSites, site: str) -> Any:
-    """The summary in this site's Consul."""
+    """Return the summary of backup jobs that is stored in this site's Consul."""
     return await get(f"{sites.consuls[site].urls[0]}/v1/kv/quorate/_jobs/summaries/{GROUP}/backup?raw")
 
 
 async def backed_up_in(sites: TwoSites, site: str) -> str:
-    """Wait for a successful backup that this site's Consul has recorded. Returns the job's ID."""
+    """Wait for a successful backup that this site's Consul has recorded. Return the job's ID."""
 
     async def success() -> str:
         return (await stored_backups(sites, site)).get("success_identity", "")
@@ -86,7 +86,7 @@ async def test_a_schedule_runs_only_in_the_active_site(postgres_bin: Path) -> No
 
 
 async def stage_a_restore(sites: TwoSites) -> str:
-    """A job that waits for a confirmation, with a restored copy. Returns its ID."""
+    """Start a restore that stages a copy and then waits for confirmation. Return the job's ID."""
     server = sites.cluster.servers[await client.wait_for_group(sites.cluster.api, PATIENCE_S)]
     code, said = await sites.quorate("pg3", "backup", "run", GROUP)
     assert code == 0, said

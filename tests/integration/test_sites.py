@@ -1,4 +1,4 @@
-"""A group in two sites, with real agents, Postgres and two Consuls. The lab has the cases that need a network between the sites."""
+"""Tests of a group in two sites, with real agents, Postgres and two Consuls. The lab covers faults of the network between sites."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ ROWS = "SELECT count(*) FROM quorate_demo"
 
 
 async def move(sites: TwoSites, node: str, *words: str) -> str:
-    """Repeat the command until it succeeds: it may be too early, and a busy machine may void an order. Returns the new leader."""
+    """Repeat the command until it succeeds, and return the new leader.
+
+    The command may come too early, and on a busy machine an operator request can become invalid.
+    """
 
     async def leader() -> str | None:
         code, output = await sites.quorate(node, *words, "--yes")
@@ -35,7 +38,10 @@ async def test_a_group_moves_to_the_other_site_and_back(postgres_bin: Path) -> N
             cluster.servers[leader].psql("INSERT INTO quorate_demo SELECT count(*) + 1 FROM quorate_demo")
             leader = await move(sites, SITES[site][0], "switchover", "--site", site)
             for node in cluster.api:
-                await sites.until(node, lambda group: group.leader in SITES[site] and sum(m.receiving for m in group.members) == 2)  # noqa: B023
+                await sites.until(
+                    node,
+                    lambda group: group.leader in SITES[site] and sum(m.receiving for m in group.members) == 2,  # noqa: B023
+                )
             assert cluster.servers[leader].psql(ROWS) == str(rows)
         await eventually_async(lambda: _switchovers(sites, 2))
         await sites.until("pg3", lambda group: {member.agent_version for member in group.members} == {__version__})
@@ -43,7 +49,7 @@ async def test_a_group_moves_to_the_other_site_and_back(postgres_bin: Path) -> N
 
 
 async def _switchovers(sites: TwoSites, count: int) -> bool:
-    """Each is recorded in another Consul."""
+    """Return whether the history has at least `count` switchovers. Each one is recorded in a different Consul."""
     return (await sites.quorate("pg3", "history", "main", "--output", "json"))[1].count('"reason": "switchover"') >= count
 
 

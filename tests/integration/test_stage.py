@@ -1,4 +1,4 @@
-"""Staging, installing and cloning from a backup, with real pgBackRest and Postgres."""
+"""Tests of staging, installing and cloning from a backup, with real pgBackRest and Postgres."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Scene:
         await self.stanza.back_up(1, "full", from_standby=False, on_progress=lambda _: None)
 
     async def insert(self, number: int) -> None:
-        """A row in a WAL segment of its own, which is archived."""
+        """Insert a row, then switch the WAL segment and wait until it is archived."""
         self.sql(f"INSERT INTO t VALUES ({number})")  # noqa: S608
         await self.stanza.check()
 
@@ -85,7 +85,7 @@ async def scene() -> AsyncIterator[Scene]:
 
 @pytest.fixture
 def elsewhere() -> Iterator[Path]:
-    """On another file system than the servers, where those are in memory."""
+    """Provide a directory on a different file system than the servers, if those are in memory."""
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
         chown_to_os_user(Path(name))
         yield Path(name)
@@ -184,7 +184,7 @@ async def test_an_installation_keeps_the_replaced_data_on_any_file_system(scene:
     interrupted: set[tuple[Path, Path]] = set()
 
     def rename(source: Path, target: Path) -> None:
-        """The agent dies after each rename, once."""
+        """Rename, and simulate an agent crash the first time that each rename happens."""
         os.rename(source, target)  # noqa: PTH104
         if (source, target) not in interrupted:
             interrupted.add((source, target))

@@ -1,4 +1,4 @@
-"""Real accidents on a quiet and on a busy database. A staged copy must have everything that existed at the target."""
+"""Tests that a staged copy has everything that existed at the target, after real accidents on a quiet and a busy database."""
 
 from __future__ import annotations
 

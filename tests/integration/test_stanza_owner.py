@@ -1,4 +1,4 @@
-"""A second group on production's stanza: a rehearsal, a copy for staging, and the recovery after production is lost."""
+"""Tests of a second group on production's stanza: a rehearsal, a staging copy, and recovery after production is lost."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def stop_everything(ready: BackedUpGroup) -> None:
 
 @asynccontextmanager
 async def spare_hosts(bin_dir: Path, production: Repositories) -> AsyncIterator[BackedUpGroup]:
-    """Members without data, with production's configuration and repositories."""
+    """Yield members without data that have production's configuration and repositories."""
     with Repositories() as own:
         async with backed_up_group(bin_dir, own, {"clone": "backup"}) as spare:
             await stop_everything(spare)
@@ -53,7 +53,7 @@ def files_of(repositories: Repositories) -> set[Path]:
 
 
 async def test_a_rehearsal_is_refused_and_a_copy_only_reads(postgres_bin: Path) -> None:
-    """Production is idle, so only its claim shows that it is alive."""
+    """Production is idle, so only its ownership claim in the repository shows that it is alive."""
     with Repositories() as repositories:
         repositories.options |= KEY
         async with backed_up_group(postgres_bin, repositories) as production, spare_hosts(postgres_bin, repositories) as spare:

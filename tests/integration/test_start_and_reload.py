@@ -1,4 +1,4 @@
-"""The manual's smallest file starts in an empty directory, and `quorate config reload` reports what the agent did with a change."""
+"""Tests that the manual's minimal configuration starts in an empty directory, and that `quorate config reload` reports its result."""
 
 from __future__ import annotations
 

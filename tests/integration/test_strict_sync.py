@@ -1,4 +1,4 @@
-"""`sync_timeout: never` and a delayed standby in a whole group of real servers. A stopped WAL receiver stands for a dead host."""
+"""Tests of `sync_timeout: never` and a delayed standby in a group of real servers. A frozen WAL receiver simulates a dead host."""
 
 from __future__ import annotations
 

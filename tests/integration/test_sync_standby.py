@@ -1,6 +1,6 @@
-"""A sync standby whose host dies without a word, on real servers: commits wait sync_timeout and no longer, and everybody is told for whom.
+"""Tests with real servers that commits wait only sync_timeout for a silently dead sync standby, and that the status names it.
 
-A stopped receiver stands for the dead host: its kernel still takes packets, but nothing comes back, and no connection is reset.
+A frozen WAL receiver simulates the dead host: its kernel still accepts packets, but nothing is sent back and no connection is reset.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from tests.servers.postgres_member import Member, member, new_server, standby_of
 
 VERSIONS = oldest_and_newest()
 UNTUNED = {"wal_sender_timeout": "60s"}
-"""Postgres' own default."""
+"""The Postgres default."""
 
 
 @dataclass
 class Group:
-    """A primary and two standbys of it, streaming."""
+    """A primary and two streaming standbys."""
 
     a: Member
     b: Member
@@ -52,9 +52,8 @@ async def streaming(version: str, sender_timeout_s: float | None) -> AsyncIterat
         servers = zip((primary, *standbys), ("a", "b", "c"), strict=True)
         a, b, c = [await stack.enter_async_context(member(server, node)) for server, node in servers]
         b = b.with_settings(sender_timeout_s=sender_timeout_s)
-        await b.do(
-            Follow(b.instance, b.session, replace(a.upstream, supports_stream_names=False))
-        )  # no agent started it: it streams as its node
+        # No agent started it, so it streams under its plain node name.
+        await b.do(Follow(b.instance, b.session, replace(a.upstream, supports_stream_names=False)))
         try:
             yield Group(a, b, c)
         finally:
@@ -76,7 +75,7 @@ async def test_a_standby_says_itself_how_soon_its_sender_gives_it_up(version: st
         freeze(receiver)
         try:
             began = time.monotonic()
-            await eventually_async(lambda: senders_of(group.a.server, "b") == 0, 20, "the sender of b gives up")
+            await eventually_async(lambda: senders_of(group.a.server, "b") == 0, 20, "the sender of b times out")
             assert time.monotonic() - began > 0.9
             assert senders_of(group.a.server, "c") == 1
         finally:
@@ -85,7 +84,7 @@ async def test_a_standby_says_itself_how_soon_its_sender_gives_it_up(version: st
 
 
 class Eyes:
-    """Looks at a primary as its agent does."""
+    """Polls a primary as its agent does."""
 
     def __init__(self, group: Group) -> None:
         self._primary = group.a
@@ -95,7 +94,7 @@ class Eyes:
         self._before = ServiceView(ServiceState.UNKNOWN)
 
     async def look(self, *, write: bool) -> dict[str, Replica]:
-        """A look, perhaps after something was written; standbys by name."""
+        """Poll the primary, after a write if `write` is set, and return its standbys by name."""
         if write:
             await asyncio.to_thread(self._primary.server.psql, "INSERT INTO t VALUES (1)")
         seen = await self._service.read(2.0)
@@ -105,7 +104,7 @@ class Eyes:
         return {r.name: r for r in self._before.replicas}
 
     async def wait_alive(self, *names: str, write: bool) -> None:
-        """Look until the last look found a sign of life of each."""
+        """Poll until the latest poll has seen a response from each of these standbys."""
 
         async def alive() -> bool:
             seen = await self.look(write=write)
@@ -139,10 +138,10 @@ async def test_a_silent_standby_is_seen_while_postgres_still_calls_it_streaming(
             await eyes.close()
 
 
-# ------------------------------------------------------------------ a whole group
+# ------------------------------------------------------------------ a complete group with agents
 
 SYNC_TIMEOUT_S = 3.0
-"""The default, which the demo's group has."""
+"""The default, which the demo group uses."""
 SLACK_S = 1.5
 
 
@@ -172,7 +171,7 @@ async def test_commits_wait_for_a_dead_standby_as_long_as_sync_timeout_and_say_s
             status = await group.status(group.leader)
             return status is not None and status.sync_wait is not None and status.sync_wait.standbys == (dead,)
 
-        await eventually_async(is_said, SYNC_TIMEOUT_S, "the status says for whom commits wait")
+        await eventually_async(is_said, SYNC_TIMEOUT_S, "the status names the standby that commits wait for")
         await commit
         waited_s = time.monotonic() - began
         assert SYNC_TIMEOUT_S - SLACK_S < waited_s < limit_s(SYNC_TIMEOUT_S + SLACK_S), group.logs()

@@ -1,4 +1,7 @@
-"""One set of TLS keys works wherever quorate connects. The servers have a private CA and another name, and require client certificates."""
+"""Tests that one set of TLS options works wherever quorate connects.
+
+The servers have a private CA and a certificate for a different name, and they require client certificates.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the agent reports of real servers that are in trouble: the cause of an exit, refused writes, replay lag, and differences."""
+"""Tests of what the agent reports about failing real servers: the cause of an exit, refused writes, replay lag and differences."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ POLICY = Path(__file__).parents[2] / "config" / "consul" / "policy.hcl"
 
 @dataclass
 class Pair:
-    """A primary and its standby, each with the adapter through which its agent sees it."""
+    """A primary and its standby, each with the adapter through which its agent observes it."""
 
     a: Member
     b: Member

@@ -1,4 +1,4 @@
-"""A VIP between two hosts and a client: who gets its packets, and when. Hosts are namespaces of the lab; the addresses are theirs alone."""
+"""Tests of a VIP shared by two hosts: which host gets a client's packets, and when. The hosts are isolated network namespaces."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def network() -> Iterator[Network]:
 
 
 class Hand:
-    """A process on a host that does what it is told to one VIP, a line each; each line has one answer."""
+    """A helper process on a host that applies commands to one VIP. It reads one command per line and prints one reply."""
 
     def __init__(self, host: Host, vip: str) -> None:
         self.host = host
@@ -84,7 +84,7 @@ def all_hands(hosts: tuple[Host, Host, Host]) -> Iterator[dict[str, tuple[Hand, 
 
 @pytest.fixture
 def tools(hosts: tuple[Host, Host, Host], all_hands: dict[str, tuple[Hand, Hand]], vip: str) -> Iterator[tuple[Hand, Hand, Host]]:
-    """The address is nowhere, before and after."""
+    """Provide the helper processes of both hosts and the client. No host has the VIP before or after the test."""
     one, two = all_hands[vip]
     yield one, two, hosts[2]
     for hand in (one, two):
@@ -94,12 +94,12 @@ def tools(hosts: tuple[Host, Host, Host], all_hands: dict[str, tuple[Hand, Hand]
 
 
 def is_reached(client: Host, vip: str) -> bool:
-    """One packet (nobody listens on that port), one refusal. A second one would be sent after a second."""
+    """Return whether a single SYN to a closed port is refused. The timeout is shorter than the retransmission after one second."""
     return client.run([sys.executable, "-I", "-S", "-c", KNOCK, vip.partition("/")[0]]).stdout.strip() == "refused"
 
 
 def who_answers(client: Host, vip: str) -> str:
-    """The hardware address that the client has for the address, after one packet."""
+    """Return the MAC address that the client has cached for the VIP after sending one packet."""
     assert is_reached(client, vip)
     found = client.run(["ip", "neigh", "show", vip.partition("/")[0]]).stdout.split()
     return found[found.index("lladdr") + 1]
@@ -117,7 +117,7 @@ def test_the_clients_next_packet_goes_to_the_new_host(tools: tuple[Hand, Hand, H
 
 @BOTH
 def test_without_an_announcement_it_would_not(tools: tuple[Hand, Hand, Host], vip: str) -> None:
-    """That the test above can fail: the same move in silence, and the client goes on talking to nobody."""
+    """The control case for the test above: without an announcement, the client keeps sending to the old host."""
     one, two, client = tools
     assert one.do("raise 5") == "done"
     assert is_reached(client, vip)
@@ -135,7 +135,7 @@ def test_it_vanishes_when_nobody_renews_it(tools: tuple[Hand, Hand, Host], vip: 
     assert one.do("raise 4.2") == "done"
     one.process.send_signal(signal.SIGSTOP)
     assert is_reached(client, vip)
-    eventually(lambda: not one.has_it(), 5, "the kernel took it away")
+    eventually(lambda: not one.has_it(), 5, "the kernel removes the VIP")
     assert time.monotonic() - began >= 4.2
     assert not is_reached(client, vip)
 
@@ -164,7 +164,7 @@ def test_an_address_that_answers_elsewhere_is_not_raised(tools: tuple[Hand, Hand
     assert two.do("raise 10") == f"{vip.partition('/')[0]} answers elsewhere, from {mac}: it is not raised while that is so"
     assert not two.has_it()
     assert two.do("probe") == mac
-    assert one.do("probe") == "nobody"  # itself is no rival
+    assert one.do("probe") == "nobody"  # the host's own VIP is not a conflict
     assert one.do("drop") == "done"
     assert two.do("raise 10") == "done"
 
@@ -220,6 +220,6 @@ def test_where_no_interface_fits_it_says_so(hosts: tuple[Host, Host, Host]) -> N
 
 
 def _interface(host: Host) -> str:
-    """The one with an address of the lab's network."""
+    """Return the host's interface in the lab network."""
     lines = host.run(["ip", "-o", "-4", "addr", "show"]).stdout.splitlines()
     return next(line.split()[1] for line in lines if "192.0.2." in line)

@@ -1,6 +1,6 @@
-"""Two hosts with real agents, and a VIP of each mode that follows the leader: where it should be, and nowhere else.
+"""Tests on two hosts with real agents that a VIP of each mode is on the leader and nowhere else.
 
-keepalived runs with the very configuration that docs/routing.md shows, but for its folder, its interface and a faster beat.
+keepalived runs with the configuration from docs/routing.md, except for its addresses, its interface and a shorter advertisement interval.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ GATEWAY = "192.0.2.50"
 
 
 class Site:
-    """The hosts h1 and h2, each with an agent and a keepalived, and one with Consul."""
+    """The hosts h1 and h2, each with an agent and keepalived, and a third host with Consul."""
 
     def __init__(self, network: Network) -> None:
         self.network = network
@@ -108,7 +108,7 @@ class Site:
         return next(each for each in self.hosts if each != name)
 
     def leader(self) -> str | None:
-        """The host that has everything, while the other has nothing."""
+        """Return the host that has all VIPs and routes while the other has none, or None."""
         return next((name for name in self.hosts if self.all_are_on(name)), None)
 
     def all_are_on(self, name: str) -> bool:
@@ -121,7 +121,7 @@ class Site:
 
 @contextmanager
 def running() -> Iterator[Site]:
-    """Both hosts with all that runs there; where the test fails, with their logs."""
+    """Run all hosts and their daemons. If the test fails, print their logs."""
     missing = why_impossible()
     if missing is not None:
         left_out(f"{missing}: a VIP of each mode", "run the tests as root with iproute2 and nftables")
@@ -142,7 +142,7 @@ def running() -> Iterator[Site]:
 
 def test_every_vip_is_where_the_leader_is_and_nowhere_else() -> None:
     with running() as site:
-        leader = eventually(site.leader, 90, "all that follows the leader is on one host")
+        leader = eventually(site.leader, 90, "all VIPs and routes are on one host")
         here = site.hosts[leader]
         there = site.hosts[site.other(leader)]
         assert "db" in here.run(["ip", "-4", "addr", "show", "to", HELD[0]]).stdout.split()
@@ -151,8 +151,8 @@ def test_every_vip_is_where_the_leader_is_and_nowhere_else() -> None:
             there.run(["ip", "addr", "add", f"{address}/24", "dev", site.interface])
         here.run(["ip", "route", "del", BEHIND])
         log = site.network.folder / f"{leader}.log"
-        leader = eventually(site.leader, 60, "what a hand moved is mended")
-        assert f"vip {OWN}: present -> absent" in log.read_text(), "and told (the other is keepalived's, which may be quicker than a look)"
+        leader = eventually(site.leader, 60, "manual changes are corrected")
+        assert f"vip {OWN}: present -> absent" in log.read_text(), "the loss is logged (keepalived may fix its VIP before a poll)"
         site.hosts[leader].hold("agent", signal.SIGKILL)
         heir = site.other(leader)
-        eventually(lambda: site.all_are_on(heir), 60, "all follows the new leader; keepalived by its second condition")
+        eventually(lambda: site.all_are_on(heir), 60, "all VIPs move, keepalived's through its second condition")

@@ -1,4 +1,4 @@
-"""The watchdog and a real Postgres: what it kills, how fast, and what it leaves alone."""
+"""Tests of the watchdog with a real Postgres: what it kills, how fast, and what it leaves alone."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ MakePostgres = Callable[[], PostgresServer]
 
 @pytest.fixture(autouse=True)
 def _orphans_come_to_us() -> Iterator[None]:
-    """PID 1 may take seconds to reap a killed postmaster, and until then Postgres does not start again: let it be our orphan."""
+    """Adopt orphaned processes. PID 1 may take seconds to reap a killed postmaster, and Postgres cannot restart until then."""
     libc = ctypes.CDLL(None)
     libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     yield
@@ -44,7 +44,7 @@ def _orphans_come_to_us() -> Iterator[None]:
 
 
 def reap() -> None:
-    """Take the dead of Postgres off the list, and nobody else's."""
+    """Reap this process's zombie Postgres children, and no others."""
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):
             text = stat.read_text()
@@ -86,7 +86,7 @@ async def until(condition: Callable[[], object], what: str) -> None:
 
 
 async def fenced(client: WatchdogClient, times: int, group: str = "pg") -> None:
-    """Wait until the watchdog has fenced so often, and no more often."""
+    """Wait until the watchdog has fenced the group `times` times, and assert that it has not done so more often."""
 
     async def fences() -> int:
         return next(report.fences for report in await reports_of(client) if report.group == group)
@@ -117,13 +117,13 @@ def seal(server: PostgresServer) -> None:
 
 
 async def start_armed(client: WatchdogClient, server: PostgresServer, epoch: int = 1, ahead_s: float = LEASE_S, group: str = "pg") -> None:
-    """As the agent does: register, arm while nothing is writable, start sealed, promote."""
+    """Start a primary as the agent does: register, start sealed, arm the watchdog, then promote."""
     await guard(client, server, group)
     seal(server)
     await start(server)
     await arm(client, epoch, ahead_s, group)
     promotion = asyncio.ensure_future(asyncio.to_thread(server.psql, "SELECT pg_promote()"))
-    while not promotion.done():  # on a busy machine it takes longer than the deadline is away
+    while not promotion.done():  # on a busy machine the promotion can outlast the deadline
         await asyncio.wait({promotion}, timeout=ahead_s / 4)
         await arm(client, epoch, ahead_s, group)
     await promotion
@@ -138,8 +138,10 @@ async def test_a_passed_deadline_kills_the_whole_tree(client: WatchdogClient, ma
     query = [str(server.bin_dir / "psql"), "-XAtq", "-c", "SELECT pg_sleep(60)", server.socket_dsn()]
     with contextlib.ExitStack() as stack:
         sleepers = [stack.enter_context(subprocess.Popen(query, stderr=subprocess.DEVNULL)) for _ in range(10)]  # noqa: ASYNC220
-        await until(lambda: server.psql("SELECT count(*) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(60)'") == "10", "they sleep")
-        asleep = "SELECT min(pid) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(60)'"  # not one that is just ending
+        await until(
+            lambda: server.psql("SELECT count(*) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(60)'") == "10", "sleepers run"
+        )
+        asleep = "SELECT min(pid) FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(60)'"  # avoid a backend that is just exiting
         os.kill(int(server.psql(asleep)), signal.SIGSTOP)
         deadline = time.monotonic() + 10.0
         await arm(client, ahead_s=10.0)
@@ -159,15 +161,15 @@ async def test_a_primary_started_by_hand_is_killed_and_a_sealed_one_is_not(clien
     for number in (1, 2):
         await start(server, wait=False)
         await fenced(client, number)
-    # Its pg_control still says "in production" while it starts and recovers: it must not be taken for writable.
+    # pg_control still has the state "in production" during recovery. The server must not be considered writable for that.
     seal(server)
     await start(server)
     pid = server.pid()
     assert await asyncio.to_thread(server.psql, "SELECT pg_is_in_recovery()") == "t"
-    await holds_async(lambda: server.pid() == pid, 1.5, "a sealed server lives")
-    with contextlib.suppress(RuntimeError):  # killed under the query
+    await holds_async(lambda: server.pid() == pid, 1.5, "a sealed server keeps running")
+    with contextlib.suppress(RuntimeError):  # the server may be killed during the query
         await asyncio.to_thread(server.psql, "SELECT pg_promote()")
-    await fenced(client, 3)  # a standby promoted by hand
+    await fenced(client, 3)  # for the manually promoted standby
     assert server.processes() == ()
 
 
@@ -262,7 +264,7 @@ async def test_a_killed_watchdog_is_seen_at_once_and_its_successor_holds(
     assert len(server.processes()) > 0
     await client.connect(spawn=True)
     assert await client.adopt("pg") is None
-    await until(lambda: not server.processes(), "nothing is armed in the new one: it holds")
+    await until(lambda: not server.processes(), "the new watchdog has no deadline, so it fences")
 
 
 async def test_as_root_it_guards_another_users_service(client: WatchdogClient, make_postgres: MakePostgres) -> None:
@@ -271,6 +273,6 @@ async def test_as_root_it_guards_another_users_service(client: WatchdogClient, m
     server = make_postgres()
     await asyncio.to_thread(copy_new_cluster, server)
     assert uid_of(server) != os.getuid()
-    await client.register("pg", server.data_dir, os.getuid(), BUDGET_S)  # told wrongly: the directory's owner counts all the same
+    await client.register("pg", server.data_dir, os.getuid(), BUDGET_S)  # a wrong uid: the owner of the data directory is used anyway
     await start(server, wait=False)
     await fenced(client, 1)

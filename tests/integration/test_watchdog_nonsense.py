@@ -1,4 +1,4 @@
-"""Nonsense said to the real watchdog: what agent and watchdog share is a message, so this is what a broken memory would be to others."""
+"""Fuzz test of the real watchdog. The agent and the watchdog share only messages, so corrupt messages simulate corrupt memory."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ ABSURD = (
 
 
 def nonsense(draw: random.Random, now_ns: int) -> bytes:
-    """A message that must not move the deadline of group g, epoch 1: torn, absurd, of another epoch, or of another time."""
+    """Return a message that must not move the deadline of group g in epoch 1: truncated, invalid, or with a wrong epoch or time."""
     kind = draw.randrange(5)
     if kind == 0:
         return draw.randbytes(draw.randrange(1, 300))
@@ -56,7 +56,7 @@ def nonsense(draw: random.Random, now_ns: int) -> bytes:
         UseDevice("/nowhere/watchdog", 4),
     ]
     message = json.loads(encode(draw.choice(verbs)))
-    if kind == 1:  # of another epoch, or of another time: too early (over, or backwards), or too far
+    if kind == 1:  # a wrong epoch, or a time that is past, earlier or too far ahead
         far = draw.choice([0, 1, now_ns - 1, now_ns + 10**6, now_ns + 700 * NANOSECONDS, 2**63 - 1])
         other = HandOver("g", draw.choice([0, 2, 99]), now_ns + 5 * NANOSECONDS, now_ns + 5 * NANOSECONDS, "n")
         return encode(draw.choice([HandOver("g", 1, far, far, "n"), HandOver("g", 1, far, now_ns, "n"), other, Suspend("g", 2)]))
@@ -71,8 +71,8 @@ def nonsense(draw: random.Random, now_ns: int) -> bytes:
 
 @pytest.mark.timed
 def test_nonsense_neither_moves_nor_ends_a_deadline(tmp_path: Path) -> None:
-    """Each is answered, most with a refusal; the deadline of before stands, fires in time, and nothing else is killed."""
-    draw = random.Random(5)  # noqa: S311 - the same ones each time
+    """Every message gets a reply, mostly a refusal. The original deadline fires on time, and no other process is killed."""
+    draw = random.Random(5)  # noqa: S311 - a fixed seed for repeatable messages
     state, data, bystander = (tmp_path / name for name in ("state", "data", "bystander"))
     for folder in (state, data, bystander):
         folder.mkdir()

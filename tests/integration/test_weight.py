@@ -1,4 +1,4 @@
-"""An agent stays light beside the database that it guards: its wake-ups, its requests to Consul and its watchdog's memory.
+"""Tests that an agent uses few resources: its wake-ups, its requests to Consul and its watchdog's memory.
 
 The agent's memory and CPU time depend on the machine, so tests/bench/weight.py measures them.
 """
@@ -27,11 +27,11 @@ WATCHDOG_MB = 15
 RENEW_S = 0.4
 PERIODS = 20
 CHECKS = 10
-"""Of Postgres, on each node, beside the group."""
+"""The number of extra Postgres checks on each node."""
 EVERY_S = 5
 WAKINGS_A_SECOND = 80
 REQUESTS_A_PERIOD = {"session": 1.2, "transact": 2.6, "read": 1.2}
-"""One check of the session; a heartbeat, a renewal and health reports; hardly any reads besides the blocking ones."""
+"""One session check; a heartbeat, a renewal and health reports; and hardly any reads besides the blocking queries."""
 ROUNDS = 12
 
 Tree = dict[str, object]
@@ -39,7 +39,7 @@ Tree = dict[str, object]
 
 @pytest.fixture
 async def cluster(postgres_bin: Path) -> AsyncIterator[Cluster]:
-    """Three agents with a group on Consul and Postgres checks, whole."""
+    """Provide three agents with a healthy group on Consul and Postgres checks."""
     with loopback_cluster(require_part("Consul"), servers=1) as consul:
         cluster = Cluster(postgres_bin, lambda _: None)
         try:
@@ -53,7 +53,7 @@ async def cluster(postgres_bin: Path) -> AsyncIterator[Cluster]:
 
 
 def add_consul_and_checks(cluster: Cluster, urls: tuple[str, ...], count: int) -> None:
-    """Consul, more checks, the line between the agents; the packet filter of this machine is none of a test's business."""
+    """Add Consul, more checks and a peer key to the configuration. Disable the kernel fence, which would change this host's firewall."""
     tree = cast("Tree", yaml.safe_load(cluster.config_file.read_text(encoding="utf-8")))
     key = cluster.directory / "secrets" / "peer"
     key.write_text("00112233445566778899aabbccddeeff", encoding="ascii")
@@ -69,13 +69,13 @@ def add_consul_and_checks(cluster: Cluster, urls: tuple[str, ...], count: int) -
 
 
 def status_of(pid: int) -> Mapping[str, int]:
-    """The numbers of /proc/PID/status; memory in kB."""
+    """Return the numeric fields of /proc/PID/status. Memory is in kB."""
     lines = (line.split() for line in Path(f"/proc/{pid}/status").read_text(encoding="ascii").splitlines())
     return {words[0].rstrip(":"): int(words[1]) for words in lines if len(words) > 1 and words[1].isdecimal()}
 
 
 async def asked(address: str) -> dict[str, float]:
-    """How often an agent has asked Consul, by what it asked."""
+    """Return the number of requests that an agent has sent to Consul, by request type."""
     async with aiohttp.ClientSession(trust_env=False) as session, session.get(f"http://{address}/metrics") as response:
         text = await response.text()
     name = "quorate_coordination_request_duration_seconds"
@@ -88,7 +88,7 @@ async def asked(address: str) -> dict[str, float]:
 
 
 async def request_rates(address: str) -> dict[str, float]:
-    """An agent's requests per renew period, over at least PERIODS of its writes. The time includes both scrapes, which can be slow."""
+    """Return an agent's requests per renewal period, over at least PERIODS writes. The time includes both scrapes, which can be slow."""
     await asyncio.sleep(METRICS_CACHE_S)  # so that the first counts do not come from the agent's cache
     began_s = time.monotonic()
     before = await asked(address)
@@ -104,10 +104,10 @@ async def request_rates(address: str) -> dict[str, float]:
 
 
 async def calmest_request_rates(api: Mapping[str, str]) -> dict[str, dict[str, float]]:
-    """Each agent's `request_rates` in the first round in which all keep the limits, or else in the last one.
+    """Return each agent's `request_rates` from the first round in which all are within the limits, or else from the last round.
 
-    What the agents do by themselves is in every round. A busy machine only adds to it: checks time out or the leader is late, and each such
-    change is announced at once with further writes.
+    The agents' baseline traffic is in every round. A busy machine only adds to it: checks time out or the leader is late, and each such
+    change is published at once with extra writes.
     """
     for _ in range(ROUNDS):
         rates = await asyncio.gather(*map(request_rates, api.values()))
@@ -117,9 +117,10 @@ async def calmest_request_rates(api: Mapping[str, str]) -> dict[str, dict[str, f
 
 
 async def fewest_wakings(pid: int) -> float:
-    """How often a second the main thread wakes up in its calmest round of checks. Nobody may ask the agent meanwhile: that wakes it.
+    """Return the main thread's wake-ups per second in its quietest round of checks.
 
-    What the agent does by itself is in every round. A busy machine only adds to it: the thread then wakes for the interpreter's lock, too.
+    No requests may be sent to the agent meanwhile, because they wake it. Its baseline activity is in every round. A busy machine only adds
+    to it, because the thread then also wakes for the GIL.
     """
     fewest = float("inf")
     for _ in range(ROUNDS):
@@ -139,7 +140,7 @@ async def test_an_agent_is_light(cluster: Cluster) -> None:
         seen = [await client.fetch_status(address) for address in cluster.api.values()]
         return all(one is not None and len(one.checks) > CHECKS and all(c.status == "healthy" for c in one.checks) for one in seen)
 
-    await eventually_async(every_check_ran, 30, "every check has found its server well")
+    await eventually_async(every_check_ran, 30, "every check is healthy")
     woken = await asyncio.gather(*(fewest_wakings(cast("int", pids[f"agent {name}"])) for name in MEMBERS))
     for name, wakings in zip(MEMBERS, woken, strict=True):
         assert wakings < WAKINGS_A_SECOND, f"the main thread of {name} wakes up {wakings:.0f} times a second"

@@ -1,4 +1,7 @@
-"""Random pictures of a group, in the words of a scenario: also such as no agent would ever see. For properties that hold for any view."""
+"""Hypothesis strategies for random group states, written like scenario files.
+
+They include states that no agent would ever see, and serve to test properties that must hold for any view.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ DEBTS = [[], [[6, "pg3", 4.0]], [[5, "pg1", 4.0, "boot-pg1", "n5"], [6, "pg2", 1
 
 
 def some(**words: st.SearchStrategy[Any]) -> st.SearchStrategy[dict[str, Any]]:
-    """A mapping with any of these words."""
+    """Return a strategy for mappings that contain any subset of the given keys."""
     return st.fixed_dictionaries({}, optional=words)
 
 
@@ -202,7 +205,7 @@ MEMORY = some(
 
 
 def _shifted(raw: Any, by_s: float) -> Any:
-    """The same with every moment later by so much: the words of now, said at another second."""
+    """Return `raw` with every time in it moved `offset_s` seconds later."""
     if isinstance(raw, Moment):
         return Moment(raw + by_s)
     if isinstance(raw, Mapping):
@@ -212,7 +215,7 @@ def _shifted(raw: Any, by_s: float) -> Any:
 
 @st.composite
 def scenes(draw: st.DrawFn) -> tuple[Scene, Memory]:
-    """A step of a real scenario with up to four things said otherwise, and a memory."""
+    """Draw a step of a real scenario, change up to four of its sections at random, and return it with a random memory."""
     step = draw(st.sampled_from(STEPS))
     given = dict(step.given)
     for word in draw(st.lists(st.sampled_from(sorted(WORDS)), max_size=4, unique=True)):

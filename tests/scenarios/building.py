@@ -1,7 +1,8 @@
-"""From a few words to a whole View: a base picture of a healthy group, and what a scenario says is different.
+"""Build a complete View from a healthy base group and the differences that a scenario lists.
 
-The base: group `pg-main`, members pg1 (leads, epoch 7), pg2 and pg3 (follow it), ttl 5 s, renewed 0.3 s ago. Times are written as
-`0.3s ago` or `in 2s`, counted from the step that says them; what is not said stays fresh. An unknown word is an error, never ignored.
+The base is the group `pg-main` with the members pg1 (the leader, in epoch 7), pg2 and pg3 (its standbys). The ttl is 5 s, and the lease was
+renewed 0.3 s ago. Times are written as `0.3s ago` or `in 2s`, relative to the step that contains them. A time that is not given is recent
+in every step. An unknown key is an error.
 """
 
 from __future__ import annotations
@@ -72,26 +73,26 @@ from tests.scenarios.pieces import (
 from tests.scenarios.words import Words, resolve
 
 KINDS: Mapping[str, type[Command]] = {kind.stored_as: kind for kind in Command.__subclasses__() if hasattr(kind, "stored_as")}
-"""By the names that people see. Of two classes with one name the later counts: `slots=True` makes each anew."""
+"""The command classes by their stored names. `slots=True` creates each class twice, and the second one wins."""
 INDEX = 900
 SYSTEM = "7300000000000000001"
 HISTORY = [[1, 1000], [2, 3000]]
 PROMOTIONS = [[7, "pg1", 3, 2, 3000]]
 RESERVED = [7, "pg1", 4, 3, 0]
-"""A leader that stands by has reserved its next timeline number; one that crashes has it in hand, too."""
+"""The next timeline number, which a leader reserves in advance. It has it both before a promotion and after a crash."""
 HERE = [3, 5000]
 
 
 @dataclass(frozen=True, slots=True)
 class Scene:
-    """What one step hands to the core."""
+    """The input of the decision core in one step."""
 
     view: View
     now: Instant
 
 
 class Builder:
-    """Builds the view of one step. `given` is already resolved."""
+    """Builds the view of one step. The times in `given` must already be resolved to numbers."""
 
     def __init__(self, given: Mapping[str, Any], at_s: float) -> None:
         self.given = Words("given", given)
@@ -109,7 +110,7 @@ class Builder:
         self.record = self._record(self.lease_words)
         self.lease_words.close()
 
-    # ------------------------------------------------------------------ small helps
+    # ------------------------------------------------------------------ helpers
 
     def _when(self, value: float | None, default_ago_s: float) -> Instant:
         return instant(self.at_s - default_ago_s if value is None else value)
@@ -121,7 +122,7 @@ class Builder:
     def session(self) -> str | None:
         return None if self._session == "none" else self._session
 
-    # ------------------------------------------------------------------ the group and its record
+    # ------------------------------------------------------------------ the group and its lease record
 
     def _group(self, words: Words) -> GroupSpec:
         members = words.take("members", {"pg1": {"priority": 100}, "pg2": {"priority": 90}, "pg3": {"priority": 80}})
@@ -188,11 +189,12 @@ class Builder:
     def _lease(self) -> LeaseView:
         if self.key == "absent":
             return LeaseView()
-        session = (
-            (None if self.record.state is LeaseState.VACATED else f"s-{self.record.holder}")
-            if self.locked_by == "default"
-            else self.locked_by
-        )
+        if self.locked_by != "default":
+            session = self.locked_by
+        elif self.record.state is LeaseState.VACATED:
+            session = None
+        else:
+            session = f"s-{self.record.holder}"
         entry = Entry(encode_record(self.record), self.index, None if session == "none" else session)
         if self.key == "unreadable":
             return LeaseView(exists=True, entry=replace(entry, value=b"?"))
@@ -246,7 +248,12 @@ class Builder:
 
     def _service(self, words: Words, leads: bool) -> ServiceView:
         member = self.node in self.group.members
-        default = "primary" if leads else "standby" if member and not self.never_formed else "unknown"
+        if leads:
+            default = "primary"
+        elif member and not self.never_formed:
+            default = "standby"
+        else:
+            default = "unknown"
         state = ServiceState(words.take("state", default))
         alive = state in (ServiceState.PRIMARY, ServiceState.STANDBY)
         position = words.take("position", HERE if member else None)
@@ -327,13 +334,14 @@ class Builder:
         words.close()
         return seen
 
-    # ------------------------------------------------------------------ the others
+    # ------------------------------------------------------------------ the other nodes
 
     def _members(self, raw: Mapping[str, Any], service: ServiceView, spoke: Container[str]) -> dict[str, MemberView]:
-        """`spoke`: who gave its word has been heard, too."""
+        """Return the heartbeats by node. A node in `confirmed_nodes` has sent a bootstrap confirmation, so it has a heartbeat too."""
         members = {}
         for name in self.group.voters:
-            if raw.get(name) == "none" or (self.never_formed and name not in raw and name not in spoke and name != self.node):
+            has_never_reported = self.never_formed and name not in raw and name not in spoke and name != self.node
+            if raw.get(name) == "none" or has_never_reported:
                 continue
             members[name] = self._member(name, Words(f"members.{name}", raw.get(name, {})))
         members[self.node] = own_member(self.node, service, self.at_s, members.get(self.node))
@@ -343,7 +351,8 @@ class Builder:
         runs = name in self.group.members
         holds = name == self.record.holder and not self.never_formed
         up = "primary" if self.record.state is LeaseState.HELD else "down"
-        state = ServiceState(words.take("state", (up if holds else "standby") if runs else "unknown"))
+        member_state = up if holds else "standby"
+        state = ServiceState(words.take("state", member_state if runs else "unknown"))
         follows = state is ServiceState.STANDBY and not holds and not self.never_formed
         position = words.take("position", HERE if runs else None)
         upstream = words.take("upstream", self.record.holder if follows else None)
@@ -384,7 +393,10 @@ class Builder:
         return member
 
     def _standby_site(self, raw: Mapping[str, Any]) -> StandbySite | None:
-        """Described like the active site's coordinator. By default it has no lease, and the same heartbeats."""
+        """Return the standby site's coordinator, which is described like the active one.
+
+        By default it has no lease, and the same heartbeats.
+        """
         if self.group.sites is None or self.group.active_site is None:
             return None
         words = Words("standby_site", raw)
@@ -433,7 +445,7 @@ class Builder:
     # ------------------------------------------------------------------ commands
 
     def command(self, name: str, said: Mapping[str, Any]) -> Command:
-        """A command with plain values where the scenario says nothing."""
+        """Return the command `name`, with default values for the fields that the scenario does not set."""
         kind = KINDS[name]
         plain: dict[str, Any] = {
             "epoch": self.record.epoch,
@@ -498,10 +510,10 @@ class Builder:
             words.close()
         return outcomes
 
-    # ------------------------------------------------------------------ all together
+    # ------------------------------------------------------------------ the complete scene
 
     def scene(self) -> Scene:
-        """The view, and the moment of it."""
+        """Return the view and the time at which it is seen."""
         take = self.given.take
         self._session = take("session", f"s-{self.node}")
         held_lease = self._tenure(take("tenure"))
@@ -555,17 +567,17 @@ class Builder:
 
 
 def build(given: Mapping[str, Any], at_s: float = 0.0) -> Scene:
-    """The scene of one step whose `given` is resolved."""
+    """Return the scene of one step. The times in `given` must already be resolved to numbers."""
     return Builder(given, at_s).scene()
 
 
 def scene(given: Mapping[str, Any] | None = None) -> Scene:
-    """The scene of a test at second 0: `given` as it would stand in a scenario."""
+    """Return a scene at second 0. `given` is written as in a scenario file."""
     return build(resolve(given or {}, 0.0))
 
 
 def memory(said: Mapping[str, Any]) -> Memory:
-    """A memory in a scenario's words."""
+    """Return the Memory that the `memory` section of a scenario describes."""
     words = Words("memory", said)
     names = {f.name for f in fields(Memory)} - {"situation", "led_epoch"}
     times = {name: instant(words.take(name)) for name in sorted(names) if words.has(name)}
@@ -575,6 +587,9 @@ def memory(said: Mapping[str, Any]) -> Memory:
 
 
 def context(given: Mapping[str, Any] | None = None, at_s: float = 0.0, **persistent_state: float) -> Context:
-    """The context of a test: `given` as it would stand in a scenario, and what the memory holds, as seconds since the start."""
+    """Return a decision context. `given` is written as in a scenario file.
+
+    The other keyword arguments set the times in the memory, in seconds since the start.
+    """
     made = build(resolve(given or {}, at_s), at_s)
     return Context(made.view, memory(persistent_state), ENGINES[made.view.group.engine], made.now)

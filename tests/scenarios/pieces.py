@@ -1,4 +1,4 @@
-"""Small pieces of a scenario's picture: moments, a record with a few fields said anew, a standby as the primary sees it."""
+"""Builders for the small parts of a scenario's view, such as times, modified lease records, replicas, VIPs and orders."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from agent.toolkit.instant import Instant
 from tests.scenarios.words import Words
 
 START = Instant(1_000_000 * 10**9, 900_000 * 10**9)
-"""Second 0 of every scenario. The two clocks differ, as they do on a machine that has slept."""
+"""Second 0 of every scenario. The two clocks differ, as they do on a machine that has been suspended."""
 
 
 def instant(value: float) -> Instant:
-    """The moment `value` seconds after the start."""
+    """Return the instant `value` seconds after the start."""
     return START.after(value)
 
 
 def changed(record: LeaseRecord, words: Words) -> LeaseRecord:
-    """The record with a few fields said anew."""
+    """Return the record with the fields that `section` sets."""
     if words.has("sync_set"):
         set_ = words.take("sync_set")
         record = replace(record, sync_set=None if set_ is None else tuple(set_))
@@ -46,9 +46,18 @@ def changed(record: LeaseRecord, words: Words) -> LeaseRecord:
 
 
 def replica(said: Mapping[str, Any], seen: Instant | None) -> Replica:
-    """A standby as the primary sees it. `heard: never`, or a moment; not said: by the last look, at `seen`."""
+    """Return a standby as the primary sees it.
+
+    The key `heard` is the time of its last reply, or `never`. It defaults to the time of the last poll, `polled_at`.
+    """
     words = Words("replica", said)
     heard = words.take("heard")
+    if heard is None:
+        last_alive_at = seen
+    elif heard == "never":
+        last_alive_at = None
+    else:
+        last_alive_at = instant(heard)
     replica = Replica(
         words.take("name"),
         words.take("streaming", default=True),
@@ -57,14 +66,14 @@ def replica(said: Mapping[str, Any], seen: Instant | None) -> Replica:
         words.take("sender", 100),
         words.take("reply", ""),
         heard not in (None, "never"),
-        {None: seen, "never": None}[heard] if heard in (None, "never") else instant(heard),
+        last_alive_at,
     )
     words.close()
     return replica
 
 
 def sites(said: Mapping[str, Any] | None) -> Sites | None:
-    """By default pg1 and pg2 are in east, and pg3 is in west."""
+    """Return the group's sites, or None if it has none. By default pg1 and pg2 are in east, and pg3 is in west."""
     if said is None:
         return None
     words = Words("sites", said)
@@ -75,7 +84,7 @@ def sites(said: Mapping[str, Any] | None) -> Sites | None:
 
 
 def receipts(raw: Mapping[str, Any]) -> dict[str, ReceiptView]:
-    """The receipts that lie there, by node."""
+    """Return the stored fencing confirmations, by node."""
     found = {}
     for node, said in raw.items():
         words = Words(f"receipts.{node}", said)
@@ -86,12 +95,12 @@ def receipts(raw: Mapping[str, Any]) -> dict[str, ReceiptView]:
 
 
 def forced(record: LeaseRecord, raw: Mapping[int, float], at_s: float) -> tuple[tuple[int, Instant], ...]:
-    """When each epoch of the record that was ended by force was first seen; what is not said, long ago."""
+    """Return when each forced takeover in the record was first seen. The default is two hours ago."""
     return tuple((epoch, instant(raw.get(epoch, at_s - 7200))) for epoch in record.forced_epochs)
 
 
 def word_views(raw: Mapping[str, Any], here: list[int], system: str, history: list[list[int]]) -> dict[str, BootstrapConfirmation]:
-    """The words of before the first lease, by node."""
+    """Return the bootstrap confirmations, by node."""
     words = {}
     for number, (node, said) in enumerate(raw.items()):
         position = said.get("position", here)
@@ -107,12 +116,12 @@ def word_views(raw: Mapping[str, Any], here: list[int], system: str, history: li
 
 
 def endpoints(epochs: list[int | str]) -> tuple[EndpointView, ...]:
-    """One for each epoch that this node turns it for; `none`: it leaves it alone."""
+    """Return one endpoint for each epoch in which this node points it to itself. `none` means that the node does not manage it."""
     return tuple(EndpointView("dns db", None if epoch == "none" else int(epoch)) for epoch in epochs)
 
 
 def own_member(node: str, service: ServiceView, at_s: float, said: MemberView | None) -> MemberView:
-    """The own member is shown as the service is, not as it was published."""
+    """Return this node's member view, with the service's current state instead of the one in its last heartbeat."""
     same = ("state", "position", "history", "stopped_for_epoch", "upstream", "receiving", "system_identifier", "pending_restore")
     alike = {name: getattr(service, name) for name in (*same, "is_reloaded", "is_append_only")}
     own = MemberView(node, heartbeat_at=instant(at_s), incarnation=f"boot-{node}", **alike)
@@ -133,7 +142,7 @@ def own_member(node: str, service: ServiceView, at_s: float, said: MemberView | 
 
 
 def routes(raw: list[Any], moment: Callable[[Any], Instant | None]) -> tuple[VipView, ...]:
-    """Each by how it stands (`present`, or else), or with more words. `moment`: what a written time means."""
+    """Return the VIPs, each of which is given as `present`, `absent` or a mapping. `to_instant` converts a scenario's times."""
     made = []
     for said in raw:
         words = Words("routes", {"present": said == "present"} if isinstance(said, str) else said)
@@ -147,7 +156,7 @@ def routes(raw: list[Any], moment: Callable[[Any], Instant | None]) -> tuple[Vip
 
 
 def override(said: Mapping[str, Any]) -> Override:
-    """By default, the forced failover that made pg1 the leader."""
+    """Return an override. By default it is the forced failover that made pg1 the leader."""
     words = Words("overrides", said)
     at = Position(*words.take("position", [2, 3000]))
     copy_all = words.take("copy_all", default=False)
@@ -157,7 +166,10 @@ def override(said: Mapping[str, Any]) -> Override:
 
 
 def orders(raw: list[Mapping[str, Any]], when: Callable[[float | None, float], Instant]) -> tuple[OpenOrder, ...]:
-    """Each has the identity `o`. A recovery begins epoch 8 with all three members, and promises no loss unless `loses` is set."""
+    """Return the open orders, each with the identity `o`.
+
+    A recovery begins epoch 8 with all three members. An order expects no data loss unless `loses` is set.
+    """
     made = []
     for said in raw:
         words = Words("orders", said)

@@ -1,9 +1,11 @@
-"""Scenario files: YAML, one situation or one schedule each. Reading them, and comparing what the core decides with what they expect.
+"""Read scenario files, and compare what the core decides with what they expect.
 
-about: one sentence for people: what is the case and what must follow
-given: what differs from the healthy base group (building.py has the words)
-expect: situation, rules (all that hold, in their order), commands (all, each by name, or name with the fields that matter)
-then:               # more steps in time; `given` is laid over what was said before
+A scenario is a YAML file that describes one state of a group, or a sequence of states:
+
+about: a description of the case and its expected result
+given: what differs from the healthy base group (building.py defines the keys)
+expect: situation, rules (all that match, in order), commands (all, each a name, or a name with the fields that matter)
+then:               # later steps; each `given` is merged into those of the earlier steps
   - at: 0.3s
     given: …
     expect: …
@@ -34,7 +36,7 @@ CASES = Path(__file__).parent / "cases"
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One moment of a scenario: the whole picture by then, and what must follow."""
+    """One step of a scenario: the complete input at that time, and the expected result."""
 
     at_s: float
     given: Mapping[str, Any]
@@ -47,7 +49,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """One file."""
+    """The contents of one scenario file."""
 
     name: str
     about: str
@@ -56,18 +58,18 @@ class Scenario:
 
 
 def load(path: Path) -> Scenario:
-    """Read one scenario. Raises `WrongScenario` for words that nobody knows and for pictures that cannot be."""
+    """Read one scenario. Raise `InvalidScenario` if it has an unknown key or describes an impossible view."""
     words = Words(path.name, yaml.safe_load(path.read_text(encoding="utf-8")))
     about = words.take("about")
     said = memory(resolve(words.take("memory", {}), 0.0))
     steps = tuple(_steps({"given": words.take("given", {}), "expect": words.take("expect")}, words.take("then", [])))
     words.close()
     if not isinstance(about, str) or not about:
-        raise WrongScenario(f"{path.name}: says not what it is about")
+        raise WrongScenario(f"{path.name}: `about` is missing")
     for step in steps:
         scene = step.scene
         for sentence in objections(scene.view, scene.now):
-            raise WrongScenario(f"{path.name}: cannot be: {sentence}")
+            raise WrongScenario(f"{path.name}: impossible view: {sentence}")
     return Scenario(path.stem, about, said, steps)
 
 
@@ -89,7 +91,7 @@ def load_all() -> list[Scenario]:
 
 
 def play(scenario: Scenario) -> Iterator[tuple[Step, Decision]]:
-    """Decide step by step; the memory goes from each to the next."""
+    """Yield each step with its decision. The memory is carried from one step to the next."""
     kept = scenario.memory
     for step in scenario.steps:
         scene = step.scene
@@ -98,11 +100,11 @@ def play(scenario: Scenario) -> Iterator[tuple[Step, Decision]]:
         yield step, decision
 
 
-# ------------------------------------------------------------------ comparing
+# ------------------------------------------------------------------ comparison
 
 
 def differences(step: Step, decision: Decision) -> list[str]:
-    """One line for each thing that came out otherwise than expected."""
+    """Return one line for each difference between the decision and what the step expects."""
     words = Words("expect", step.expect)
     found: list[str] = []
     plain = {
@@ -118,7 +120,8 @@ def differences(step: Step, decision: Decision) -> list[str]:
             found.append(f"{word}: {actual!r} instead of {step.expect[word]!r}")
     if words.has("commands"):
         found += _command_differences(words.take("commands"), decision.commands)
-    unwanted = [c for c in words.take("never", []) if c in {o.stored_as for o in decision.commands}]
+    ordered_names = {command.stored_as for command in decision.commands}
+    unwanted = [name for name in words.take("never", []) if name in ordered_names]
     found += [f"{name} must not be ordered" for name in unwanted]
     within_s = words.take("wakes_within")
     left_s = remaining_s(decision.wake_at, step.scene.now)
@@ -147,7 +150,7 @@ def _field(value: Any, path: str) -> Any:
 
 
 def _plain(value: Any) -> Any:
-    """As YAML would say it."""
+    """Return the value as it would be written in YAML."""
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, tuple | list):

@@ -1,7 +1,8 @@
-"""A small model check of the core: two or three members in a toy world, with a seed's worth of trouble, and what must hold all the time.
+"""A small model check of the decision core, with two or three members and seeded random faults.
 
-Never two that take writes. In `sync` never an acknowledged write lost. No standby on a foreign history. And when the trouble ends: a
-primary, and everybody else follows it. The full simulator is another thing; this one runs in seconds, whenever the core is touched.
+At all times there is at most one primary, no acknowledged write is lost in `sync`, and no standby follows a different history. When the
+faults end, there is a primary that all other members follow. Unlike the full simulator, this runs in seconds, so it suits every change to
+the core.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ BASE = replace(
 )
 
 FORCING = replace(BASE, patience_s=1.0, cooldown_s=0.1, forced_takeovers=16, durability=Durability.SYNC, max_lag_bytes=10**9)
-"""Observers lose their patience soon."""
+"""A group whose voters soon vote against an unusable primary."""
 
 
 def group(members: int, durability: Durability, on_crash: OnCrash) -> GroupSpec:
@@ -37,7 +38,7 @@ def group(members: int, durability: Durability, on_crash: OnCrash) -> GroupSpec:
     return replace(BASE, members=names, durability=durability, on_crash=on_crash, max_lag_bytes=10**9)
 
 
-# ------------------------------------------------------------------ what goes wrong
+# ------------------------------------------------------------------ faults
 
 
 def crash_service(_: World, node: Node) -> None:
@@ -45,7 +46,7 @@ def crash_service(_: World, node: Node) -> None:
 
 
 def kill_agent(world: World, node: Node) -> None:
-    """Its supervisor starts it again after a while."""
+    """Kill the agent. Its supervisor restarts it after a while."""
     world.kill_agent(node)
     world.after(world.rng.uniform(0.2, 4.0), lambda: world.start_agent(node) if node.runtime_state is None else None)
 
@@ -59,24 +60,24 @@ def cut_off(world: World, node: Node) -> None:
 
 
 def stall_host(world: World, node: Node) -> None:
-    """Nobody sees it any more and its agent does not run, but its service does."""
+    """Partition the host and freeze its agent, while its service keeps running."""
     node.frozen_until_s = node.cut_until_s = world.now_s + world.rng.uniform(1.0, 6.0)
 
 
 def lose_host(world: World, node: Node) -> None:
-    """Power off, and on again."""
+    """Power the host off and on again."""
     node.service.kill()
     node.guard = node.guard._replace(deadline=None, latched=False)
     kill_agent(world, node)
 
 
 def hide_service(world: World, node: Node) -> None:
-    """Long enough for a quorum to call it unusable, and for somebody to take the lease over its holder's head."""
+    """Make the service unreachable for long enough that a quorum votes against it and takes the lease by force."""
     node.hidden_until_s = world.now_s + world.rng.uniform(2.0, 8.0)
 
 
 def end_session(world: World, node: Node) -> None:
-    """The agent opens a new one as soon as it is told."""
+    """End the agent's session. The agent opens a new one at once."""
     if node.runtime_state is not None and node.runtime_state.session is not None:
         world.store.end_session(node.runtime_state.session)
         node.runtime_state.session = f"{node.runtime_state.session}+"
@@ -89,7 +90,7 @@ def stop_store(world: World, _: Node) -> None:
 
 
 def switch_over(world: World, node: Node) -> None:
-    """An operator asks the coordinator itself."""
+    """Write a switchover request directly to the coordinator, as an operator's command does."""
     entry = world.store.entries.get(lease.lease_key(GROUP))
     epoch = 0 if entry is None else lease.decode_record(entry.value).epoch
     wish = StoredIntent(IntentKind.SWITCHOVER, world.rng.choice([None, node.name]), epoch, "ada", "maintenance", 0.0)
@@ -102,7 +103,7 @@ TROUBLES: tuple[Callable[[World, Node], None], ...] = (
 
 
 def make_trouble(world: World) -> None:
-    """Something goes wrong about every second and a half, more often than not with whoever leads."""
+    """Inject a fault about every 1.5 s until the fault phase ends. Most faults hit the leader."""
     if world.now_s >= TROUBLE_S:
         return
     leader = leads(world)
@@ -129,7 +130,7 @@ def assert_well(world: World) -> None:
     for node in world.nodes.values():
         if node is not leader:
             assert (node.service.state, node.service.upstream, node.service.receiving) == (ServiceState.STANDBY, leader.name, True), node
-    assert leader.service.log, "nobody ever wrote"
+    assert leader.service.log, "nothing was written"
 
 
 @pytest.mark.parametrize("seed", range(8))
@@ -155,11 +156,11 @@ def test_a_world_without_trouble_has_one_leader_from_its_first_second() -> None:
     assert world.promotions == 1
 
 
-# ------------------------------------------------------------------ a lease taken over its holder's head
+# ------------------------------------------------------------------ forced takeover
 
 
 def forced_out(spec: GroupSpec = FORCING) -> tuple[World, Node]:
-    """Nobody sees the leader's service for a while, and the leader does not step down: another node takes its lease. That node."""
+    """Make the primary unreachable until another node holds the lease. Return the world and that node."""
     world = World(3, spec)
     world.is_lossy = False
     world.run(3.0)
@@ -171,7 +172,7 @@ def forced_out(spec: GroupSpec = FORCING) -> tuple[World, Node]:
         taker = next((n for n in world.nodes.values() if n is not old and n.runtime_state and n.runtime_state.held_lease), None)
         if taker is not None:
             return world, taker
-    raise AssertionError("nobody took the lease by force: " + "\n".join(world.trace[-20:]))
+    raise AssertionError("no node took the lease by force: " + "\n".join(world.trace[-20:]))
 
 
 @pytest.fixture
@@ -187,7 +188,7 @@ def test_a_holder_that_does_not_step_down_is_replaced_and_says_that_it_is_over()
     while leads(world) is not taker and world.now_s < taken_s + 10:
         world.run(world.now_s + 0.05)
     assert leads(world) is taker
-    assert world.now_s - taken_s < FORCING.terms.takeover_wait_s, "its receipt came before its time was over"
+    assert world.now_s - taken_s < FORCING.terms.takeover_wait_s, "the fencing confirmation should end the wait early"
     assert any("WriteReceipt" in line for line in world.trace)
     world.run(world.now_s + 12)
     assert_well(world)
@@ -201,7 +202,7 @@ def test_a_forced_out_holder_that_is_frozen_is_waited_for() -> None:
         if node is not taker and node.service.state is ServiceState.PRIMARY:
             node.frozen_until_s = taken_s + 9
     world.run(taken_s + FORCING.terms.takeover_wait_s - 0.2)
-    assert taker.service.state is ServiceState.STANDBY, "elected is not allowed"
+    assert taker.service.state is ServiceState.STANDBY, "the new leader must not promote during the fencing wait"
     world.run(taken_s + FORCING.terms.takeover_wait_s + 2)
     assert leads(world) is taker
 
@@ -209,7 +210,7 @@ def test_a_forced_out_holder_that_is_frozen_is_waited_for() -> None:
 @pytest.mark.usefixtures("stubborn")
 def test_without_the_debt_there_are_two(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(records, "_inherited_debts", lambda ctx: ctx.debts)
-    with pytest.raises(Broken, match="take writes at once"):  # noqa: PT012 - it breaks wherever the worlds meet
+    with pytest.raises(Broken, match="accept writes at once"):  # noqa: PT012 - any of these runs may raise
         world, taker = forced_out()
         for node in world.nodes.values():
             if node is not taker and node.service.state is ServiceState.PRIMARY:
@@ -219,7 +220,7 @@ def test_without_the_debt_there_are_two(monkeypatch: pytest.MonkeyPatch) -> None
 
 @pytest.mark.usefixtures("stubborn")
 def test_a_taker_that_is_replaced_hands_the_debt_on() -> None:
-    """P is frozen; A takes its lease by force and then loses its host; B may not act before P is over, either."""
+    """The first leader is frozen. The second takes the lease by force and dies. The third must wait for the first, too."""
     world, taker = forced_out(replace(FORCING, terms=Terms(4.0, 0.3), durability=Durability.ASYNC))
     taken_s = world.now_s
     for node in world.nodes.values():
@@ -239,7 +240,7 @@ def test_a_holder_that_is_called_steps_down_by_itself() -> None:
 
 
 def finds(sentence: str) -> bool:
-    """Whether one of many worlds breaks in this way."""
+    """Return whether any of several seeds breaks an invariant with a message that contains `sentence`."""
     for seed in (4, 9, 15, 20, *range(30)):
         world = World(seed, group(3, Durability.SYNC, OnCrash.FAILOVER))
         try:
@@ -254,7 +255,7 @@ def finds(sentence: str) -> bool:
 
 def test_without_the_watchdog_the_model_finds_two_that_take_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(World, "watch_over", lambda *_: None)
-    assert finds("take writes at once")
+    assert finds("accept writes at once")
 
 
 def test_with_a_candidate_from_outside_the_set_the_model_finds_a_lost_write(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -266,7 +267,7 @@ def test_two_that_take_writes_are_seen() -> None:
     world = World(0, group(2, Durability.SYNC, OnCrash.FAILOVER))
     for node in world.nodes.values():
         node.service.state = ServiceState.PRIMARY
-    with pytest.raises(Broken, match="take writes at once"):
+    with pytest.raises(Broken, match="accept writes at once"):
         world.check()
 
 

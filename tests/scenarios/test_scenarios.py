@@ -1,4 +1,4 @@
-"""Decisions as documents: each file of cases/ is one test. A record that an agent kept is another: put the file into records/ as it is."""
+"""Run each scenario in cases/ as a test. To add a decision record that an agent saved, copy it unchanged into records/."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_scenario(path: Path) -> None:
 
 @pytest.mark.parametrize("path", RECORDS, ids=lambda path: path.stem)
 def test_a_saved_record_is_decided_as_it_was(path: Path) -> None:
-    """When the core has changed its mind on purpose, keep the view as a scenario of its own and drop the record."""
+    """If the decision was changed on purpose, turn the view into a scenario and delete the record."""
     replayed = replay(load_record(path))
     assert not replayed.differences, "\n".join(map(str, replayed.differences))
     assert [rule.name for rule in replayed.decision.rules if rule.sentence == replayed.decision.reason] == [replayed.record.rule]
@@ -38,7 +38,7 @@ def test_a_saved_record_is_decided_as_it_was(path: Path) -> None:
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_what_an_agent_records_of_a_scenario_is_decided_again(path: Path) -> None:
-    """A record holds all that the core looks at, whatever the situation and the rules."""
+    """A record contains every input of the core, for all situations and rules."""
     scenario = load(path)
     kept = scenario.memory
     for step, decision in play(scenario):
@@ -80,13 +80,13 @@ def test_a_scenario_that_expects_something_else_fails(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("about: x\ngiven: {servise: {}}\nexpect: {situation: leading}", "nobody knows 'servise'"),
-        ("about: x\ngiven: {service: {state: primary, sealled: no}}\nexpect: {situation: leading}", "nobody knows 'sealled'"),
-        ("about: x\ngiven: {group: 5}\nexpect: {situation: leading}", "expected words and values"),
+        ("about: x\ngiven: {servise: {}}\nexpect: {situation: leading}", "unknown key 'servise'"),
+        ("about: x\ngiven: {service: {state: primary, sealled: no}}\nexpect: {situation: leading}", "unknown key 'sealled'"),
+        ("about: x\ngiven: {group: 5}\nexpect: {situation: leading}", "expected a mapping"),
         ("about: x\nexpect: {}", "proves nothing"),
-        ("given: {}\nexpect: {situation: leading}", "says not what it is about"),
-        ("about: x\ngiven: {service: {receiving: true, upstream: none}}\nexpect: {situation: leading}", "who receives has an upstream"),
-        ("about: x\nexpect: {situation: leading}\nwhen: 5", "nobody knows 'when'"),
+        ("given: {}\nexpect: {situation: leading}", "`about` is missing"),
+        ("about: x\ngiven: {service: {receiving: true, upstream: none}}\nexpect: {situation: leading}", "standby has an upstream"),
+        ("about: x\nexpect: {situation: leading}\nwhen: 5", "unknown key 'when'"),
     ],
 )
 def test_a_wrong_scenario_is_refused(tmp_path: Path, text: str, complaint: str) -> None:
@@ -100,31 +100,31 @@ def test_a_wrong_scenario_is_refused(tmp_path: Path, text: str, complaint: str) 
     ("given", "sentence"),
     [
         ({"node": "pg1", "highest_epoch": 0, "lease": {"key": "absent"}}, "without any record"),
-        ({"node": "pg1", "highest_epoch": 6, "went_back": True}, "an epoch that this node's disk knows"),
+        ({"node": "pg1", "highest_epoch": 6, "went_back": True}, "an epoch that this node has stored"),
         ({"highest_epoch": 6}, "raises the highest epoch"),
         ({"highest_epoch": 8}, "coordination went back"),
         ({"lease": {"state": "vacated", "locked_by": "s-pg1"}}, "unlocks in the same transaction"),
-        ({"lease": {"heir": "pg2"}}, "names an heir"),
-        ({"lease": {"votes_needed": 9}}, "some of the voters"),
+        ({"lease": {"heir": "pg2"}}, "names a target"),
+        ({"lease": {"votes_needed": 9}}, "the number of voters"),
         ({"lease": {"sync_set": ["pg1"]}}, "not in its own sync set"),
         ({"node": "pg1", "tenure": {"record": {"holder": "pg3"}}}, "names this node"),
         ({"node": "pg1", "tenure": {"record": {"epoch": 6}}}, "another holder or epoch is read"),
-        ({"node": "pg1", "tenure": {}, "lease": {"state": "vacated"}}, "its give-up is read"),
+        ({"node": "pg1", "tenure": {}, "lease": {"state": "vacated"}}, "its release is read"),
         ({"node": "pg1", "tenure": {"sent": "unknown", "attempts": [{"sent": "in 1s"}]}}, "sent in the future"),
         ({"node": "edge1", "tenure": {}, "lease": {"holder": "edge1"}}, "a witness holds no lease"),
-        ({"node": "pg1", "service": {"upstream": "pg2"}}, "receives from nobody"),
-        ({"service": {"state": "hung", "receiving": True}}, "only a live standby receives"),
+        ({"node": "pg1", "service": {"upstream": "pg2"}}, "has no upstream"),
+        ({"service": {"state": "hung", "receiving": True}}, "only a running standby streams"),
         ({"service": {"position": "none"}}, "has a position"),
-        ({"service": {"initialised": False}}, "without data nothing runs"),
+        ({"service": {"initialised": False}}, "without data cannot run"),
         ({"service": {"stopped_for_epoch": 7}}, "a final position"),
         ({"node": "edge1", "group": {"witnesses": ["edge1"]}, "service": {"state": "standby", "upstream": "none"}}, "a witness runs no"),
         ({"fences": {"armed": {"epoch": 9, "deadline": "in 1s"}}}, "no epoch is armed"),
-        ({"service": {"seen": "in 1s"}}, "the look at the service is in the future"),
+        ({"service": {"seen": "in 1s"}}, "the last poll of the service is in the future"),
         ({"in_flight": ["StopReceiving", "StartService"]}, "two commands at once"),
         ({"outcomes": {"CastVote": {"ok": True, "failures": 2}}}, "succeeded last"),
-        ({"outcomes": {"CastVote": {"ok": False, "failures": 0}}}, "never failed"),
-        ({"votes": {"pg3": {"epoch": 9}}}, "nobody has begun"),
-        ({"observation": {"node": "pg2"}}, "nobody observes itself"),
+        ({"outcomes": {"CastVote": {"ok": False, "failures": 0}}}, "has no failures"),
+        ({"votes": {"pg3": {"epoch": 9}}}, "has not begun"),
+        ({"observation": {"node": "pg2"}}, "does not probe its own service"),
     ],
 )
 def test_a_picture_that_cannot_be_is_refused(given: dict[str, object], sentence: str) -> None:

@@ -1,4 +1,4 @@
-"""What a person is told wherever nobody takes writes: the cause, and what to do. Each step of each scenario is one such moment, or none."""
+"""In every scenario step in which the group accepts no writes, the status must name the cause and the action to take."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ SERVED = {
     *(Situation.BLIND, Situation.WITNESSING, Situation.UNFENCED, Situation.FAILSAFE, Situation.LEADING, Situation.STRAY_PRIMARY),
     *(Situation.KEY_LOST, Situation.UNREADABLE, Situation.DIVERGED),
 }
-"""Where somebody takes writes, or nobody can tell."""
+"""The situations in which a primary accepts writes, or in which that is unknown."""
 LEASE_IS_OVER = {Situation.VACANT, Situation.EXPIRED}
 
 
 def status_of(step: Step, decision: Decision) -> GroupStatus:
-    """As the agent says it."""
+    """Return the status that the agent would report for this step."""
     view = step.scene.view
     now = step.scene.now
     outlook = decision.forecast

@@ -1,4 +1,4 @@
-"""The executor of one command in the toy world: the order of things is that of group/commands/, everything it touches is a toy."""
+"""Execute one command in the toy world. The steps are in the same order as in group/commands/, but act on the toy parts."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Hand:
-    """Runs one command, as group/commands/ does: the attempt is noted before it leaves, the lease guards what is irreversible."""
+    """Runs one command as group/commands/ does. An attempt is recorded before it is sent, and irreversible steps check the lease."""
 
     def __init__(self, world: World, node: Node, command: c.Command) -> None:
         assert node.runtime_state is not None
@@ -38,7 +38,7 @@ class Hand:
             for number, flight in list(self.known.in_flight.items()):
                 if flight.command.resource is c.Resource.SERVICE:
                     del self.known.in_flight[number]
-                    self.known.note_outcome(flight.command, ok=False, ended=self.now, sentence="a fence goes first")
+                    self.known.note_outcome(flight.command, ok=False, ended=self.now, sentence="preempted by a fence")
         self.known.in_flight[self.number] = InFlight(self.command, self.now)
         if not isinstance(self.command, c.RenewLease | c.CastVote):
             self.world.say(self.node, f"{self.command!r}"[:150])
@@ -70,7 +70,7 @@ class Hand:
             self.world.look(self.node)
             self.known.note_outcome(self.command, ok, self.now, "")
 
-    # -------------------------------------------------------------- keys
+    # -------------------------------------------------------------- coordinator writes
 
     def write(self, operation: Operation) -> None:
         self.world.request(self.node, (operation,), lambda result: self.end(isinstance(result, Committed)))
@@ -157,9 +157,9 @@ class Hand:
         return not has_passed(held_lease.deadline.earlier(fences.armed_deadline), self.now)
 
     def work(self) -> None:
-        """The effect comes whatever has become of the agent; whether it is told of it is another matter."""
+        """Apply the command, and report its result if the agent is still running. A start or stop takes effect even if it is not."""
         if self.number not in self.known.in_flight:
-            return  # a fence went first
+            return  # a fence preempted this command
         alive = self.node.runtime_state is self.known
         ok = (alive or isinstance(self.command, c.StartService | c.StopService)) and self.effect(self.node.service)
         if alive:
@@ -192,7 +192,8 @@ class Hand:
     def set_sync_names(self, service: Service, names: tuple[str, ...]) -> bool:
         if not self.permits() or service.state is not ServiceState.PRIMARY:
             return False
-        service.sync_names, service.effective_lsn = names, len(service.log)
+        service.sync_names = names
+        service.effective_lsn = len(service.log)
         return True
 
     def begin(self, service: Service) -> None:
@@ -201,7 +202,7 @@ class Hand:
             service.upstream = None
 
     def stop(self, service: Service) -> bool:
-        """A clean stop waits until every standby that receives has everything."""
+        """Stop the service cleanly, which first sends all writes to every streaming standby."""
         if service.state is not ServiceState.DOWN:
             for other in self.world.nodes.values():
                 if other.service.receiving and other.service.upstream == self.node.name:
@@ -214,7 +215,7 @@ class Hand:
     def rejoin(self, service: Service, source: Service, leader: str, mode: c.RejoinMode) -> bool:
         if source.state is not ServiceState.PRIMARY:
             return False
-        if mode is c.RejoinMode.COPY or source.timeline != service.timeline:  # else pg_rewind says that no rewind is required
+        if mode is c.RejoinMode.COPY or source.timeline != service.timeline:  # otherwise pg_rewind reports that no rewind is required
             service.log = list(source.log)
             service.timeline = source.timeline
             service.history = source.history

@@ -1,4 +1,4 @@
-"""What the toy world is made of: a perfect coordinator as a dict, databases as lists of writes, and hosts that outlive their agents."""
+"""The parts of the toy world: a perfect coordinator as a dict, databases as lists of writes, and hosts that outlive their agents."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ GROUP = "pg-main"
 
 
 class Store:
-    """Runs transactions: all or nothing, one after another."""
+    """Runs transactions atomically, one at a time."""
 
     def __init__(self) -> None:
         self.index = 1
@@ -53,7 +53,12 @@ class Store:
                 return False
             case Verb.DELETE_CAS:
                 return entry is not None and entry.index == op.index and work.pop(op.key) is entry
-        locked = op.session if op.verb is Verb.LOCK else None if op.verb is Verb.UNLOCK or entry is None else entry.session
+        if op.verb is Verb.LOCK:
+            locked = op.session
+        elif op.verb is Verb.UNLOCK or entry is None:
+            locked = None
+        else:
+            locked = entry.session
         value = op.value if op.value is not None or entry is None else entry.value
         work[op.key] = Entry(value or b"", index, locked)
         return True
@@ -68,12 +73,12 @@ class Store:
         self.entries |= freed
 
 
-# ------------------------------------------------------------------ a node: what outlives its agent, and the agent
+# ------------------------------------------------------------------ a node: its agent, and the service and disk that outlive it
 
 
 @dataclass
 class Service:
-    """A database: a list of writes. What is in `log` is on disk."""
+    """A database, modelled as a list of writes. Everything in `log` is on disk."""
 
     state: ServiceState = ServiceState.STANDBY
     log: list[int] = field(default_factory=lambda: [0])
@@ -109,6 +114,6 @@ class Node:
     frozen_until_s: float = 0.0
     cut_until_s: float = 0.0
     hidden_until_s: float = 0.0
-    """Its agent is well, but nobody sees its service: a port that is shut, a network of its own for clients."""
+    """Until then, no other node can reach the service although the agent is healthy, as with a blocked port."""
     wake_at_s: float = 0.0
     seen_since_s: tuple[tuple[int, bool], float] = ((0, True), 0.0)

@@ -1,8 +1,8 @@
-"""A toy world for the core: a perfect coordinator as a dict, services as lists of writes, and the watchdog's own rules of a deadline.
+"""A toy world for the decision core, with a perfect coordinator as a dict and services as lists of writes.
 
-Everything runs from one seed, in steps of 50 ms; messages take their time, get lost in either direction and overtake each other. What is
-real: `decide`, `GroupRuntimeState`, the transactions of lease.py, the readings, the watchdog's deadline. What is a toy: all that they
-touch. It must never grow into the simulator: no clock rates, no disks, no failsafe.
+Everything runs from one seed, in steps of 50 ms. Messages are delayed, lost in either direction and reordered. The real code is used for
+`decide`, `GroupRuntimeState`, the lease transactions, coordinator reads and the watchdog's deadline. Everything that they act on is
+simulated. This must not grow into a second simulator: it has no clock rates, no disks and no failsafe mode.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ class Broken(AssertionError):
 
 
 class World:
-    """All of it. `run` goes on until a second; `Broken` is raised in the very step that breaks an invariant."""
+    """The complete simulation. `run` advances it to a given time, and raises `InvariantViolation` in the step that breaks one."""
 
     def __init__(self, seed: int, group: GroupSpec) -> None:
-        self.rng = Random(seed)  # noqa: S311  # a toy world is seeded, not secret
+        self.rng = Random(seed)  # noqa: S311  # seeded for the simulation, not used for secrets
         self.group = group
         self.store = Store()
         self.nodes = {name: Node(name, offset_s=1000.0 * n) for n, name in enumerate(group.voters, start=1)}
@@ -62,7 +62,7 @@ class World:
         heapq.heappush(self.events, (self.now_s + seconds, self.count, event))
 
     def agent_after(self, node: Node, seconds: float, event: Callable[[], None]) -> None:
-        """Later in this agent's life; a frozen agent gets to it when it thaws, a dead one never."""
+        """Schedule an event in the node's current agent process. It is delayed while the agent is frozen, and dropped if it exits."""
         life = node.life
 
         def arrive() -> None:
@@ -77,10 +77,12 @@ class World:
         self.after(seconds, arrive)
 
     def delay_s(self) -> float:
-        return self.rng.choice([0.002, 0.002, 0.01, 0.03]) if not self.is_lossy or self.rng.random() < 0.9 else self.rng.uniform(0.05, 1.2)
+        if not self.is_lossy or self.rng.random() < 0.9:
+            return self.rng.choice([0.002, 0.002, 0.01, 0.03])
+        return self.rng.uniform(0.05, 1.2)
 
     def request(self, node: Node, transaction: Transaction, answer: Callable[[Committed | Refused | None], None]) -> None:
-        """Send; the answer comes back, or after a while None: unknown."""
+        """Send a transaction. Call `on_result` with its result, or with None if no response arrives before the timeout."""
         done: list[bool] = []
 
         def reply(result: Committed | Refused | None) -> None:
@@ -137,7 +139,7 @@ class World:
             node.runtime_state = None
 
     def poll(self, node: Node) -> None:
-        """Read the group's folder every 100 ms."""
+        """Read the group's key prefix every 100 ms."""
         assert node.runtime_state is not None
         floor = node.runtime_state.committed_index
         if self.store.is_up and self.now_s >= node.cut_until_s:
@@ -175,7 +177,7 @@ class World:
         self.agent_after(node, self.group.renew_s, lambda: self.beat(node))
 
     def look(self, node: Node) -> bool:
-        """Facts of the own service and of the leader's; True when the others should hear of it."""
+        """Poll the node's service and probe the leader's. Return whether there is a change to publish in a heartbeat."""
         known = node.runtime_state
         service = node.service
         assert known is not None
@@ -234,7 +236,7 @@ class World:
         for command in decision.commands:
             Hand(self, node, command).start()
 
-    # -------------------------------------------------------------- what happens by itself
+    # -------------------------------------------------------------- what happens without the agents
 
     def physics(self) -> None:
         for node in self.nodes.values():
@@ -247,7 +249,7 @@ class World:
                 self.acknowledge(node)
 
     def watch_over(self, node: Node) -> None:
-        """The watchdog: expires deadlines, and kills what is writable without one."""
+        """Act as the watchdog: expire deadlines, and kill a service that is writable without one."""
         now = watch.Moment(*(self.instant(node).boot_ns,) * 2)
         node.guard = watch.expire(node.guard, now)
         writable = node.service.state is ServiceState.PRIMARY
@@ -266,7 +268,7 @@ class World:
             service.receiving = False
             return
         if not service.is_prefix_of(source):
-            raise Broken(f"{self.now_s:.2f}: {node.name} follows {service.upstream}, whose history is another one")
+            raise Broken(f"{self.now_s:.2f}: {node.name} follows {service.upstream}, which has a different history")
         service.receiving = True
         if self.rng.random() < 0.6:
             service.log = list(source.log)
@@ -274,11 +276,11 @@ class World:
             service.history = source.history
 
     def is_linked(self, one: Node, other: Node) -> bool:
-        """A host that is cut off is cut off from everybody."""
+        """Return whether two hosts can reach each other. A partitioned host reaches no other."""
         return self.now_s >= max(one.cut_until_s, other.cut_until_s)
 
     def acknowledge(self, node: Node) -> None:
-        """A commit is acknowledged when all that it waits for have flushed it; the client hears of the newest one."""
+        """Acknowledge to the client every write that all synchronous standbys have flushed."""
         replicas = {r.name: r.flushed_lsn for r in self.replicas_of(node)}
         if all(name in replicas for name in node.service.sync_names):
             flushed = min([len(node.service.log), *(replicas[name] for name in node.service.sync_names)])
@@ -290,21 +292,24 @@ class World:
     def check(self) -> None:
         writable = [n.name for n in self.nodes.values() if n.service.state is ServiceState.PRIMARY]
         if len(writable) > 1:
-            raise Broken(f"{self.now_s:.2f}: {writable} take writes at once")
+            raise Broken(f"{self.now_s:.2f}: {writable} accept writes at once")
         if self.group.durability.value == "sync" and writable:
             missing = self.acknowledged - set(self.nodes[writable[0]].service.log)
             if missing:
-                raise Broken(f"{self.now_s:.2f}: {writable[0]} takes writes and lacks {len(missing)} acknowledged ones")
+                raise Broken(f"{self.now_s:.2f}: {writable[0]} accepts writes and lacks {len(missing)} acknowledged ones")
 
 
 def _lets_in(source: Service, service: Service) -> bool:
-    """Whether a walsender would send: the same timeline number, or an older one that is not past where it ended. It does not see more."""
+    """Return whether a walsender on `source` would stream to `service`.
+
+    It would if `service` is on the same timeline number or an earlier one, and is not past its end. A walsender checks nothing else.
+    """
     if service.timeline == source.timeline:
         return len(service.log) <= len(source.log)
     return any(b.timeline == service.timeline and len(service.log) <= b.switch_lsn for b in source.history)
 
 
 def leads(world: World) -> Node | None:
-    """The node that takes writes and whose agent holds the lease; None: there is none."""
+    """Return the node that accepts writes and holds the lease, or None if there is none."""
     found = [n for n in world.nodes.values() if n.service.state is ServiceState.PRIMARY and n.runtime_state and n.runtime_state.held_lease]
     return found[0] if found else None

@@ -1,4 +1,4 @@
-"""The words of a scenario: moments and lengths of time, and mappings of which every word has to be understood by somebody."""
+"""Parse the values of a scenario: times, durations, and mappings in which an unknown key is an error."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _MOMENT = re.compile(r"(?:in (?P<ahead>.+))|(?:(?P<back>.+) ago)")
 
 
 class WrongScenario(ValueError):
-    """The scenario says something that nobody understands."""
+    """The scenario has an unknown key or an invalid value, or describes an impossible view."""
 
 
 class Moment(float):
@@ -19,7 +19,7 @@ class Moment(float):
 
 
 def resolve(raw: Any, at_s: float) -> Any:
-    """Turn every `… ago`, `in …` and duration in a tree into numbers, as seen from the second `at_s`."""
+    """Convert every `… ago`, `in …` and duration in `raw` to a number. Times are relative to the second `at_s`."""
     if isinstance(raw, Mapping):
         return {key: resolve(value, at_s) for key, value in raw.items()}
     if isinstance(raw, list):
@@ -39,7 +39,7 @@ def _seconds(text: str) -> float | None:
 
 
 def merge(base: Mapping[str, Any], change: Mapping[str, Any]) -> dict[str, Any]:
-    """`base` with `change` laid over it, mapping by mapping."""
+    """Return `base` with `change` merged into it recursively."""
     merged = dict(base)
     for key, value in change.items():
         old = merged.get(key)
@@ -48,11 +48,11 @@ def merge(base: Mapping[str, Any], change: Mapping[str, Any]) -> dict[str, Any]:
 
 
 class Words:
-    """One mapping of a scenario. Every word in it has to be taken by somebody."""
+    """One mapping of a scenario. Every key must be read with `pop`; `close` raises an error if any is left."""
 
     def __init__(self, place: str, raw: Any) -> None:
         if not isinstance(raw, Mapping):
-            raise WrongScenario(f"{place}: expected words and values, found {raw!r}")
+            raise WrongScenario(f"{place}: expected a mapping, found {raw!r}")
         self.place = place
         self._left = dict(raw)
 
@@ -64,4 +64,4 @@ class Words:
 
     def close(self) -> None:
         if self._left:
-            raise WrongScenario(f"{self.place}: nobody knows {', '.join(map(repr, self._left))}")
+            raise WrongScenario(f"{self.place}: unknown key {', '.join(map(repr, self._left))}")

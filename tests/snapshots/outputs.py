@@ -55,7 +55,7 @@ MEMORY = Memory(last_primary_epoch=3)
 
 
 def healthy() -> View:
-    """The sample group with a second, asynchronous standby, as its primary sees it."""
+    """Return the sample group with a second, asynchronous standby, as its primary sees it."""
     view = samples.leading_view()
     record = replace(samples.record(), voters=("edge1", "pg1", "pg2", "pg3"), votes_needed=3)
     assert view.held_lease is not None
@@ -96,7 +96,7 @@ def stalled() -> View:
 
 
 def as_standby(view: View) -> View:
-    """The same group as pg2 sees it."""
+    """Return the same group as pg2 sees it."""
     own = view.members["pg2"]
     service = ServiceView(ServiceState.STANDBY, polled_at=NOW, position=own.position, upstream="pg1", receiving=True, sealed=True)
     return replace(view, node="pg2", held_lease=None, service=service, fences=FenceView(view.fences.available, watchdog_alive=True))
@@ -114,7 +114,7 @@ def with_member(view: View, name: str, **changes: Any) -> View:
 
 
 def current(view: View) -> View:
-    """With agents that understand orders, and have listened for long. The standbys of a paused group do not stream."""
+    """Return the view with agents that support orders and have been running for a while. The standbys of a paused group do not stream."""
     assert view.lease.record is not None
     is_paused = view.lease.record.paused
     for name, member in view.members.items():
@@ -130,7 +130,7 @@ def current(view: View) -> View:
 
 
 def lost_primary(sync_set: tuple[str, ...]) -> View:
-    """The lease has expired, and every other voter sees the primary down."""
+    """Return a view in which the lease has expired and every other voter sees the primary down."""
     view = unreachable(as_standby(current(healthy())), "pg1")
     assert view.lease.record is not None
     assert view.lease.observed_lease is not None
@@ -147,7 +147,7 @@ def lost_primary(sync_set: tuple[str, ...]) -> View:
 
 
 def emptied_coordinator() -> View:
-    """The primary continues in failsafe mode."""
+    """Return a view in which the coordinator has lost its data and the primary continues in failsafe mode."""
     view = as_standby(current(healthy()))
     return replace(view, lease=LeaseView(exists=False), highest_epoch=3, coordination=replace(view.coordination, went_back=True))
 
@@ -160,7 +160,7 @@ def diverged() -> View:
 
 
 def in_two_sites() -> View:
-    """As pg3 sees it, the only node of the standby site."""
+    """Return a group in two sites as seen by pg3, the only node of the standby site."""
     view = current(healthy())
     assert view.lease.record is not None
     group = replace(view.group, sites=Sites({"pg1": "east", "pg2": "east", "edge1": "east", "pg3": "west"})).with_active_site("east")
@@ -171,7 +171,7 @@ def in_two_sites() -> View:
 
 
 def without_active_site(silent_s: float = 75.0, silent: tuple[str, ...] = ("pg1", "pg2", "edge1")) -> View:
-    """Its coordinator does not answer, and these nodes send no heartbeats to the other one."""
+    """Return a view in which the active site's coordinator is down, and the `silent` nodes send no heartbeats to the other one."""
     view = with_member(in_two_sites(), "pg3", receiving=not silent)
     then = NOW.after(-silent_s)
     assert view.standby_site is not None
@@ -213,7 +213,7 @@ def incidents() -> dict[str, View]:
 
 
 def _document(view: View, decision: Decision) -> StatusDocument:
-    """The status as the agent composes it, after it has seen the group healthy until two seconds ago."""
+    """Return the status as the agent composes it, having seen the group healthy until two seconds ago."""
     outlook = decision.forecast
     watch = GroupWatch()
     earlier = healthy()
@@ -286,7 +286,7 @@ def _notification() -> Iterator[str]:
 
 
 def outputs() -> dict[str, str]:
-    """The text of each snapshot, by file name."""
+    """Return the text of each snapshot, by file name."""
     lines = {name: _incident(view) for name, view in incidents().items()}
     lines["details"] = _details()
     lines["notification"] = _notification()

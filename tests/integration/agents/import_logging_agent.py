@@ -1,4 +1,4 @@
-"""Runs `quorate` and logs each import as `imports: THREAD MODULE`, between the agent's own log lines."""
+"""Runs `quorate` and logs each import as `imports: THREAD MODULE`, interleaved with the agent's log lines."""
 
 import sys
 import threading

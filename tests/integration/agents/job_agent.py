@@ -1,4 +1,4 @@
-"""`quorate agent` with a kind of job for tests: `python -m tests.integration.agents.job_agent agent ...`.
+"""`quorate agent` with an extra job type for tests: `python -m tests.integration.agents.job_agent agent ...`.
 
 The job appends its effects to the file `effects` in $JOB_DIRECTORY. The agent kills itself at a point if it can delete the file
 `die-POINT` there. $JOB_CLOCK is "ORIGIN RATE OFFSET": the wall clock runs RATE times as fast from ORIGIN on, and is OFFSET seconds ahead.
@@ -40,6 +40,7 @@ class Results:
 
 
 def reach(point):
+    """Kill this process if the test has created the file `die-POINT`."""
     with contextlib.suppress(FileNotFoundError):
         (DIRECTORY / f"die-{point}").unlink()
         os.kill(os.getpid(), signal.SIGKILL)

@@ -1,7 +1,7 @@
-"""A client of a Redis behind an address that moves: who answers it as master there, and when; and when a Sentinel first says that it moved.
+"""A Redis client that reports which master answers at a VIP, and when a Sentinel first announces a failover.
 
-`python redis_client.py ADDRESS SENTINEL...`: a line each time that something changes, with the time in seconds: `answers 12.345 r2.conf`,
-`switched 12.300 192.0.2.12`.
+Usage: `python redis_client.py ADDRESS SENTINEL...`. It prints one line for each change, with the time in seconds: `answers 12.345 r2.conf`
+or `switched 12.300 192.0.2.12`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def say(*words: object) -> None:
 
 
 def who_answers(address: str) -> str:
-    """The configuration file of the master that answers; empty: none does."""
+    """Return the name of the configuration file of the master at `address`, or "" if no master answers."""
     try:
         with socket.create_connection((address, PORT), timeout=PATIENCE_S) as connection:
             connection.sendall(b"ROLE\r\nINFO server\r\n")

@@ -1,8 +1,8 @@
-"""A client on another host: `python steady_writer.py CONNINFO SECONDS [PAUSE]`.
+"""A client that runs on another host: `python steady_writer.py CONNINFO SECONDS [PAUSE]`.
 
-It writes one row after the other on one connection, and takes a new one after any error. It prints a line for each attempt: seconds of
-CLOCK_MONOTONIC when it ended, how long it took, what came of it. With PAUSE, each row is written only after the server has slept so long in
-the same statement: a commit that is asked for early and acknowledged late.
+It inserts rows in a loop on one connection and reconnects after any error. For each attempt it prints the end time (CLOCK_MONOTONIC), the
+duration and the outcome. With PAUSE, each statement first sleeps that long on the server, so that a commit is requested early and
+acknowledged late.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Does to one VIP what it is told on standard input, a line each, and answers with one line: the hand of tests/integration/test_vip.py."""
+"""Helper process of the VIP tests: reads one command per line on standard input, applies it to a VIP and prints one line."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def lifetime_of(word: str) -> Lifetime:
 
 
 def runs_out() -> Lifetime:
-    """Time was left when it was asked, and none when it had been added."""
+    """Return a lifetime that is valid before the address is assigned and has expired afterwards."""
     left = iter([1.0])
 
     def lifetime() -> float:
@@ -66,5 +66,5 @@ async def main() -> None:
         sys.stdout.flush()
 
 
-netlink.TIMEOUT_S = PATIENCE_S  # an agent asks again; this one asks once, however busy the machine is
+netlink.TIMEOUT_S = PATIENCE_S  # an agent retries; this process tries only once, even on a busy machine
 asyncio.run(main())

@@ -1,4 +1,4 @@
-about: Under its live deadline the holder writes the lost key again, in its own epoch.
+about: Before its deadline, the leader recreates a missing lease key in the same epoch. After it, the leader fences its service.
 given: {node: pg1, lease: {key: absent}}
 expect:
   situation: leading

@@ -1,4 +1,4 @@
-about: The key is gone. Only its holder may make it anew; a standby waits, whatever the votes say.
+about: The lease key is missing. Only the leader may recreate it, so a standby waits regardless of the votes.
 given:
   lease: {key: absent}
   service: {stopped_for_epoch: 7, upstream: none}

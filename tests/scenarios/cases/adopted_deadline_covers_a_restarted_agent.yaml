@@ -1,4 +1,4 @@
-about: An agent that restarted adopts the deadline that the watchdog holds, renews, and only then goes on. Nothing is fenced.
+about: A restarted agent adopts the deadline that the watchdog holds, and renews the lease before anything else. Nothing is fenced.
 given:
   node: pg1
   tenure: {sent: unknown, adopted_deadline: in 2s}

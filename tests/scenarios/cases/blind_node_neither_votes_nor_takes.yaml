@@ -1,4 +1,4 @@
-about: A node that the coordinator does not answer neither votes nor takes the lease, whatever it saw last.
+about: A node that cannot reach the coordinator neither votes nor takes the lease, whatever it read last.
 given:
   lease: {moved: 60s ago}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,6 @@
-about: An agent that restarted while the coordinator is away has read no record yet. The deadline that a live watchdog holds covers the service.
+about: >-
+  An agent that restarted while the coordinator is unreachable has read no lease yet. Its primary may run until the deadline that the
+  watchdog holds.
 given:
   node: pg1
   answered: never

@@ -1,4 +1,4 @@
-about: A leader that is too busy to respond is killed after quorum.patience, not after ttl. The lease then says who killed it and why.
+about: A primary that is too busy to respond is killed after quorum.patience, not after ttl. The released lease records the cause.
 given: {node: pg1, service: {state: hung, is_busy: true, since: 9.9s ago}}
 expect: {situation: hung, rules: [], commands: [], wakes_within: 0.1s}
 then:

@@ -1,4 +1,6 @@
-about: A quorum has called the holder unusable for long, and now its lease does not move any more. It is no holder that renews; the lease expires first.
+about: >-
+  A quorum has long reported the primary as unusable, and now the leader stops renewing. There is no forced takeover; the lease must expire
+  first.
 memory: {called_since: 60s ago, vacancy_since: 30s ago}
 given:
   lease: {moved: 3s ago}

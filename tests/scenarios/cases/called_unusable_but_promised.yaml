@@ -1,4 +1,4 @@
-about: A promise binds every kind of takeover, a forced one, too.
+about: A failsafe acknowledgement forbids every kind of takeover, including a forced one.
 memory: {called_since: 60s ago, vacancy_since: 30s ago}
 given:
   service: {stopped_for_epoch: 7, upstream: none}

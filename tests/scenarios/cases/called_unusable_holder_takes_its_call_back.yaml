@@ -1,4 +1,4 @@
-about: A voter sees the service again before the holder's time to step down is over. The wait begins anew with the next quorum.
+about: A voter withdraws its vote before the leader's time to step down has passed. The wait starts again with the next quorum.
 given:
   service: {stopped_for_epoch: 7, upstream: none}
   members: {pg3: {stopped_for_epoch: 7, upstream: none}}

@@ -1,4 +1,4 @@
-about: A paused group is the operator's. No lease is taken by force, whatever the votes say.
+about: In a paused group, no lease is taken by force, regardless of the votes.
 memory: {called_since: 60s ago}
 given:
   lease: {paused: true}

@@ -1,6 +1,7 @@
 about: >-
-  The holder renews, a quorum calls it unusable, and it does not step down within takeover_wait: the best member takes the lease
-  over its head. The record owes the old holder its whole wait; the votes and the lease are checked by their indexes.
+  The leader still renews, a quorum reports its primary as unusable, and it does not step down within takeover_wait. The best member takes
+  the lease by force. The new record has a full pending fencing wait for the old leader, and the transaction checks the index of the lease
+  and of each vote.
 given:
   votes: {pg2: {index: 71}, pg3: {index: 72}}
   observation: {writable: false}

@@ -1,4 +1,5 @@
-about: Its agent is well and renews, but a quorum cannot use its service. Another member can lead, so it steps down by itself.
+about: >-
+  The leader's agent is healthy and renews, but a quorum cannot use its service. Another member is eligible, so the leader steps down.
 given:
   node: pg1
   votes: {pg2: down, pg3: down}

@@ -1,4 +1,4 @@
-about: With two voters one's word stands against the other's. Whose network is bad nobody knows, so no lease is taken by force.
+about: With two voters, it is unknown which of them has the network fault, so no lease is taken by force.
 given:
   group: {members: {pg1: {}, pg2: {}}}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,6 @@
-about: A taker that is replaced leaves its predecessors' debts to the next one, which owes for it, too. Not for ever - with four the group waits.
+about: >-
+  A node that replaces the leader inherits its pending fencing waits, and adds one for that leader. With four pending waits, no takeover is
+  forced.
 memory: {called_since: 60s ago, vacancy_since: 30s ago}
 given:
   lease: {debts: [[4, pg3, 5.6, boot-pg3, n4], [5, pg1, 5.6, boot-pg1, n5], [6, pg3, 5.6, boot-pg3, n6]]}

@@ -1,4 +1,4 @@
-about: A quorum cannot use the leader's service, but nobody else could lead. It stays as it is.
+about: A quorum cannot use the primary, but no other member is eligible. The leader keeps the lease.
 given:
   node: pg1
   votes: {pg2: down, pg3: down}

@@ -1,6 +1,6 @@
 about: >-
-  The holder took its own unchanged lease back after it was fenced: its service is down, and never took writes in this epoch. It has all
-  that was ever acknowledged, so it is started here and not handed on to a standby that may have less.
+  The leader reacquired its own unchanged lease after it was fenced. Its service is down, and has accepted no writes in this epoch. It has
+  every acknowledged write, so it is restarted in place. A standby might have less.
 given:
   node: pg1
   lease: {promotions: [[6, pg1, 3, 2, 3000], [7, pg1, 4, 3, 0]]}

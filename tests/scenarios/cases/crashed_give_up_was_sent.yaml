@@ -1,4 +1,4 @@
-about: A give-up was sent and its answer lost. The service stays down in this epoch; the give-up is sent again.
+about: A release was sent and its response was lost. The service stays down in this epoch, and the release is sent again.
 given:
   node: pg1
   service: {state: down, since: 1s ago}

@@ -1,4 +1,4 @@
-about: The give-up may yet commit. The service is not started again before a renewal has committed after it.
+about: The release may still commit. The service is not restarted until a later renewal has committed.
 given:
   node: pg1
   service: {state: down, since: 1s ago}

@@ -1,4 +1,5 @@
-about: The service alone crashed. Its agent proves that it is gone and gives the lease up, so that the others need no clock.
+about: >-
+  Only the service crashed. The agent fences it and releases the lease, so that the other nodes need not wait for the lease to expire.
 given: {node: pg1, service: {state: down, since: 0.02s ago}}
 expect: {situation: crashed, rules: [fence-crashed], commands: [FenceService]}
 then:

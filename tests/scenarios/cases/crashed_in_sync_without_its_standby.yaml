@@ -1,4 +1,5 @@
-about: In sync the standby of the set is away. The one that is there may lack acknowledged writes, so the holder starts again.
+about: >-
+  In sync mode, the synchronous standby is unreachable. The other standby may lack acknowledged writes, so the leader restarts its service.
 given:
   node: pg1
   group: {durability: sync}

@@ -1,4 +1,4 @@
-about: The only standby is further behind than max_lag. It could not take over, so the holder starts again.
+about: The only standby lags by more than max_lag. It cannot take over, so the leader restarts its service.
 given:
   node: pg1
   group: {members: {pg1: {}, pg2: {}}}

@@ -1,4 +1,6 @@
-about: With on_crash set to restart the service starts again in place, though another member could lead; after restart_timeout the lease is given up, also in a loop of crashes.
+about: >-
+  With on_crash set to restart, the service is restarted in place although another member is eligible. After restart_timeout the lease is
+  released, also in a crash loop.
 given:
   node: pg1
   group: {on_crash: restart}

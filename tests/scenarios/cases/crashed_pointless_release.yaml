@@ -1,4 +1,4 @@
-about: No other member can lead. Giving up would be pointless; the service starts again under the same lease.
+about: No other member is eligible, so releasing the lease would not help. The service is restarted under the same lease.
 given:
   node: pg1
   service: {state: down, since: 0.1s ago}

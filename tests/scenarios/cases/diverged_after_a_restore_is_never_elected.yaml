@@ -1,4 +1,5 @@
-about: The member with the restored data dies. A standby with the data from before the restore does not undo it.
+about: >-
+  The member with the restored data dies. A standby with the data from before the restore is not elected, because that would undo it.
 given:
   lease: {moved: 6s ago, overrides: [{copy_all: true, timeline: 4}]}
   observation: {writable: false}

@@ -1,4 +1,4 @@
-about: The holder fell silent. After takeover_wait, with two of three voters calling its service down, the next in order takes the lease.
+about: The leader stopped renewing. After takeover_wait, with down votes from two of three voters, the best candidate takes the lease.
 given:
   lease: {moved: 5.2s ago}
   observation: {writable: false}

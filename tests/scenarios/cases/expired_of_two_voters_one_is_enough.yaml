@@ -1,4 +1,4 @@
-about: With two voters the survivor's own vote is enough; a majority would need the dead one's.
+about: With two voters, the survivor's vote is enough. A majority would need the vote of the dead node.
 given:
   group: {members: {pg1: {}, pg2: {}}}
   lease: {moved: 6s ago}

@@ -1,4 +1,4 @@
-about: The quorum is reached long after the lease ran out. The 300 ms for the others' final positions count from the moment that anybody could take it.
+about: The quorum is reached long after the lease expired. The 300 ms wait for the other members' final positions starts only then.
 given:
   lease: {moved: 20s ago}
   observation: {writable: false}

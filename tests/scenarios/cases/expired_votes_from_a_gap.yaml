@@ -1,4 +1,6 @@
-about: This node could read nothing for a while. What it finds then may be old, and its voter dead since, so that a vote counts once its voter is heard again.
+about: >-
+  This node could not read the coordinator for a while. A vote that it finds afterwards may be from a voter that has since died, so it
+  counts only after a new heartbeat.
 given:
   lease: {moved: 60s ago}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,4 @@
-about: A vote of another epoch, of a voter whose heartbeat stands still, or of somebody who is no voter, does not count.
+about: A vote does not count if it is from another epoch, from a voter without a recent heartbeat, or from a node that is not a voter.
 given:
   group: {witnesses: [edge1]}
   lease: {moved: 60s ago}

@@ -1,4 +1,5 @@
-about: The ttl was changed. Others wait for the longest of the record, the record before it and their own setting.
+about: >-
+  The ttl was changed. A node waits for the longest takeover_wait of the current record, the previous record and its own configuration.
 given:
   group: {ttl: 1s, members: {pg1: {}, pg2: {}}}
   lease: {moved: 5s ago, ttl: 1s, wait: 8s}

@@ -1,4 +1,5 @@
-about: The lease ran out, but only one of three voters calls the service down. No failover because one node's own network is bad.
+about: >-
+  The lease has expired, but only one of three voters reports the primary as down. One node's network fault must not cause a failover.
 given:
   lease: {moved: 60s ago}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,4 @@
-about: The leader has died with an empty sync set. The named member takes the expired lease with the usual votes, and is promoted.
+about: The leader has died with an empty sync set. The member that a forced failover names takes the expired lease, with the usual votes.
 given:
   group: {durability: sync}
   lease: {moved: 6s ago, sync_set: [], acknowledged: [pg1, 3, 9000]}

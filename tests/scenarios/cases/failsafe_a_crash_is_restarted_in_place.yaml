@@ -1,4 +1,5 @@
-about: The service crashes while the lease stands by promises. Nothing commits, so a give-up would hang. It is started again under the promised lease.
+about: >-
+  The service crashes in failsafe mode. A release would hang like the renewals, so the service is restarted under the extended lease.
 given:
   node: pg1
   group: {failsafe: true}

@@ -1,4 +1,6 @@
-about: An agent restarts while Consul is away. Its own lease is known from its disk and from the deadline that the watchdog holds. It asks at once, and renews nothing before it has read the lease.
+about: >-
+  An agent restarts while Consul is unreachable. It knows its lease from its disk and from the watchdog's deadline. It requests failsafe
+  acknowledgements at once, and does not renew until it has read the lease.
 given:
   node: pg1
   group: {failsafe: true}

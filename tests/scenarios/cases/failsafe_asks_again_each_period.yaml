@@ -1,4 +1,6 @@
-about: The deadline stands by promises. The next round is due a renew period after the last one was sent; the renewal of Consul goes on beside it.
+about: >-
+  Failsafe acknowledgements extend the lease. The next round is due one renewal period after the last was sent. Renewals in Consul are still
+  attempted.
 given:
   node: pg1
   group: {failsafe: true}

@@ -1,4 +1,6 @@
-about: A give-up was sent and its answer is lost. It may commit at any time, so the holder asks for no promise, and the service stays down.
+about: >-
+  A release was sent and its response was lost. It may commit at any time, so the leader requests no failsafe acknowledgements, and the
+  service stays down.
 given:
   node: pg1
   group: {failsafe: true}

@@ -1,4 +1,5 @@
-about: The holder's renewal is on its way and late by half a period. It asks the voters, and goes on renewing.
+about: >-
+  The leader's renewal is in flight and half a period late. It requests failsafe acknowledgements from the voters, and keeps renewing.
 given: {node: pg1, group: {failsafe: true}, tenure: {sent: 1.4s ago, attempts: [{sent: 0.4s ago}]}, in_flight: [RenewLease], answered: 0.1s ago}
 expect: {situation: leading, rules: [lease-busy], commands: [], wakes_within: 0.1s}
 then:

@@ -1,6 +1,7 @@
 about: >-
-  On a busy host each renewal commits late by more than half a period, so a round of promises dates the lease farther. Nobody calls that failsafe,
-  and a switchover goes on. It is failsafe when a second round is out with nothing committed, until a renewal dates the lease farthest.
+  On a busy host, each renewal commits more than half a period late, so a round of acknowledgements extends the lease. That is not reported
+  as failsafe mode, and a switchover proceeds. Failsafe mode begins when a second round is sent with nothing committed, and ends when a
+  renewal gives the latest deadline.
 given:
   node: pg1
   group: {failsafe: true}

@@ -1,4 +1,4 @@
-about: An operator's switchover waits while the lease stands by promises. The service would be stopped and the lease could not be given up.
+about: A switchover waits during failsafe mode. Otherwise the service would be stopped although the lease cannot be released.
 given:
   node: pg1
   group: {failsafe: true}

@@ -1,4 +1,4 @@
-about: No renewal commits and the promises do not suffice. At the deadline the holder fences, and asks no more.
+about: No renewal commits, and too few voters acknowledge. At the deadline, the leader fences its service and sends no more requests.
 given:
   node: pg1
   group: {failsafe: true}

@@ -1,3 +1,3 @@
-about: Another member leads now and the own history is a beginning of its. Follow it.
+about: Another member is now the leader, and this node's history is a prefix of the leader's. This node follows it.
 given: {service: {upstream: pg3}}
 expect: {situation: rejoining, rules: [follow], commands: [{FollowLeader: {leader: pg1}}]}

@@ -1,4 +1,4 @@
-about: The standby is set to follow but receives nothing for 2 s. It is told again.
+about: The standby is configured to follow the leader, but has received nothing for 2 s. The follow command is repeated.
 memory: {deaf_since: 1.8s ago}
 given: {service: {receiving: false}, outcomes: {FollowLeader: {ended: 1.8s ago}}}
 expect: {situation: following, rules: [], commands: [], wakes_within: 0.2s}

@@ -1,4 +1,4 @@
-about: The new leader is elected but does not take writes yet. A standby that is not ahead of it follows; one that is ahead waits.
+about: The new leader is elected but does not accept writes yet. A standby that is not ahead of it follows it; one that is ahead waits.
 given:
   service: {upstream: none}
   members: {pg1: {state: standby, upstream: none}}

@@ -1,6 +1,6 @@
-about: |
-  This standby still waits for the stream of a leader that died right after its election. That wait may last for 10 s. Nobody else is held up by it:
-  as soon as the lease may be taken the service is free for what comes next.
+about: >-
+  This standby is still waiting to stream from a leader that died right after its election. That wait may last 10 s, but it does not delay
+  the failover. As soon as the lease can be taken, the next service command runs.
 given:
   lease: {moved: 5s ago}
   in_flight: [{FollowLeader: {leader: pg1, since: 4s ago}}]

@@ -1,4 +1,4 @@
-about: It still waits for the stream of the leader of before. Commits of the new one wait for this standby, so it turns to that one at once.
+about: This standby is still waiting to stream from the previous leader. The new leader's commits wait for it, so it switches at once.
 given: {in_flight: [{FollowLeader: {leader: pg3}}], service: {upstream: pg3, receiving: false}}
 expect: {situation: rejoining, rules: [follow], commands: [{FollowLeader: {leader: pg1}}]}
 then:

@@ -1,4 +1,4 @@
-about: A healthy follower has nothing to do.
+about: A healthy standby has nothing to do.
 expect:
   situation: following
   rules: []

@@ -1,4 +1,4 @@
-about: The hold-down is for the sake of peace alone. It never holds up an expired lease.
+about: The cooldown after forced takeovers only prevents flapping. It never delays the takeover of an expired lease.
 memory: {vacancy_since: 30s ago}
 given:
   lease: {moved: 6s ago, forced_epochs: [4, 5, 6]}

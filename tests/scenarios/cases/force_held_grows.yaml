@@ -1,4 +1,5 @@
-about: One epoch was ended by force half a minute ago. The next one may be after cooldown, and twice as long after each further one of the hour.
+about: >-
+  A takeover was forced half a minute ago. The next may follow after the cooldown, which doubles with each further one within an hour.
 memory: {called_since: 60s ago, vacancy_since: 30s ago}
 given:
   lease: {forced_epochs: [6]}

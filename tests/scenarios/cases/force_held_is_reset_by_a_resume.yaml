@@ -1,4 +1,4 @@
-about: An operator resumes a group that is not paused. That clears what counts against forced takeovers, in one renewal.
+about: An operator resumes a group that is not paused. One renewal clears the list of forced takeovers.
 given:
   node: pg1
   lease: {forced_epochs: [4, 5, 6]}

@@ -1,4 +1,4 @@
-about: The leader obeys the hold-down, too. Else two members that nobody can use would hand the lease to and fro.
+about: The cooldown applies to the leader too. Otherwise two unusable members would pass the lease back and forth.
 given:
   node: pg1
   lease: {forced_epochs: [6]}

@@ -1,4 +1,4 @@
-about: Three epochs were ended by force within an hour. None is any more until an operator resumes the group, however long ago that is by now.
+about: Three takeovers were forced within an hour. No other is forced until an operator resumes the group, however long ago they were.
 memory: {called_since: 60s ago, vacancy_since: 30s ago}
 given:
   lease: {forced_epochs: [4, 5, 6]}

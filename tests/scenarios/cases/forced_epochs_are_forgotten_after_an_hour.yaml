@@ -1,4 +1,4 @@
-about: What was ended by force more than an hour ago, alone, counts no more and leaves the record.
+about: A forced takeover of more than an hour ago no longer counts, and is removed from the record, as long as the limit was not reached.
 given:
   node: pg1
   lease: {forced_epochs: [5, 6]}

@@ -1,4 +1,4 @@
-about: The lease was taken over this node's head while its service took writes. It is fenced at once, without regard to the own deadline.
+about: The lease was taken from this node by force while its service accepts writes. It is fenced at once, regardless of its deadline.
 given:
   node: pg1
   lease: {holder: pg2, epoch: 8, debts: [[7, pg1, 5.6, boot-pg1, n40]]}

@@ -1,4 +1,6 @@
-about: The lease was taken over the head of this node's life before the reboot. Its service ended with it, so nothing is proven and nothing written.
+about: >-
+  The lease was taken by force from this node before it rebooted. The reboot ended its service, so there is no fence and no fencing
+  confirmation.
 given:
   node: pg1
   lease: {holder: pg2, epoch: 8, debts: [[7, pg1, 5.6, old-pg1, n40]]}

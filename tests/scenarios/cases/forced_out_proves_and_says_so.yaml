@@ -1,6 +1,6 @@
 about: >-
-  The lease was taken over this node's head. Whatever its service looks like, a fence comes first, then the receipt, then it starts
-  as a standby.
+  The lease was taken from this node by force. Whatever state its service is in, the node fences it, writes a fencing confirmation, and then
+  starts it as a standby.
 given:
   node: pg1
   lease: {holder: pg2, epoch: 8, debts: [[7, pg1, 5.6, boot-pg1, n40]]}

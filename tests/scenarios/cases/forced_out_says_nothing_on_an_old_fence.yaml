@@ -1,4 +1,5 @@
-about: A fence of before the record was seen proves nothing, for the service may have been promoted since. Nor does one that failed.
+about: >-
+  A fence from before the new record was seen proves nothing, because the service may have been promoted since. Neither does a failed fence.
 given:
   node: pg1
   lease: {holder: pg2, epoch: 8, debts: [[7, pg1, 5.6, boot-pg1, n40]]}

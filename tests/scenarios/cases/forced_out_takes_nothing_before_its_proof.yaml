@@ -1,4 +1,5 @@
-about: Who was forced out is next in order and the new leader died. It takes the lease only after its own service is proven over.
+about: >-
+  The node that was forced out is the next candidate, and the new leader has died. It takes the lease only after fencing its own service.
 memory: {vacancy_since: 30s ago}
 given:
   node: pg1

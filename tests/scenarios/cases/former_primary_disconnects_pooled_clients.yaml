@@ -1,4 +1,4 @@
-about: pg2 led before pg1. When the DNS record has pointed to pg1 for its TTL and a margin, pg2 disconnects its clients, once.
+about: pg2 was the leader before pg1. When the DNS record has pointed to pg1 for its TTL and a margin, pg2 disconnects its clients, once.
 given:
   group: {dns_ttl: 5s}
   lease: {promotions: [[6, pg2, 2, 1, 1000], [7, pg1, 3, 2, 3000]]}

@@ -1,3 +1,3 @@
-about: The holder does not vote in its own epoch; it gives up.
+about: The leader does not vote in its own epoch. It releases the lease instead.
 given: {node: pg1, tenure: {sent: 4s ago}, lease: {moved: 4s ago}, in_flight: [RenewLease], observation: {node: pg3, writable: false}}
 expect: {situation: leading, rules: [lease-busy], commands: []}

@@ -1,4 +1,6 @@
-about: Who was told that it leads is told that it does so no more, once its lease and its address are gone. One that fails is left alone in the end.
+about: >-
+  A node that ran its elected hook runs its defeated hook once it has lost the lease and its VIP. A hook that keeps failing is not retried
+  for ever.
 given: {node: pg2, group: {hooks: [elected, defeated]}, told: {epoch: 6, role: elected}, routes: [present]}
 expect: {situation: following, rules: [routes-drop], commands: [DropRoutes]}
 then:

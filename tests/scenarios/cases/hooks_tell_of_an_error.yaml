@@ -1,5 +1,6 @@
 about: >-
-  The leader's service ends by itself: its hooks are told at once, beside the fence. When it leads again in the same epoch they are told that, too.
+  The leader's service exits by itself. The error hook runs at once, in parallel with the fence. When the service is the primary again in
+  the same epoch, the elected hook runs again.
 given:
   node: pg1
   group: {hooks: [elected, defeated, error]}

@@ -1,4 +1,4 @@
-about: The holder's service answers no more. After a ttl it is killed and can start anew; the lease is renewed meanwhile.
+about: The primary no longer responds. After one ttl it is killed, so that it can be restarted. The lease is renewed in the meantime.
 given: {node: pg1, service: {state: hung, since: 4.9s ago}}
 expect: {situation: hung, rules: [], commands: [], wakes_within: 0.1s}
 then:

@@ -1,4 +1,4 @@
-about: An intent that came to nothing within a minute ends, and says so.
+about: An operator request that has not been carried out within a minute ends with the outcome "expired".
 given: {node: pg1, service: {state: starting}, intents: [{kind: switchover, seen: 59.5s ago}]}
 expect: {situation: stepping_down, rules: [], commands: [], wakes_within: 0.51s}
 then:

@@ -1,4 +1,4 @@
-about: No renewal commits. The agent wakes up for the very end of its lease, also when no watchdog is asked for.
+about: No renewal commits. The agent wakes up exactly when its lease ends, even if no watchdog is required.
 given: {node: pg1, group: {fences: []}, fences: {armed: none}, tenure: {sent: 4.6s ago}, lease: {moved: 4.6s ago}, in_flight: [RenewLease]}
 expect: {situation: leading, rules: [lease-busy], commands: [], wakes_within: 0.41s}
 then:

@@ -1,4 +1,4 @@
-about: A fresh promotion is written into the record at once, not at the next renewal.
+about: A new promotion is written to the lease record at once, not with the next regular renewal.
 given:
   node: pg1
   lease: {promotions: [[6, pg3, 2, 1, 1000]]}

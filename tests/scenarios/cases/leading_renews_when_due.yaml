@@ -1,4 +1,4 @@
-about: The leader renews every second, dated by the moment it sent the last renewal.
+about: The leader renews every second, counted from when it sent the last renewal.
 given: {node: pg1, tenure: {sent: 0.4s ago}}
 expect: {situation: leading, rules: [], commands: [], wakes_within: 0.6s}
 then:

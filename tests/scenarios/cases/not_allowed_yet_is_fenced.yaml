@@ -1,4 +1,4 @@
-about: The service takes writes although the own record still waits for a predecessor. It was never promoted for that.
+about: The service accepts writes although the lease record still has a pending fencing wait. It was never allowed to, so it is fenced.
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}

@@ -1,5 +1,6 @@
 about: >-
-  A group that prefers its first member: the lead goes back to it, once that one could have led for `preempt_after` without a break.
+  The group prefers its member with the highest priority. The leader steps down once that member has been eligible for `preempt_after`
+  without interruption.
 given:
   node: pg1
   group: {preempt_after: 0.5s, members: {pg1: {priority: 90}, pg2: {priority: 100}}}

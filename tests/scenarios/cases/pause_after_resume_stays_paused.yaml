@@ -1,4 +1,5 @@
-about: Of pause and resume the newest counts. Resume, then pause again before it took effect, stays paused; the resume was overtaken.
+about: >-
+  Of several pause and resume requests, the newest wins. If a pause follows a resume that has not yet taken effect, the resume is refused.
 given:
   node: pg1
   lease: {paused: true}

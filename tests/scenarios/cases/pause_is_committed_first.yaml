@@ -1,4 +1,6 @@
-about: An operator pauses. The record says so first, then the fences are disarmed, the seal last; only then is the intent done.
+about: >-
+  An operator pauses the group. The record is written first, then the fences are disarmed, and the seal is removed last. Only then is the
+  request done.
 given: {node: pg1, intents: [{kind: pause}]}
 expect: {situation: leading, rules: [renew], commands: [{RenewLease: {record.paused: true}}]}
 then:

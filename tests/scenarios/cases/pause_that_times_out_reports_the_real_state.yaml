@@ -1,4 +1,4 @@
-about: The pause is committed, but the watchdog is never disarmed. The operator is told that the group is paused all the same.
+about: The pause is committed, but the watchdog is never disarmed. The timeout message says that the group is paused nevertheless.
 given: {node: pg1, lease: {paused: true}, fences: {suspended: false}, intents: [{kind: pause, seen: 61s ago}]}
 expect:
   situation: paused

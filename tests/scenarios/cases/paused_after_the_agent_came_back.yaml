@@ -1,4 +1,6 @@
-about: The holder's agent was away for maintenance during a pause. Its service takes writes, the record is its own and paused; nothing is fenced.
+about: >-
+  The leader's agent was stopped for maintenance during a pause. Its service accepts writes, and the paused lease is its own. Nothing is
+  fenced.
 given:
   node: pg1
   lease: {moved: 600s ago, paused: true}

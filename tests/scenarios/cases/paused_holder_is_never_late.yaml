@@ -1,4 +1,5 @@
-about: The pause is committed. The holder's own lease does not run out either, though the coordinator has been away for a minute.
+about: >-
+  The pause is committed. The lease does not expire for the leader either, although the coordinator has been unreachable for a minute.
 given:
   node: pg1
   lease: {moved: 60s ago, paused: true}

@@ -1,6 +1,6 @@
 about: >-
-  In a pause the leader's service is unsealed, so that whoever restarts it has the leader back. It is sealed before the pause ends, also when its
-  operator has stopped it.
+  During a pause the leader's service is unsealed, so that it comes back as the primary if the operator restarts it. It is sealed again
+  before the pause ends, even if the operator has stopped it.
 given:
   node: pg1
   lease: {paused: true}

@@ -1,4 +1,4 @@
-about: A held record with `paused` expires for nobody, however long it stands still and whatever the votes say.
+about: A held lease that is paused never expires, however long it is not renewed and regardless of the votes.
 given:
   lease: {moved: 3600s ago, paused: true}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,4 @@
-about: While the group is paused nothing is started, stopped, killed or promoted; the operator does that by hand.
+about: While the group is paused, nothing is started, stopped, killed or promoted. The operator does that manually.
 given:
   node: pg1
   lease: {paused: true}

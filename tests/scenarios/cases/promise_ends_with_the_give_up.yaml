@@ -1,4 +1,4 @@
-about: The promised holder gave up (that ended the promise as it was read). This member takes the lease without a clock.
+about: The leader released the lease, and reading that ended this member's failsafe acknowledgement. It takes the lease without waiting.
 given:
   lease: {state: vacated, moved: 0.1s ago}
   members: {pg1: {state: down}, pg3: {stopped_for_epoch: 7, receiving: false, upstream: none}}

@@ -1,4 +1,6 @@
-about: A takeover that was sent before the promise has committed late. This node is elected, and waits until the holder whom it promised has stopped.
+about: >-
+  A takeover that was sent before a failsafe acknowledgement has committed late. This node is elected, but is not promoted until the
+  acknowledgement has expired.
 given:
   node: pg2
   lease: {holder: pg2, epoch: 8, promotions: [[7, pg1, 3, 2, 3000], [8, pg2, 4, 3, 0]]}

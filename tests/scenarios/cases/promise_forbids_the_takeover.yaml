@@ -1,4 +1,5 @@
-about: The lease ran out and others call it down, but this member has promised its holder, who may live on by that.
+about: >-
+  The lease has expired and a quorum votes down, but this member has given a failsafe acknowledgement, on which the leader may still rely.
 given: {lease: {moved: 9s ago}, votes: {pg2: down, pg3: down}, observation: {writable: false}, promise: {given: 2s ago}}
 expect: {situation: expired, never: [TakeLease]}
 then:

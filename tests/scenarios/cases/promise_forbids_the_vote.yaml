@@ -1,4 +1,6 @@
-about: A voter that has promised sees the service down and the lease standing still. It says nothing before its promise is over.
+about: >-
+  A voter that has given a failsafe acknowledgement finds the primary down and the lease not renewed. It does not vote until the
+  acknowledgement has expired.
 given: {lease: {moved: 4s ago}, observation: {writable: false}, promise: {given: 5s ago}}
 expect: {situation: silent, rules: [], commands: [], wakes_within: 0.62s}
 then:

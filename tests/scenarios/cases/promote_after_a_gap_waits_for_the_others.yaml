@@ -1,4 +1,6 @@
-about: A holder could read nothing for a while and its service was fenced. A restored store would have its lease go on, so that the others are heard before it promotes.
+about: >-
+  The leader could not read the coordinator for a while, and its service was fenced. A restored coordinator would still show its lease, so
+  it waits for the other nodes' heartbeats before it promotes.
 given:
   node: pg1
   tenure: {sent: 0.2s ago, began: 60s ago}

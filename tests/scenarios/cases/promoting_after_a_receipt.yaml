@@ -1,4 +1,5 @@
-about: The old holder wrote that its service is over for this very debt. Nobody waits for a clock; the record says so before the promotion.
+about: >-
+  The old leader has written a fencing confirmation for this pending wait, which ends it early. That is recorded before the promotion.
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}

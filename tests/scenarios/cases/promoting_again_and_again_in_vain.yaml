@@ -1,4 +1,4 @@
-about: Promotion failed three times and another member can lead. Fence, then give up.
+about: Promotion has failed three times, and another member is eligible. The leader fences its service and releases the lease.
 given:
   node: pg1
   service: {state: standby}

@@ -1,4 +1,6 @@
-about: Nobody may ask the elected member's service (its password was changed). It never led in this epoch, so another one tries; a leader that took writes is left alone.
+about: >-
+  The elected member's service cannot be queried, because its password was changed. It was never the primary in this epoch, so it is fenced
+  to let another member try. A primary that has accepted writes is left alone.
 given: {node: pg1, service: {state: unknown}, lease: {promotions: [[6, pg3, 3, 2, 3000], [7, pg1, 4, 3, 0]]}}
 expect: {situation: promoting, rules: [], commands: []}
 then:

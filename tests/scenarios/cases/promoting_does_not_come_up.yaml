@@ -1,4 +1,6 @@
-about: The holder's service was started again and goes on recovering for longer than restart_timeout. It holds up nobody who can lead.
+about: >-
+  The leader's service was restarted, and is still in recovery after restart_timeout. It is fenced, so that it does not block an eligible
+  member.
 given: {node: pg1, service: {state: starting}}
 expect: {situation: promoting, rules: [], commands: []}
 then:

@@ -1,4 +1,4 @@
-about: The watchdog refuses for longer than restart_timeout, and another member can lead. Let it try.
+about: The watchdog refuses the deadline for longer than restart_timeout. The leader fences its service, so that another member can try.
 given: {node: pg1, service: {state: standby}, fences: {armed: none, refused: not proven}}
 expect: {situation: promoting, rules: [], commands: []}
 then:

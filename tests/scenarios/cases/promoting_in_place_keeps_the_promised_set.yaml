@@ -1,4 +1,6 @@
-about: The service was restarted under its lease, whose record promises that pg2 has everything. The first commits wait for pg2, though it is away and pg3 is ahead.
+about: >-
+  The service was restarted under a lease whose sync set contains pg2. The first commits wait for pg2, although it is unreachable and pg3 is
+  ahead.
 given:
   node: pg1
   group: {durability: sync}

@@ -1,4 +1,5 @@
-about: The service was restarted under its lease and its reserved timeline number is used up. The next one is in the record before it promotes.
+about: >-
+  The service was restarted under its lease, and has used its reserved timeline number. The next number is recorded before the promotion.
 given:
   node: pg1
   lease: {promotions: [[6, pg3, 2, 1, 1000], [7, pg1, 3, 2, 3000]]}

@@ -1,4 +1,4 @@
-about: The new primary says whose acknowledgement it waits for BEFORE it promotes.
+about: The new leader chooses its synchronous standby before the promotion.
 given:
   node: pg1
   group: {durability: sync}

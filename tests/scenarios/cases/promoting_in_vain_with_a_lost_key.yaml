@@ -1,4 +1,5 @@
-about: The same while the key is gone. The key comes first; nobody knows who could lead.
+about: >-
+  Promotion keeps failing while the lease key is missing. The key is recreated first, because it is unknown which members are eligible.
 given:
   node: pg1
   lease: {key: absent}

@@ -1,4 +1,4 @@
-about: Promotion keeps failing and nobody else can lead. It is tried again, later and later.
+about: Promotion keeps failing, and no other member is eligible. It is retried with increasing delays.
 given:
   node: pg1
   service: {state: standby}

@@ -1,4 +1,6 @@
-about: A predecessor is not proven over. The new holder waits for the debt from the moment it saw its own takeover committed, and promotes when the record says that it is over.
+about: >-
+  The previous leader is not proven to be fenced. The pending wait counts from when the new leader saw its takeover commit. It promotes once
+  the record shows that the wait has ended.
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6]]}

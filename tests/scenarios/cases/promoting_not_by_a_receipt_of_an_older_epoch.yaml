@@ -1,4 +1,4 @@
-about: A receipt read in an older reading speaks of an older epoch. It ends nothing.
+about: A fencing confirmation for an older epoch does not end the pending wait.
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}

@@ -1,4 +1,4 @@
-about: A clone that bears the old holder's name wrote a receipt for a service that is not the one in question.
+about: A clone with the old leader's name wrote a fencing confirmation. It is about another machine, so it does not end the pending wait.
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}

@@ -1,4 +1,6 @@
-about: A receipt of long ago lies there, from before the group was formed anew. It names another write, so it ends no debt of today.
+about: >-
+  An old fencing confirmation remains from before the group was bootstrapped again. It names another lease write, so it does not end the
+  pending wait.
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}

@@ -1,4 +1,4 @@
-about: Elected, the service still has its upstream. It never again receives from an older epoch.
+about: The elected member's service still has an upstream. Before the promotion, it permanently stops streaming from the older epoch.
 given: {node: pg1, service: {state: standby, upstream: pg3, receiving: true}}
 expect: {situation: promoting, rules: [stop-receiving], commands: [{StopReceiving: {epoch: 7}}]}
 then:

@@ -1,3 +1,4 @@
-about: The fence went away between the election and the promotion, and another member can lead.
+about: >-
+  A required fence became unavailable between the election and the promotion. The leader fences its service, so that another member can try.
 given: {node: pg1, service: {state: standby}, fences: {standing: [seal]}}
 expect: {situation: promoting, rules: [fence-failed-promotion], commands: [FenceService]}

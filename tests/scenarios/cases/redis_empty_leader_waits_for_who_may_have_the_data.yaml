@@ -1,4 +1,4 @@
-about: The last leader came back empty, and the others are not heard. They may have everything, so it waits.
+about: The last leader restarted without data, and the other members are unreachable. They may have all the data, so it waits.
 given:
   node: pg1
   group: {engine: redis}

@@ -1,4 +1,6 @@
-about: The last leader came back with what it had saved. A member that is not heard any more had more when it was, and its Redis may go on.
+about: >-
+  The last leader restarted from its snapshot. An unreachable member had more data when it was last seen, and its Redis may still be
+  running. The leader waits.
 given:
   node: pg1
   group: {engine: redis}

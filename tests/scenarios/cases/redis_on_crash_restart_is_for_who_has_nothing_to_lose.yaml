@@ -1,4 +1,4 @@
-about: on_crash says restart, but what was in Redis' memory is gone, and another member has it.
+about: on_crash is restart, but the data in Redis's memory is lost and another member has it. The leader releases the lease instead.
 given:
   node: pg1
   group: {engine: redis, on_crash: restart}

@@ -1,4 +1,4 @@
-about: A Redis that was started without its history takes the leader's data; Redis itself copies it.
+about: A Redis that was started without its replication history copies the leader's data by a full synchronisation.
 given:
   node: pg2
   group: {engine: redis}

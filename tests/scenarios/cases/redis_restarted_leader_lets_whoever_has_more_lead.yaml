@@ -1,4 +1,6 @@
-about: Somebody started the leader's Redis again, with what it had saved. Made master, it would have its replicas throw away the rest.
+about: >-
+  The leader's Redis was restarted from its snapshot. As the primary, it would make its replicas discard the newer data, so the leader
+  releases the lease.
 given:
   node: pg1
   group: {engine: redis}

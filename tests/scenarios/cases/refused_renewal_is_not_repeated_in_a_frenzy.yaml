@@ -1,4 +1,4 @@
-about: A renewal that was refused leaves its due time where it was; the next one still waits a moment.
+about: After a refused renewal the next one is still overdue, but it is sent only after a short delay.
 given:
   node: pg1
   tenure: {sent: 1.5s ago}

@@ -1,4 +1,4 @@
-about: A standby that went on after its timeline ended has to rewind, not only the old primary.
+about: Like the old primary, a standby that has WAL beyond the end of its timeline must be rewound.
 given: {service: {upstream: none, position: [2, 3001]}}
 expect: {situation: rejoining, rules: [rejoin], commands: [{RejoinService: {leader: pg1, mode: rewind}}]}
 then:

@@ -1,4 +1,4 @@
-about: The lease ran out and a quorum calls the service down. Nobody destroys its data for the sake of a leader that is about to be replaced.
+about: The lease has expired, and a quorum reports the primary as down. No member is rewound to a leader that is about to be replaced.
 given:
   lease: {moved: 6s ago}
   service: {upstream: none, position: [2, 3500], stopped_for_epoch: 7}

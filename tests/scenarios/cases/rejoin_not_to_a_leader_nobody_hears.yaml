@@ -1,3 +1,3 @@
-about: The leader's heartbeat stands still. Nothing is rewound to it.
+about: The leader has no recent heartbeat. No member is rewound to it.
 given: {service: {upstream: none, position: [2, 3500]}, members: {pg1: {heard: 3.5s ago}}}
 expect: {situation: rejoining, rules: [], commands: []}

@@ -1,4 +1,6 @@
-about: Pause, then resume, both written before the first took effect. The pause was overtaken; the resume is done once no paused record may commit.
+about: >-
+  A pause and then a resume are requested before the pause takes effect. The pause is refused. The resume is done once no paused record can
+  commit.
 given:
   node: pg1
   intents: [{kind: pause, index: 810, identity: p}, {kind: resume, index: 820}]

@@ -1,4 +1,5 @@
-about: An operator resumes. The watchdog is armed first, by the next renewal; then the record is cleared; then the intent is done.
+about: >-
+  An operator resumes the group. The next renewal arms the watchdog, then the pause is cleared in the record, and then the request is done.
 given: {node: pg1, lease: {paused: true}, tenure: {sent: 0.3s ago}, intents: [{kind: resume}]}
 expect: {situation: paused, rules: [], commands: []}
 then:

@@ -1,4 +1,4 @@
-about: A resume has done its work while an older pause still stands on the list. The pause goes first; else it would count again.
+about: A resume has taken effect while an older pause request is still open. The pause is closed first; otherwise it would apply again.
 given:
   node: pg1
   intents: [{kind: resume, index: 820, identity: a}, {kind: pause, index: 810, identity: b}]

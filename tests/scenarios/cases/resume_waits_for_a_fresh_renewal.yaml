@@ -1,4 +1,4 @@
-about: The last renewal of a long pause is old. It is renewed, still paused, before the pause is cleared; else the holder would be late at once.
+about: The last renewal in a long pause is old. The lease is renewed before the pause is cleared; otherwise it would expire at once.
 given:
   node: pg1
   lease: {moved: 60s ago, paused: true}

@@ -1,4 +1,6 @@
-about: The watchdog is armed again, but the port still stands open without an end, as a pause has it. The pause is lifted only once the kernel leases the port.
+about: >-
+  The watchdog is armed again, but the port is still permanently open because of the pause. The pause is cleared only when the kernel fence
+  is armed too.
 given:
   node: pg1
   lease: {moved: 1s ago, paused: true}

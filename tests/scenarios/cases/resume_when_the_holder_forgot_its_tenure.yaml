@@ -1,4 +1,6 @@
-about: The holder's host was rebooted during the pause. Resume lets it take the next epoch of its own record; without that nobody ever could.
+about: >-
+  The leader's host was rebooted during the pause. A resume lets it reacquire its lease in the next epoch, because no other node could ever
+  take it.
 given:
   node: pg1
   lease: {moved: 600s ago, paused: true}

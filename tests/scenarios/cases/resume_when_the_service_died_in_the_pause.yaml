@@ -1,4 +1,6 @@
-about: The holder's service died during the pause, and the renewal that should end the pause never arrived. It takes the next epoch and proves its service over then.
+about: >-
+  The leader's service died during the pause, and the renewal that should have ended the pause never arrived. The leader takes the next
+  epoch first, and fences the service afterwards.
 given:
   node: pg1
   lease: {moved: 20s ago, paused: true}

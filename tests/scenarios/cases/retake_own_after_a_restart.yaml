@@ -1,4 +1,4 @@
-about: The record is this node's own, no deadline of it is alive, the service is not writable. It takes the next epoch, without votes.
+about: The lease is this node's own, it has no valid deadline, and its service is not writable. It takes the next epoch without votes.
 given:
   node: pg1
   tenure: none

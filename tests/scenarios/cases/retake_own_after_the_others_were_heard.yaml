@@ -1,4 +1,6 @@
-about: This node has been away, and the record is still its own. A restored store would say so, too. Whoever knows better says it with its next heartbeat, so each other voter is heard first; a silent one for takeover_wait.
+about: >-
+  This node could not read the coordinator for a while, and the lease is still its own. A restored coordinator would show the same. So it
+  waits for a heartbeat from each other voter, which would report a later lease, or for takeover_wait.
 given:
   node: pg1
   tenure: none

@@ -1,4 +1,5 @@
-about: One of the others is dead. It is waited for as long as a leader could live on without a word.
+about: >-
+  One of the other voters is dead. This node waits as long as a lease could remain valid without a renewal, and then reacquires its own.
 given:
   node: pg1
   tenure: none

@@ -1,4 +1,6 @@
-about: The record is this node's own, but of another boot. This host was rebooted, or another one bears its name (a clone, a copied file) and its service takes writes. Whoever lives renews, so it waits as everybody does.
+about: >-
+  The lease has this node's name, but is from another boot. Either this host was rebooted, or a clone with the same name runs a primary. A
+  live leader would renew, so this node waits for takeover_wait like any other.
 given:
   node: pg1
   tenure: none

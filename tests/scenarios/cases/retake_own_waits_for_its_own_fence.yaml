@@ -1,4 +1,6 @@
-about: The agent was frozen for 10 s and the watchdog killed the service. First it proves that nothing is left; then it gives up, for another member can lead.
+about: >-
+  The agent was frozen for 10 s, and the watchdog killed the service. The agent proves that no process is left, and then releases the lease
+  because another member is eligible.
 given:
   node: pg1
   tenure: {sent: 10s ago}

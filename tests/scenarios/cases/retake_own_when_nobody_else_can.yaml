@@ -1,4 +1,6 @@
-about: The same with no other member that can lead. The holder takes the next epoch of its own and starts again. Two of three are silent, but its record names nobody who might have been elected.
+about: >-
+  The watchdog killed the service of a frozen agent, and no other member is eligible. The leader reacquires its lease in the next epoch. Two
+  of three voters are unreachable, but with an empty sync set neither can have been elected.
 given:
   node: pg1
   tenure: {sent: 10s ago}

@@ -1,4 +1,6 @@
-about: Kill first, address off after, and only then the give-up; a drop that hangs holds it up for fence_budget at most.
+about: >-
+  The service is killed first, then the VIP is removed, and only then is the lease released. A removal that hangs delays the release by at
+  most fence_budget.
 given: {node: pg1, service: {state: crashed, since: 0.02s ago}, routes: [present]}
 expect: {situation: crashed, rules: [fence-remains], commands: [FenceService], never: [DropRoutes]}
 then:

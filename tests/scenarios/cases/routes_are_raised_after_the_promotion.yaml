@@ -1,4 +1,4 @@
-about: The address is asked about while the service is on its way, and raised at once when it takes writes; the hooks come last.
+about: The VIP is probed during the promotion, and assigned as soon as the service accepts writes. The hooks run last.
 given:
   node: pg1
   group: {hooks: [elected]}

@@ -1,4 +1,6 @@
-about: The lease ran out. The service is killed first, so that its last words still leave with the address; a fence in vain is not waited for.
+about: >-
+  The lease has expired. The service is killed before the VIP is removed, so that its last packets can still be sent from that address. A
+  fence that hangs is not waited for.
 given: {node: pg1, tenure: {sent: 5.2s ago}, lease: {moved: 5.2s ago}, routes: [present]}
 expect: {situation: late, rules: [fence-late], commands: [FenceService]}
 then:

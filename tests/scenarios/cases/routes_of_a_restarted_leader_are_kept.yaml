@@ -1,4 +1,4 @@
-about: An agent restarted on the leader keeps the address that stands, before it has read the record and after; so it does not flap.
+about: An agent that restarts on the leader keeps the assigned VIP, both before and after it has read the lease. The VIP does not flap.
 given:
   node: pg1
   tenure: none

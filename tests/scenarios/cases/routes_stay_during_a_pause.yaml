@@ -1,4 +1,4 @@
-about: During a pause the address stays where it is, whatever becomes of the service, and nothing is raised; hooks are told nothing.
+about: During a pause, the VIP is neither removed nor assigned, whatever happens to the service. No hooks run.
 given: {node: pg1, lease: {paused: true}, group: {hooks: [elected, defeated]}, service: {state: down, since: 60s ago}, routes: [present]}
 expect: {situation: crashed, rules: [], commands: []}
 then:

@@ -1,4 +1,5 @@
-about: Somebody else answers for the address. It is not raised, and asked for again soon; while it stands here it is asked about now and then.
+about: >-
+  Another host responds on the VIP, so it is not assigned, and is tried again soon. Once it is assigned here, it is probed periodically.
 given: {node: pg1, routes: [{rival: "02:00:00:00:00:02", asked: 0.1s ago}]}
 expect: {situation: leading, rules: [], commands: [], wakes_within: 0.41s}
 then:

@@ -1,4 +1,6 @@
-about: An address that stands on a node which does not lead, by hand or from an earlier life, is taken off; a drop goes before all else.
+about: >-
+  A VIP on a node that is not the leader is removed, whether it was added manually or by an earlier run. A removal preempts other VIP
+  commands.
 given: {node: pg2, routes: [present], in_flight: [ProbeRoutes]}
 expect: {situation: following, rules: [routes-drop], commands: [DropRoutes]}
 then:

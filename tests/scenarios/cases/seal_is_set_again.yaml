@@ -1,3 +1,3 @@
-about: A service that takes writes unsealed would come up writable when anybody restarts it.
+about: A primary without its seal would be writable after any restart, so the seal is set again.
 given: {node: pg1, service: {sealed: false}, fences: {standing: [watchdog]}}
 expect: {situation: leading, rules: [seal], commands: [SealService]}

@@ -1,3 +1,3 @@
-about: One command at a time for the service; only a fence goes before it.
+about: Only one service command runs at a time. Only a fence may preempt it.
 given: {service: {state: down}, in_flight: [StartService]}
 expect: {situation: rejoining, rules: [service-busy], commands: []}

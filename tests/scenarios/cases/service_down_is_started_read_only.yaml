@@ -1,3 +1,3 @@
-about: A member's service is down. It is started read-only, whoever leads.
+about: A member's service is down. It is started read-only, regardless of which node is the leader.
 given: {service: {state: down}}
 expect: {situation: rejoining, rules: [start], commands: [StartService]}

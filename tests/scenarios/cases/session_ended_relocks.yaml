@@ -1,4 +1,5 @@
-about: The own session ended and the lock fell off. Under its live deadline the holder locks again over the very record it wrote.
+about: >-
+  The leader's session has ended, which unlocked the key. Before its deadline, the leader locks the key again over the record that it wrote.
 given: {node: pg1, tenure: {sent: 1.2s ago}, lease: {locked_by: none}, session: s-new}
 expect:
   situation: leading

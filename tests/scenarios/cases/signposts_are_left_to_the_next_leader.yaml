@@ -1,4 +1,4 @@
-about: A node that leads no more lets go of what it turned; it does not turn it away, because the next leader does.
+about: A former leader stops managing its endpoints. It does not point them elsewhere, because the next leader does that.
 given: {node: pg2, signposts: [6]}
 expect: {situation: following, rules: [signposts-rest], commands: [RestSignposts]}
 then:

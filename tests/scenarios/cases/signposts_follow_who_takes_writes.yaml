@@ -1,4 +1,6 @@
-about: What sends clients here from elsewhere is turned once the service takes writes, held up by nobody, and left alone when it does not.
+about: >-
+  Endpoints are pointed to this node once its service accepts writes, without waiting for other commands. They are released when it no
+  longer does.
 given:
   node: pg1
   service: {state: standby}

@@ -1,4 +1,6 @@
-about: A voter that sees the service down says so only when the lease stands still for ttl/2. Until then a blink costs nothing.
+about: >-
+  A voter that finds the primary down votes only when the lease has not been renewed for half its ttl. A brief fault therefore has no
+  effect.
 given: {lease: {moved: 2s ago}, observation: {writable: false, since: 2s ago}}
 expect: {situation: following, rules: [], commands: [], wakes_within: 0.5s}
 then:

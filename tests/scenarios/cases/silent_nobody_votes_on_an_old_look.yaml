@@ -1,3 +1,3 @@
-about: A look that is older than three renewals is no look.
+about: A probe that is older than three renewal periods does not justify a vote.
 given: {lease: {moved: 4s ago}, observation: {writable: false, asked: 3.5s ago}}
 expect: {situation: silent, rules: [], commands: []}

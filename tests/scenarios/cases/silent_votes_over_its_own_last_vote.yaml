@@ -1,4 +1,4 @@
-about: A vote is written over the index it was last read with, also one of an older epoch.
+about: A vote is written over the index at which the node's last vote was read, even if that is from an older epoch.
 given:
   lease: {moved: 3s ago}
   observation: {writable: false, sentence: connection refused}

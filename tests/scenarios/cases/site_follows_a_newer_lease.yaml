@@ -1,4 +1,4 @@
-about: The other site's coordinator has a newer lease. A leader gives way only when that site has a primary.
+about: The other site's coordinator has a newer lease. A leader yields to it only when that site has a primary.
 given:
   node: pg1
   active_at: 0.3s ago

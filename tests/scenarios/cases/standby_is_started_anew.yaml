@@ -1,6 +1,6 @@
 about: >-
-  A standby that cannot do its part as it was started is stopped, and started anew, while all is well. Not in a pause, and not before there is a
-  lease: until then the service is its operator's.
+  A standby that needs a restart to work is stopped and started again while the group is healthy. That does not happen during a pause or
+  before the bootstrap, when the operator controls the service.
 given: {service: {must_restart: "max_connections is 50, and was 100 on the leader"}}
 expect: {situation: following, rules: [restart-standby], commands: [{StopService: {hurry: true}}]}
 then:

@@ -1,4 +1,4 @@
-about: The first agent comes to a primary that serves clients, and reaches no coordinator. Nothing is known against it, so it runs on.
+about: The first agent finds a running primary, and cannot reach the coordinator. The primary keeps running, unless it is sealed.
 given: {lease: none, answered: never, service: {state: primary, sealed: false, upstream: none}}
 expect: {situation: stray_primary, rules: [], commands: []}
 then:

@@ -1,3 +1,5 @@
-about: An agent that restarted finds its record and a writable service, but no watchdog holds a deadline. It may be over long ago; fence.
+about: >-
+  A restarted agent finds its own lease and a writable service, but the watchdog has no deadline. The lease may have expired long ago, so
+  the service is fenced.
 given: {node: pg1, tenure: {sent: unknown}, fences: {armed: none}}
 expect: {situation: stray_primary, rules: [renew, fence-stray], commands: [RenewLease, FenceService]}

@@ -1,6 +1,6 @@
 about: >-
-  In sync an operator wants a healthy member to lead that the set does not hold. It gets the place first: the set shrinks, commits wait for the
-  wanted one, and once it has everything it is the heir.
+  In sync mode, an operator requests a switchover to a healthy member outside the sync set. The set shrinks first, then commits wait for the
+  target, and the switchover starts once the target is in the set.
 given:
   node: pg1
   group: {durability: sync}

@@ -1,4 +1,6 @@
-about: An operator wants another leader. It is ready, so the service is stopped cleanly and the lease given to it alone, with the exact position.
+about: >-
+  An operator requests a switchover, and the target is ready. The service is stopped cleanly, and the lease is released to the target alone,
+  with the final position.
 given: {node: pg1, intents: [{kind: switchover, to: pg3}]}
 expect: {situation: stepping_down, rules: [switch-over], commands: [{StopService: {cause: switchover}}]}
 then:

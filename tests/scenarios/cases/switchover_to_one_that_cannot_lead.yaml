@@ -1,4 +1,5 @@
-about: The wanted member is too far behind, dead, or the leader itself. The operator is told why, and nothing is stopped.
+about: >-
+  The target lags too much, is already the leader, or is not a member. The request is refused with the reason, and nothing is stopped.
 given: {node: pg1, intents: [{kind: switchover, to: pg3}], members: {pg3: {position: [3, 90]}}, service: {replicas: [{name: pg2}, {name: pg3, flushed: 100}]}}
 expect:
   situation: leading

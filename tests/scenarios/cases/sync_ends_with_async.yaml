@@ -1,4 +1,4 @@
-about: Durability became async. The promise ends in the record first, then the service waits for nobody.
+about: Durability was changed to async. The sync set is removed from the record first, and then commits stop waiting for the standby.
 given: {node: pg1, lease: {sync_set: [pg2]}, service: {sync_names: [pg2]}}
 expect: {situation: leading, rules: [renew], commands: [{RenewLease: {record.sync_set: null}}]}
 then:

@@ -1,4 +1,6 @@
-about: A renewal that promises pg2 was sent and its answer is lost. Until it is decided the service waits for pg2, though it is gone.
+about: >-
+  A renewal that adds pg2 to the sync set was sent, and its response was lost. Until its outcome is known, commits wait for pg2 although it
+  is gone.
 given:
   node: pg1
   group: {durability: sync}

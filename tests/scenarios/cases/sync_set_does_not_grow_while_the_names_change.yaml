@@ -1,4 +1,5 @@
-about: The service is being told to wait for nobody. What it still shows is no ground for a promise.
+about: >-
+  The synchronous standbys are being changed. The setting that the service still reports is no basis for adding a standby to the sync set.
 given:
   node: pg1
   group: {durability: sync}

@@ -1,4 +1,6 @@
-about: The service waits for a standby first; the standby has flushed what was written after that took effect; only then does the record say so.
+about: >-
+  First, commits wait for the standby. Then it flushes the WAL up to the point where that took effect. Only then is it added to the sync
+  set.
 given:
   node: pg1
   group: {durability: sync}

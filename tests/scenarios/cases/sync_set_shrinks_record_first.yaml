@@ -1,4 +1,5 @@
-about: The standby of the set has been away for sync_timeout. The record shrinks first; then the service goes on alone.
+about: >-
+  The synchronous standby has been gone for sync_timeout. It is removed from the record first, and only then do commits stop waiting for it.
 given:
   node: pg1
   group: {durability: sync}

@@ -1,6 +1,6 @@
 about: >-
-  The sync standby is slow: commits wait for it at each look, but it answers between any two. It stays in the set, however long this goes on.
-  An agent that was held up itself concludes nothing from an old look either.
+  The synchronous standby is slow. Commits wait for it at every poll, but it replies between any two polls, so it stays in the sync set. An
+  agent that was itself delayed draws no conclusion from an old poll.
 given:
   node: pg1
   group: {durability: sync}

@@ -1,6 +1,6 @@
 about: >-
-  The host of the sync standby dies without a word. Postgres still calls it streaming, yet it owes an answer: after sync_timeout of silence the
-  record shrinks, then the service waits for nobody. The dead connection is never waited for again, only one that answers.
+  The host of the synchronous standby dies. Postgres still lists it as streaming, but it does not reply. After sync_timeout it is removed
+  from the record, and then commits stop waiting for it. Only a new connection that replies is made synchronous again.
 given:
   node: pg1
   group: {durability: sync}

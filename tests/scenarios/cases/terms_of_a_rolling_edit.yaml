@@ -1,4 +1,4 @@
-about: The leader was reloaded first. It goes on saying the terms of before until as many members have the new ones; then it says those.
+about: The leader's configuration was reloaded first. It keeps recording the old shared settings until as many members have the new ones.
 given:
   node: pg1
   lease: {shared: the terms of before}

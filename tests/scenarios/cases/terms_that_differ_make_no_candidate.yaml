@@ -1,4 +1,4 @@
-about: A member whose engine, durability or voters are others than the leader's, now and before its last reload, is never chosen.
+about: A member is not eligible if its engine, durability or voters differ from the leader's, both now and before its last reload.
 given:
   node: pg1
   service: {state: down, since: 1s ago}

@@ -1,4 +1,4 @@
-about: A test restore wrote timeline 4 to the archive. The holder reserves the number after it.
+about: A test restore wrote timeline 4 to the archive. The leader reserves the next number.
 given:
   node: pg1
   lease: {promotions: [[7, pg1, 3, 2, 3000]]}

@@ -1,4 +1,4 @@
-about: A fence that must stand does not. The leader stops cleanly while its lease still lasts, then gives up.
+about: A required fence is unavailable. The leader stops its service cleanly while its lease is still valid, and then releases the lease.
 given: {node: pg1, fences: {standing: [seal], watchdog_alive: false}}
 expect: {situation: unfenced, rules: [step-down-unfenced], commands: [StopService]}
 then:

@@ -1,4 +1,4 @@
-about: Without its fence a node does not promote, also when nobody else can lead.
+about: A node without a required fence does not promote its service, even if no other member is eligible.
 given:
   node: pg1
   service: {state: standby}

@@ -1,4 +1,6 @@
-about: A primary serves clients when the first agents come. Once both others have promised to take no writes it leads as it runs.
+about: >-
+  A primary is serving clients when the first agents start. Once both other members have confirmed that they are read-only, it becomes the
+  leader without a restart.
 given: {lease: none, service: {state: primary, sealed: false, upstream: none}, members: {pg3: {state: down}}, words: {pg1: {position: [2, 5]}}}
 expect: {situation: unformed, rules: [], commands: []}
 then:

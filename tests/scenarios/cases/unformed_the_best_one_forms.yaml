@@ -1,4 +1,4 @@
-about: Every member gave its word. The one with the best data writes the first record, checked against each word.
+about: Every member has confirmed. The one with the most data writes the first lease, in a transaction that checks each confirmation.
 given:
   lease: none
   service: {state: standby, position: [3, 6000]}

@@ -1,4 +1,4 @@
-about: Another member's data is better, or the members are of two clusters. This one does not form.
+about: Another member has more data, or the members belong to two clusters. This node does not bootstrap the group.
 given: {lease: none, service: {state: standby}, words: {pg1: {position: [3, 6000]}, pg2: {}, pg3: {}}}
 expect: {situation: unformed, rules: [], commands: []}
 then:

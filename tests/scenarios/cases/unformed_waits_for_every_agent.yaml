@@ -1,4 +1,5 @@
-about: The service takes writes in a group that never had a lease, and one member's agent is not installed yet. Clients go on.
+about: >-
+  The service accepts writes in a group that has never had a lease, and one member's agent is not installed yet. The primary keeps running.
 given: {lease: none, service: {state: primary}, members: {pg1: {state: down}}}
 expect: {situation: unformed, rules: [], commands: []}
 then:

@@ -1,3 +1,3 @@
-about: One member has not given its word. Nobody forms the group.
+about: One member has not confirmed yet, so the group is not bootstrapped.
 given: {lease: none, service: {state: standby}, words: {pg1: {}, pg2: {}}}
 expect: {situation: unformed, rules: [], commands: []}

@@ -1,4 +1,6 @@
-about: The service takes writes in a group that never had a lease. It is stopped cleanly, not killed, so that its member can give its word.
+about: >-
+  The service accepts writes in a group that has never had a lease. It is stopped cleanly, not killed, so that its member can confirm the
+  bootstrap.
 given: {lease: none, service: {state: primary}, members: {pg1: {state: down}, pg3: {state: down}}}
 expect: {situation: stray_primary, rules: [adopt-unformed], commands: [StopService]}
 then:

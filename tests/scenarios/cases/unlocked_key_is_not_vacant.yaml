@@ -1,4 +1,4 @@
-about: A key without a session is still the holder's until it expires. Nobody touches it.
+about: A lease key without a session still belongs to the leader until the lease expires. No other node takes it.
 given:
   lease: {locked_by: none, moved: 2s ago}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,4 @@
-about: The same with two votes and a final position in hand, 2 s after the last renewal.
+about: An unlocked key is not taken before the lease expires, even by a standby that has two votes and its final position.
 given:
   lease: {locked_by: none, moved: 4s ago}
   service: {stopped_for_epoch: 7, upstream: none}

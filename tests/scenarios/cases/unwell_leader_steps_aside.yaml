@@ -1,6 +1,6 @@
 about: >-
-  The health checks of the leader's service say that it serves nobody well, and another member is well: it stops cleanly and gives the lease up.
-  Where nobody else is well it stays: better so than nobody.
+  The leader's service fails its health checks, and another member is healthy. The leader stops cleanly and releases the lease. If no other
+  member is healthy it stays, because an unhealthy primary is better than none.
 given:
   node: pg1
   service: {unwell: "edge: answered 502"}

@@ -1,4 +1,6 @@
-about: The leader gave up and nobody is well. The best of them leads all the same; with one that is well it would have been that one.
+about: >-
+  The leader has released the lease, and no member is healthy. The best one takes the lease nevertheless. A healthy one would have been
+  preferred.
 given:
   node: pg2
   lease: {state: vacated, moved: 1s ago}

@@ -1,4 +1,4 @@
-about: A member whose timeline is no part of the group's line, or of another cluster, is not chosen.
+about: A member whose timeline is not part of the group's history, or that belongs to another cluster, is not elected.
 given:
   lease: {state: vacated, moved: 60s ago}
   service: {stopped_for_epoch: 7, upstream: none, position: [2, 3500]}

@@ -1,4 +1,4 @@
-about: The member that is waited for is heard no more; the choice goes on at that moment.
+about: The election waits for a member whose heartbeat then becomes too old. It continues at that moment.
 given:
   lease: {state: vacated, moved: 0.01s ago}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,4 @@
-about: A member whose heartbeat stands still is not waited for.
+about: The election does not wait for a member without a recent heartbeat.
 given:
   lease: {state: vacated, moved: 0.01s ago}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,5 @@
-about: In async the choice waits up to 300 ms for the final positions of all live members, then goes on without the slow one.
+about: >-
+  In async mode, the election waits up to 300 ms for the final positions of all live members, and then continues without the slow one.
 given:
   lease: {state: vacated, moved: 0.01s ago}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,4 +1,6 @@
-about: In async a member further behind the old leader's last known position than max_lag is not chosen. The group waits for a better one.
+about: >-
+  In async mode, a member that is more than max_lag behind the old leader's last known position is not elected. The group waits for a better
+  one.
 given:
   lease: {state: vacated, moved: 2s ago}
   service: {stopped_for_epoch: 7, upstream: none, position: [3, 3500]}

@@ -1,4 +1,4 @@
-about: The reading is older than this node's own last write. Nothing is concluded from it.
+about: The last read of the coordinator is older than this node's last write, so no decision is based on it.
 given:
   lags: true
   lease: {state: vacated, moved: 1s ago}

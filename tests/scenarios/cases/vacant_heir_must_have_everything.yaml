@@ -1,4 +1,6 @@
-about: The heir takes the lease only when it has replayed up to where the old leader ended. Without that, after takeover_wait, the usual order.
+about: >-
+  The switchover target takes the lease only when it has reached the old leader's final position. Otherwise the usual order applies after
+  takeover_wait.
 given:
   node: pg3
   lease: {state: vacated, moved: 0s ago, heir: pg3, final_position: [3, 5100]}

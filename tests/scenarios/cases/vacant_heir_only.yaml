@@ -1,4 +1,4 @@
-about: A switchover names its heir. Nobody else takes the lease for takeover_wait, not even the first of the order.
+about: A switchover names its target. For takeover_wait no other member takes the lease, not even the best candidate.
 given:
   lease: {state: vacated, moved: 0.2s ago, heir: pg3, final_position: [3, 5000]}
   service: {stopped_for_epoch: 7, upstream: none}

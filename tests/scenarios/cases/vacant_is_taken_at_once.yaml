@@ -1,4 +1,5 @@
-about: The leader's service crashed and its agent gave up. The best standby stops receiving, says its final position, and takes the lease.
+about: >-
+  The primary crashed, and its agent released the lease. The best standby stops streaming, reports its final position, and takes the lease.
 given:
   lease: {state: vacated, moved: 0.1s ago, cause: the service crashed}
   members: {pg3: {stopped_for_epoch: 7, upstream: none}}

@@ -1,4 +1,6 @@
-about: While one member's final position is missing the lower rank counts both waits; when the gathering ends its turn moves nearer.
+about: >-
+  While one member's final position is missing, a lower-ranked candidate waits both for that and for its rank. It wakes up when the first
+  wait ends, because its attempt is then due sooner.
 given:
   node: pg3
   group: {members: {pg1: {}, pg2: {}, pg3: {priority: 80}, pg4: {}}}

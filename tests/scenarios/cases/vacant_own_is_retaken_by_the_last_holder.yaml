@@ -1,4 +1,4 @@
-about: The last holder may take its own vacated lease again, when it comes back first.
+about: The last leader may reacquire the lease that it released, if it is the first to be ready.
 given:
   node: pg1
   group: {durability: sync}

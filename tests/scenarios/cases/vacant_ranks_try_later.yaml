@@ -1,4 +1,4 @@
-about: The second of the order tries half a second after the first, and wakes up in time for it.
+about: The second candidate tries half a second after the first, and wakes up at that time.
 given:
   node: pg3
   lease: {state: vacated, moved: 0s ago}

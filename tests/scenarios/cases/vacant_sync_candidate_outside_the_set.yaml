@@ -1,4 +1,4 @@
-about: In sync only a member of the recorded set has every acknowledged write. One outside never takes the lease, even when it is ahead.
+about: In sync mode, only a member of the sync set has every acknowledged write. No other standby takes the lease, even if it is ahead.
 given:
   node: pg3
   group: {durability: sync}

@@ -1,4 +1,4 @@
-about: An empty set means that only the holder itself is eligible. Nobody else takes over; a person or the old holder.
+about: With an empty sync set, only the last leader is eligible. The group waits for it, or for an operator.
 given:
   group: {durability: sync}
   lease: {state: vacated, moved: 60s ago, sync_set: []}

@@ -1,4 +1,4 @@
-about: The taker records an EMPTY set; the standby that its commits will wait for may lack what earlier epochs acknowledged.
+about: The new leader records an empty sync set, because its synchronous standby may lack writes that earlier epochs acknowledged.
 given:
   group: {durability: sync}
   lease: {state: vacated, moved: 0.05s ago}

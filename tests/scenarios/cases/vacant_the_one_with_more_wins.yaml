@@ -1,4 +1,4 @@
-about: Timeline, then LSN, then priority, then name. The one behind waits its turn.
+about: Candidates are ranked by timeline, then LSN, then priority, then name. The one that is behind tries later.
 given:
   node: pg2
   lease: {state: vacated, moved: 0.05s ago}

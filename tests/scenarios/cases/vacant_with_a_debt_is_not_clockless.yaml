@@ -1,4 +1,4 @@
-about: A vacated record whose predecessor is not proven over is taken only after its time, and the debt is inherited.
+about: A released lease with a pending fencing wait is taken only after takeover_wait, and the new leader inherits the pending wait.
 given:
   lease: {state: vacated, moved: 1s ago, debts: [[6, pg3, 5.6]]}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,6 +1,6 @@
 about: >-
-  A service that has no data follows nobody and waits for nobody's final position: the vacancy is taken in the very turn in which it is seen. By
-  priority and name, since all positions are equal.
+  A service without data has no upstream and no final positions to wait for, so the free lease is taken as soon as it is seen. All positions
+  are equal, so priority and name decide.
 given:
   node: pg2
   group: {engine: service, members: {pg1: {}, pg2: {}, pg3: {}}}

@@ -1,6 +1,6 @@
 about: >-
-  The lease ran out and a quorum calls the service down, yet one observer still sees the old primary take writes. Nobody takes over; once
-  nobody sees it any more, the next does.
+  The lease has expired and a quorum reports the primary as down, but one voter still sees it accept writes. The lease is taken only when no
+  voter sees that any more.
 memory: {vacancy_since: 2s ago}
 given:
   group: {witnesses: [edge1, edge2]}

@@ -1,4 +1,4 @@
-about: Only the member that would be next ends an old primary from its host; the others leave it to that one.
+about: Only the best candidate fences an old primary remotely. The other members leave that to it.
 memory: {vetoed_since: 5s ago}
 given:
   node: pg3

@@ -1,4 +1,6 @@
-about: The old primary goes on taking writes with its lease over. Whoever is next ends it by the operator's means, once a look, and rests then.
+about: >-
+  The old primary still accepts writes after its lease has expired. The best candidate runs the configured remote fence, and waits before it
+  repeats it.
 given:
   group: {remote_fence: true}
   lease: {moved: 6s ago}

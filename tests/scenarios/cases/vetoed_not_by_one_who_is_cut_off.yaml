@@ -1,4 +1,6 @@
-about: (design) A voter that is cut off from the coordinator vetoes nothing, nor does what was seen too long ago, nor what is said of another epoch.
+about: >-
+  By design, there is no veto from a voter that cannot reach the coordinator, from a sighting that is too old, or from one about another
+  epoch.
 memory: {vacancy_since: 2s ago}
 given:
   group: {witnesses: [edge1, edge2]}

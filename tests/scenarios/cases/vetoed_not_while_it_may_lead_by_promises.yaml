@@ -1,6 +1,6 @@
 about: >-
-  The coordinator answers this node and not the leader, which lives on by a promise. So few voters are free of one that it may well lead:
-  nobody calls that a veto, and nobody ends it from here.
+  This node reaches the coordinator, but the leader does not, and may be in failsafe mode. So many voters may have acknowledged that its
+  lease could still be valid. There is no veto and no remote fence.
 memory: {vetoed_since: 5s ago}
 given:
   group: {remote_fence: true}

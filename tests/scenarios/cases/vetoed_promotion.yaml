@@ -1,4 +1,5 @@
-about: The lease was taken by force and the old holder's time is over, yet it is still seen to take writes. Nobody promotes.
+about: >-
+  The lease was taken by force and the fencing wait has passed, but the old primary is still seen to accept writes. The promotion waits.
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}

@@ -1,4 +1,4 @@
-about: The lease is renewed happily, but this voter cannot use the service for `patience`.
+about: The lease is renewed normally, but this voter has been unable to use the primary for quorum.patience. It votes down.
 given: {observation: {writable: false, since: 9.8s ago}}
 expect: {situation: following, rules: [], commands: [], wakes_within: 0.2s}
 then:

@@ -1,4 +1,5 @@
-about: The voter said down, the lease moves again and patience has not run out. The vote is taken back by a write that commits.
+about: >-
+  The voter has voted down, the lease is renewed again, and quorum.patience has not passed. The vote is withdrawn by a committed write.
 given: {votes: {pg2: {index: 71}}, observation: {writable: false, since: 4s ago}}
 expect:
   situation: following

@@ -1,4 +1,4 @@
-about: A vote stands on a fresh look. When the look is older than three renewals the vote is taken back.
+about: A vote needs a recent probe. It is withdrawn when the last probe is older than three renewal periods.
 given: {lease: {moved: 4s ago}, observation: {writable: false, asked: 2.6s ago}, votes: {pg2: down}}
 expect: {situation: silent, rules: [], commands: [], wakes_within: 0.41s}
 then:

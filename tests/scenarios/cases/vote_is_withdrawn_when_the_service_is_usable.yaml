@@ -1,3 +1,3 @@
-about: The service takes writes again, though its lease still stands.
+about: The primary accepts writes again, so the vote is withdrawn although the lease is still not being renewed.
 given: {votes: {pg2: down}, lease: {moved: 4s ago}}
 expect: {situation: silent, rules: [withdraw-vote], commands: [{CastVote: {down: false}}]}

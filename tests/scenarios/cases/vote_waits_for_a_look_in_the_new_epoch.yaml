@@ -1,6 +1,6 @@
-about: |
-  The holder's service was down for long, and it was elected anew. What was seen before says nothing of this epoch: else two voters who were
-  out of reach of Consul call a leader down that was promoted a tenth of a second ago.
+about: >-
+  The leader's service was down for a long time, and it has been elected again. Earlier probes do not count in the new epoch. Otherwise two
+  voters that could not reach Consul would vote against a primary that was promoted a moment ago.
 given: {observation: {writable: false, epoch: 6, since: 60s ago}}
 expect: {situation: following, rules: [], commands: []}
 then:

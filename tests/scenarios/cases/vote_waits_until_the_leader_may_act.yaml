@@ -1,4 +1,5 @@
-about: (design) Patience counts from when the holder was allowed to take writes. While it waits for a predecessor nobody calls it unusable for that.
+about: >-
+  By design, quorum.patience counts from when the leader was allowed to promote. No voter votes against it during a pending fencing wait.
 given:
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}
   observation: {writable: false}

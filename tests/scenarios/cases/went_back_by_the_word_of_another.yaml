@@ -1,4 +1,4 @@
-about: The store was restored while this node was away. By its own memory all is as it was; another one has seen a later epoch.
+about: The coordinator was restored while this node was down. Its own state shows nothing wrong, but another node reports a later epoch.
 given:
   heard_epoch: 8
   lease: {state: vacated, moved: 60s ago}

@@ -1,4 +1,6 @@
-about: The coordinator shows a past that this node has left. Nobody renews, takes, votes, follows or rejoins; a person decides.
+about: >-
+  The coordinator shows an older epoch than this node has seen. It does not renew, take the lease, vote, follow or rejoin until an operator
+  decides.
 given:
   highest_epoch: 9
   went_back: true

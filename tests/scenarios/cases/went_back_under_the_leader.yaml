@@ -1,4 +1,4 @@
-about: The leader sees the past, too. It does not renew; at its deadline it fences itself.
+about: The leader also finds that the coordinator was restored. It does not renew, and fences its service at the deadline.
 given: {node: pg1, highest_epoch: 9, went_back: true, tenure: {sent: 4.5s ago}, intents: [{kind: switchover}]}
 expect: {situation: went_back, rules: [lease-frozen], commands: []}
 then:

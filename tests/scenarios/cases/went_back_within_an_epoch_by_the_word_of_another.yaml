@@ -1,4 +1,6 @@
-about: The store was restored to an earlier record of the same epoch, with another sync set. Whoever was away would take the lease with the votes of those who forgot; the holder that lives has seen a later record.
+about: >-
+  The coordinator was restored to an earlier record of the same epoch, with another sync set. A member that was down would take the lease
+  with the restored votes, but the live leader reports a later record.
 given:
   heard_epoch: 7
   heard_sequence: 41

@@ -1,4 +1,4 @@
-about: A witness has no service. It starts, follows and takes nothing.
+about: A witness has no service. It starts nothing, follows no leader and takes no lease.
 given:
   node: edge1
   group: {witnesses: [edge1]}

@@ -1,4 +1,4 @@
-"""A group's control loop on a stage, with a stand-in that looks at the leader; everything it decides and ends is kept."""
+"""A test harness for a group's control loop, with a fake probe of the leader. It records every decision and command result."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ KEY = lease_key(SPEC.name)
 
 @dataclass
 class StandInProbe:
-    """What an observer sees of any member's service. `error`: what it breaks with."""
+    """Returns `result` for a probe of any member's service, and records which nodes were probed."""
 
     answer: tuple[bool | None, str] = (True, "it takes writes")
     asked: list[str] = field(default_factory=list)
@@ -37,7 +37,7 @@ class StandInProbe:
 
 @dataclass
 class Looped:
-    """A group's loop on a stage."""
+    """A group's control loop on one node, with its decisions and command results."""
 
     stage: Stage
     loop: GroupLoop
@@ -46,7 +46,7 @@ class Looped:
     finished: list[CommandResult] = field(default_factory=list)
 
     async def until(self, what: str, within_s: float = 5.0) -> None:
-        """Wait until a command of this kind has ended well."""
+        """Wait until a command with this name has succeeded."""
         await eventually_async(lambda: [f for f in self.finished if f.ok and f.command.stored_as == what], within_s, f"{what} is done")
 
     async def write(self, record: LeaseRecord, session: str | None = None) -> int:
@@ -62,7 +62,7 @@ class Looped:
 
 @asynccontextmanager
 async def looped(spec: GroupSpec = SPEC, *, member: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[Looped]:
-    """Built, not started; stopped afterwards in any case. It has no session yet."""
+    """Yield a loop that is not started and has no session yet. It is always stopped afterwards."""
     async with staged(spec, clock=clock) as stage:
         stage.runtime_state.session = None
         if not member:

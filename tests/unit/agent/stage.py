@@ -1,6 +1,6 @@
-"""One node's hands for unit tests: a real local coordinator, journal and state folder; a service and a watchdog that obey by the book.
+"""A test harness for one node, with a real local coordinator, journal and state directory, and a fake service and watchdog.
 
-The stand-ins do what they are told and note it; a test makes one fail, hang or lie by setting a field.
+The fakes carry out and record each call. A test makes one fail, hang or misreport by setting a field.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class ShiftedClock:
 
 @dataclass
 class StandInService:
-    """A service in memory. `wait`: what each command waits for before it does anything; `errors`: what each raises instead."""
+    """A service in memory. By command name, `gates` has an event to wait for first, and `errors` has the exception to raise."""
 
     data_dir: Path
     owner_uid: int = 0
@@ -90,7 +90,7 @@ class StandInService:
     reads: int = 0
     closed: bool = False
     at_step: Callable[[], None] = lambda: None
-    """Called between the two times that a promotion asks its guard."""
+    """Called between a promotion's two checks of its guard."""
     stopped_at: Position | None = field(default_factory=lambda: Position(1, 120))
 
     async def read(self, timeout_s: float) -> ServiceView:
@@ -157,7 +157,10 @@ class StandInService:
 
 @dataclass
 class StandInWatchdog:
-    """What a WatchdogClient is asked. `shorter_s`: it acknowledges so much less than it was given; `error`: what it refuses with."""
+    """Records the calls to a WatchdogClient.
+
+    It acknowledges each deadline `shorten_by_s` earlier than requested, and refuses every call with `error` if that is set.
+    """
 
     alive: bool = True
     armed: Armed | None = None
@@ -207,7 +210,7 @@ class StandInWatchdog:
 
 @dataclass
 class StandInKernel:
-    """What a KernelLease is asked; the door obeys."""
+    """Records the calls to a KernelLease, all of which succeed."""
 
     watchdog: StandInWatchdog
     is_working: bool = True
@@ -216,7 +219,7 @@ class StandInKernel:
     calls: list[str] = field(default_factory=list)
     armed: list[tuple[int, Instant]] = field(default_factory=list)
     after: list[str] = field(default_factory=list)
-    """The watchdog's last call before each of ours."""
+    """The watchdog's last call before each call of this fake."""
 
     def _note(self, call: str, epoch: int | None) -> None:
         self.calls.append(call)
@@ -250,7 +253,10 @@ def _open_gate() -> asyncio.Event:
 
 @dataclass
 class Wires:
-    """A coordinator behind wires. Each hook is awaited before or after the real call; `lose`: the answer of a done transaction is lost."""
+    """Wraps a real coordinator to inject faults. Each hook is awaited before or after the real call.
+
+    `lost_response_error` is raised after a transaction has run, as if its response was lost.
+    """
 
     real: Coordinator
     before_transact: Callable[[Transaction], Awaitable[None]] | None = None
@@ -261,11 +267,11 @@ class Wires:
     """Every call fails with this."""
     failed_calls: int = 0
     session_error: Exception | None = None
-    """Asking whether the session lives fails with this."""
+    """A session check fails with this."""
     sent: list[Transaction] = field(default_factory=list)
     session_questions: list[str] = field(default_factory=list)
     session_gate: asyncio.Event = field(default_factory=_open_gate)
-    """Asking whether the session lives waits for it."""
+    """A session check waits for this event."""
 
     @property
     def description(self) -> str:
@@ -319,7 +325,7 @@ class Wires:
 
 @dataclass
 class Stage:
-    """Everything of one node, and what a test looks at."""
+    """One node's executor context, with the fakes and other parts that tests inspect."""
 
     tools: ExecutorContext
     clock: ShiftedClock
@@ -334,7 +340,7 @@ class Stage:
         return self.tools.runtime_state
 
     async def read(self) -> None:
-        """A reading of the group's folder, as the control loop takes it."""
+        """Read the group's key prefix and apply it, as the control loop does."""
         floor = self.runtime_state.committed_index
         snapshot = await self.wires.read(group_prefix(SPEC.name), TIMEOUT_S)
         self.runtime_state.apply_snapshot(snapshot, floor, self.clock.now())
@@ -344,7 +350,7 @@ class Stage:
         self.runtime_state.apply_service_poll(await self.service.read(1.0), self.clock.now())
 
     def with_kernel(self) -> StandInKernel:
-        """From now on this node has a kernel layer."""
+        """Give this node a fake kernel fence, and return it."""
         kernel = StandInKernel(self.watchdog)
         self.tools.kernel = cast("KernelLease", kernel)
         return kernel
@@ -355,14 +361,14 @@ class Stage:
 
 
 def first_record(**changes: object) -> LeaseRecord:
-    """The record of epoch 1, held by this node."""
+    """Return the record of epoch 1, held by this node."""
     plain = LeaseRecord(SPEC.name, NODE, "life-1", 1, 1, "", SPEC.terms, LeaseState.HELD, ("edge1", "pg1", "pg2"), 2, sync_set=())
     return replace(plain, **changes)  # type: ignore[arg-type]
 
 
 @contextmanager
 def swift_folder() -> Iterator[Path]:
-    """A folder whose fsyncs cost nothing, where there is such a place: these tests are about order, not about disks."""
+    """Yield a temporary directory, in memory if possible. These tests are about ordering, so they need not wait for fsync."""
     memory = Path("/dev/shm")
     with TemporaryDirectory(prefix="q-unit-", dir=memory if os.access(memory, os.W_OK) else None) as folder:
         yield Path(folder)
@@ -370,7 +376,7 @@ def swift_folder() -> Iterator[Path]:
 
 @asynccontextmanager
 async def staged(spec: GroupSpec = SPEC, *, fenced: bool = True, clock: ShiftedClock | None = None) -> AsyncIterator[Stage]:
-    """The hands of pg1 with an open session. `fenced`: a watchdog has to stand."""
+    """Yield the harness of pg1, with an open session. The group requires a watchdog if `fenced` is set."""
     with swift_folder() as folder:
         async with _staged(folder, spec, clock or ShiftedClock(), fenced=fenced) as stage:
             yield stage

@@ -83,7 +83,7 @@ def test_what_takes_a_restart_is_named_and_changes_nothing(before: str, after: s
     assert [problem.startswith(f"changing {named} requires a restart") for problem in caught.value.problems] == [True]
 
 
-# ---------------------------------------------------------------------------------------------------- the last line
+# ---------------------------------------------------------------------------------------------------- the warning at shutdown
 
 
 @pytest.fixture
@@ -138,7 +138,7 @@ checks:
 
 
 class Agent:
-    """`quorate agent` as a program."""
+    """A running `quorate agent` process."""
 
     def __init__(self, process: asyncio.subprocess.Process, log: Path) -> None:
         self.process = process
@@ -148,7 +148,7 @@ class Agent:
         return self.log.read_text().splitlines()
 
     async def says(self, word: str) -> str:
-        """The first line with this word in it; an agent that has ended says no more."""
+        """Wait for a log line that contains `text`, and return the first. Fail at once if the agent has exited without one."""
 
         def line() -> str | None:
             assert self.process.returncode is None or any(word in each for each in self.lines()), self.lines()
@@ -225,7 +225,7 @@ async def test_an_agent_takes_good_files_refuses_bad_ones_and_ends_when_told(con
 
 
 async def status_page(text: str) -> str:
-    """What `quorate status` is made of, as the agent of this file says it."""
+    """Return the status document of the agent that the configuration `text` describes."""
     url = f"http://{parse(text, 'f', {}).nodes['pg1'].api}/api/v1/status"
     async with aiohttp.ClientSession() as session, session.get(url) as answer:
         return await answer.text()

@@ -31,7 +31,7 @@ from tests.unit.agent.stage import ShiftedClock
 
 
 class Followed:
-    """A group that Sentinel fails over, led by pg1."""
+    """A group that Sentinel fails over, whose primary is pg1."""
 
     verdict = SimpleNamespace(leader="pg1")
 
@@ -62,7 +62,7 @@ def groups(store: object, situation: Situation = Situation.LEADING, job: JobMark
 def test_a_group_that_is_paused_or_changes_its_leader_is_left_alone() -> None:
     assert groups(None).busy_reason("pg1") == ""
     assert groups(None, Situation.PROMOTING).busy_reason("pg1").startswith("group pg-main: ")
-    assert groups(None, Situation.PAUSED).busy_reason("edge1") == "", "it is no member"
+    assert groups(None, Situation.PAUSED).busy_reason("edge1") == "", "it is not a member"
 
 
 def test_a_remediation_waits_for_a_drill_but_not_for_a_backup() -> None:

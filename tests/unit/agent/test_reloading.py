@@ -49,7 +49,7 @@ async def test_a_bad_file_and_one_that_needs_a_restart_are_refused(file: Path) -
 
 @dataclass
 class Leads:
-    """A group's loop, as far as its lease goes."""
+    """A group's loop that has only a lease."""
 
     ttl_s: float | None
 
@@ -70,7 +70,7 @@ class Leads:
     ],
 )
 async def test_an_agent_begins_anew_where_nobody_notices(file: Path, before: str, after: str, ttl_s: float | None, is_taken: bool) -> None:
-    """Not with a lease that would be over first, nor where it would look for the lease in another place than the others."""
+    """It does not restart if its lease would expire first, or if it would then use another coordinator than the other nodes."""
     running = load(file, {})
     reader = FileReader(file, {}, "pg1")
     assert before in BASE

@@ -42,7 +42,7 @@ from tests.unit.agent.stage import NODE, SPEC, WRITER, first_record
 
 
 class Faced:
-    """The face of a node with one group."""
+    """The status service of a node with one group."""
 
     def __init__(self, group: Looped) -> None:
         self.group = group
@@ -92,7 +92,7 @@ async def test_the_document_shows_the_group_as_it_is_now(faced: Faced) -> None:
     assert document.coordination.description.startswith("local file ")
     await faced.group.write(first_record(holder="pg2", epoch=2))
     await faced.group.loop.refresh_reading()
-    assert faced.face.status().groups[0].epoch == 2, "without another turn"
+    assert faced.face.status().groups[0].epoch == 2, "without another decision"
 
 
 async def test_who_was_silent_when_the_agent_began_has_no_age(faced: Faced) -> None:
@@ -145,7 +145,7 @@ async def test_without_groups_it_says_what_it_knows(faced: Faced) -> None:
     face = StatusService(NODE, faced.clock, faced.group.stage.wires, {}, faced.scheduler, faced.audit)
     assert face.readiness() == (True, "running")
     assert face.status().groups == ()
-    assert face.status().coordination.up, "it asks nothing of it"
+    assert face.status().coordination.up, "it does not need the coordinator"
 
 
 async def test_a_node_with_nothing_but_gates_says_that_it_hears_no_coordinator(faced: Faced) -> None:
@@ -157,7 +157,7 @@ async def test_a_node_with_nothing_but_gates_says_that_it_hears_no_coordinator(f
     try:
         await eventually_async(lambda: not face.status().coordination.up)
         assert [gate.state for gate in face.status().gates] == ["unknown"]
-        assert face.readiness() == (True, "running"), "it does its work, and says what it does not know"
+        assert face.readiness() == (True, "running"), "it keeps working, and reports the gates as unknown"
     finally:
         await keeper.stop()
 
@@ -183,7 +183,7 @@ async def test_ready_is_who_runs_and_hears_the_coordinator(faced: Faced) -> None
 
 
 async def test_a_slow_lease_is_heard_less_often(faced: Faced) -> None:
-    """With `renew: 20s` ten seconds of silence are nothing."""
+    """With `renew: 20s`, ten seconds without a read are normal."""
     await faced.led_by_pg2()
     faced.group.loop.reconfigure(replace(SPEC, renew_s=20.0))
     faced.group.loop._iterate()
@@ -195,7 +195,7 @@ async def test_a_slow_lease_is_heard_less_often(faced: Faced) -> None:
 async def test_a_loop_that_has_ended_is_not_ready(faced: Faced) -> None:
     await faced.group.loop.start()
 
-    async def broken(timeout_s: float) -> object:  # noqa: ARG001  # as the real one
+    async def broken(timeout_s: float) -> object:  # noqa: ARG001  # same signature as the real method
         raise KeyError("a bug")
 
     faced.group.stage.service.read = broken  # type: ignore[method-assign,assignment]
@@ -245,7 +245,7 @@ async def test_an_intent_is_stored_noted_and_found_again(faced: Faced) -> None:
     event = faced.audit.recent()[-1]
     assert (event.kind, event.group, event.epoch, event.fields) == (EventKind.INTENT_SUBMITTED, SPEC.name, 1, {"identity": identity})
     assert event.sentence == "switchover requested by ann: a test"
-    assert await faced.groups.intent(SPEC.name, identity[:-1]) is None, "a name that begins alike is another one"
+    assert await faced.groups.intent(SPEC.name, identity[:-1]) is None, "a prefix of the identity does not match"
 
 
 async def test_nothing_is_wanted_of_a_group_without_a_lease(faced: Faced) -> None:

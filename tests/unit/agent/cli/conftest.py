@@ -1,4 +1,4 @@
-"""Command lines run in this process against a real agent API on loopback; what they printed and their exit code."""
+"""Fixtures that run command lines in this process against a real agent API on loopback, and capture their output and exit code."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.unit.agent.web.face import Face, serving
 
 @dataclass(frozen=True, slots=True)
 class Ran:
-    """One command line."""
+    """The exit code and output of one command line."""
 
     code: int
     out: str
@@ -47,7 +47,7 @@ groups:
 
 @pytest.fixture
 def quorate(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Run a command line, as in a pipe."""
+    """Return a function that runs a command line as if its output went to a pipe."""
     monkeypatch.delenv("COLUMNS", raising=False)
     monkeypatch.delenv("QUORATE_NODE", raising=False)
     monkeypatch.delenv("QUORATE_CONFIG", raising=False)
@@ -63,7 +63,7 @@ def quorate(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) 
 
 @contextmanager
 def running(face: Face, access: Access | None = None) -> Iterator[int]:
-    """The server in a thread of its own, as an agent is a process of its own; its port."""
+    """Serve the fake agent's API in a separate thread, as a real agent runs in a separate process, and yield its port."""
     started: queue.Queue[tuple[int, asyncio.AbstractEventLoop, asyncio.Event]] = queue.Queue()
 
     async def serve() -> None:
@@ -89,19 +89,19 @@ def face() -> Face:
 
 @pytest.fixture
 def closed_port() -> int:
-    """A port on which nobody listens: below those that the kernel gives to tests running beside this one."""
+    """Return a port with no listener. It is below the ephemeral range, so no concurrent test can be assigned it."""
     return 1
 
 
 @pytest.fixture
 def dead_config(tmp_path: Path) -> Path:
-    """A configuration of which no agent answers."""
+    """Return a configuration in which no agent is reachable."""
     return write_config(tmp_path, 1, 2, 1)
 
 
 @pytest.fixture
 def config(face: Face, closed_port: int, tmp_path: Path) -> Iterator[Path]:
-    """A configuration whose node pg1 answers and whose node pg2 is dead."""
+    """Yield a configuration in which pg1 is reachable and pg2 is down."""
     with running(face) as port:
         yield write_config(tmp_path, port, closed_port, closed_port)
 

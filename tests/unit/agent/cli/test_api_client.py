@@ -31,7 +31,7 @@ def client(*ports: int, token: str | None = None) -> ApiClient:
 
 @contextmanager
 def saying(data: bytes, then_drips: bytes = b"") -> Iterator[int]:
-    """A server that reads a request, says this, and then drips until the test is over, or says nothing more."""
+    """Run a server that reads a request, sends `data`, and then sends `trickle` repeatedly until the test ends. Yield its port."""
     over = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
@@ -129,7 +129,7 @@ def test_the_own_node_is_asked_first(tmp_path: Path, monkeypatch: pytest.MonkeyP
     configuration = load_configuration(write_config(tmp_path, 1, 2, 3))
     assert [a[0] for a in Asked(tmp_path, "pg2", None).client(configuration).addresses] == ["pg2", "pg1"]
     monkeypatch.setenv("QUORATE_NODE", "a-desk")
-    assert [a[0] for a in Asked(tmp_path, None, None).client(configuration).addresses] == ["pg1", "pg2"], "a desk is no node"
+    assert [a[0] for a in Asked(tmp_path, None, None).client(configuration).addresses] == ["pg1", "pg2"], "a workstation is not a node"
 
 
 def test_the_agents_own_certificate_is_trusted_and_no_other(tmp_path: Path) -> None:

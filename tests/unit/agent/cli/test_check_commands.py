@@ -14,7 +14,7 @@ from tests.unit.agent.cli.conftest import Run
 
 @pytest.fixture
 def says(monkeypatch: pytest.MonkeyPatch) -> dict[str, Result]:
-    """What the checks of type tcp say, by the last part of their address; those that are not here really connect."""
+    """Return a dict of canned results for tcp checks, by address or "*". A check without an entry really connects."""
     said: dict[str, Result] = {}
     real = TcpCheck.probe
 
@@ -57,7 +57,7 @@ def test_what_is_down_weighs_more_than_what_nobody_could_ask() -> None:
 
 def test_a_check_that_does_not_end_is_ended(quorate: Run, config: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def hang(*_: object) -> Result:
-        import asyncio  # noqa: PLC0415 - beside its one use
+        import asyncio  # noqa: PLC0415 - only used here
 
         await asyncio.Event().wait()
         raise AssertionError

@@ -18,7 +18,7 @@ GATES = "gates: {ha: {needs: [answers, silent]}}\n"
 
 @pytest.fixture
 def gated(config: Path) -> Path:
-    """A configuration whose node pg1 answers, with a gate."""
+    """Return a configuration with a gate, in which pg1 is reachable."""
     config.write_text(config.read_text() + GATES)
     return config
 
@@ -49,7 +49,7 @@ def test_the_hint_to_run_a_check_again_is_given_once() -> None:
 
 
 def sleeping(then: dict[int, Callable[[], None]]) -> Callable[[float], None]:
-    """What happens at which pause."""
+    """Return a replacement for time.sleep that runs `actions[n]` on its nth call."""
     pauses = 0
 
     def sleep(_: float) -> None:
@@ -92,7 +92,7 @@ def test_wrong_words_are_one_line(words: list[str], said: str, quorate: Run, gat
 
 
 def test_who_is_not_answered_does_not_know_that_it_is_closed(quorate: Run, gated: Path, face: Face) -> None:
-    """The agent has an older file, or the token is not known to it."""
+    """This happens if the agent has an older configuration, or does not know the token."""
     face.document = replace(document(), gates=())
     ran = quorate("gate", "ha", "--config", gated, "--node", "pg1")
     assert ran.code == 3

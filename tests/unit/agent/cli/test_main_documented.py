@@ -27,9 +27,9 @@ PAGES = ("README.md", "alerts/README.md", "tests/simulation/README.md", *sorted(
 SHOWN = re.compile(r"^ *\$ (.+)$", re.MULTILINE)
 WITHIN_A_LINE = re.compile(r"`(quorate [a-z-]+[^`]*)`|^ {4}(quorate simulate .*)$", re.MULTILINE)
 GROUPS = {"backup", "job", "config", "notify", "remediation"}
-"""Words with commands of their own."""
+"""Commands that have subcommands."""
 LONG = {"job", "agent", "watchdog", "demo", "simulate", "restart", "init", "create", "restore", "drill", "rollout", "traffic"}
-"""Daemons, what takes long, and what writes; also any command with --site. Other tests run them; here their options are looked up."""
+"""Daemons, slow commands and commands that write, as well as any with --site. Only their options are checked; other tests run them."""
 STANDS_FOR: Mapping[str, str] = {
     **dict.fromkeys(("GROUP", "main", "cache", "redis-cache"), "pg-main"),
     **dict.fromkeys(("NAME", "runners-east", "west"), "answers"),
@@ -38,7 +38,7 @@ STANDS_FOR: Mapping[str, str] = {
     "RUN": "r1",
     "CHANNEL": "ops",
 }
-"""What the pages' names are here."""
+"""Maps the names used in the manual to those in the test configuration."""
 
 SECTIONS = """
 gates: {ha: {needs: [answers, silent]}, answers: {needs: [answers]}}
@@ -51,7 +51,7 @@ notifications: {ops: {webhook: {url: "http://127.0.0.1:1/"}}}
 
 
 def shown(page: str) -> Iterator[str]:
-    """Each command of the page, without its comment and without where its output goes."""
+    """Yield each command on the page, without its comment or output redirection."""
     text = (ROOT / page).read_text(encoding="utf-8")
     within = (first or second for first, second in WITHIN_A_LINE.findall(text))
     for command in (*SHOWN.findall(text), *within):
@@ -68,7 +68,7 @@ def help_of(*verbs: str) -> str:
 
 @pytest.fixture
 def here(config: Path, face: Face, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Mapping[str, str]:
-    """The pages' files, as they are here: an agent's, with all that they speak of."""
+    """Set up an agent with everything that the manual refers to, and map the manual's file paths to local ones."""
     config.write_text(config.read_text(encoding="utf-8") + SECTIONS, encoding="utf-8")
     face.document = replace(document(), gates=tuple(replace(gate_closed(), name=name, state="open") for name in ("ha", "answers")))
     face.on_submit = lambda: face.swap_leader() if face.intents else None
@@ -92,7 +92,7 @@ def test_a_command_that_is_shown_works(command: str, quorate: Run, here: Mapping
     _, *words = shlex.split(command)
     verbs = list(takewhile(str.islower, words[:2])) if words[0] in GROUPS else words[:1]
     options = {word for word in words if word.startswith("--")}
-    if words[0] in LONG or "--site" in words or {*words} == {*verbs, *options}:  # or it is only named
+    if words[0] in LONG or "--site" in words or {*words} == {*verbs, *options}:  # or the manual only mentions it
         assert not {option for option in options if option not in help_of(*verbs)}
         assert "usage" in help_of(*verbs).lower()
         return

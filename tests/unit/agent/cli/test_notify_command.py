@@ -11,7 +11,7 @@ from tests.unit.agent.cli.conftest import Run
 
 
 class Answer(BaseHTTPRequestHandler):
-    """Takes what comes to /good."""
+    """Accepts requests to /good and rejects all others."""
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
@@ -19,12 +19,12 @@ class Answer(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, *_: object) -> None:
-        """Nothing."""
+        """Suppress request logging."""
 
 
 @pytest.fixture
 def port() -> Iterator[int]:
-    """Of a server in a thread, beside the command's own loop."""
+    """Yield the port of a webhook server, which runs in a thread because the command has its own event loop."""
     with ThreadingHTTPServer(("127.0.0.1", 0), Answer) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         yield server.server_address[1]

@@ -19,7 +19,7 @@ from tests.unit.agent.web.face import Face
 
 
 class Terminal(io.StringIO):
-    """Standard input with a person at it."""
+    """Standard input that pretends to be a terminal."""
 
     def isatty(self) -> bool:
         return True
@@ -80,7 +80,7 @@ def test_progress_is_shown_while_it_waits(quorate: Run, config: Path, face: Face
     monkeypatch.setattr(operator_requests.time, "sleep", poll)
     ran = quorate("switchover", "pg-main", "--config", config)
     assert (ran.code, ran.out, len(polls)) == (0, "done: pg2 leads\n", 2)
-    assert ran.err.count("leader: pg2, epoch 3") == 1, "each change once"
+    assert ran.err.count("leader: pg2, epoch 3") == 1, "each change is printed once"
 
 
 def test_waiting_has_an_end(quorate: Run, config: Path, face: Face, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -99,7 +99,7 @@ def test_it_has_an_end_also_when_each_question_takes_long(quorate: Run, config: 
 
     def poll(seconds: float) -> None:
         polls.append(seconds)
-        clock.shift_s += 50.0  # nodes that are cut off cost seconds each
+        clock.shift_s += 50.0  # each unreachable node delays a poll by seconds
 
     monkeypatch.setattr(operator_requests.time, "sleep", poll)
     assert quorate("pause", "pg-main", "--config", config).code == 3

@@ -26,7 +26,7 @@ def same() -> DecisionRecord:
 
 @pytest.fixture
 def folder(same: DecisionRecord, tmp_path: Path) -> Path:
-    """Two records: the first is decided as it was, the second is not."""
+    """Return a directory with two records. Replaying the first gives the same decision, and the second a different one."""
     kept = tmp_path / "records"
     kept.mkdir()
     (kept / "00000001-pg-main.json").write_bytes(dumps(same))

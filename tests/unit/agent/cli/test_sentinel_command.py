@@ -48,7 +48,7 @@ def test_anything_else_is_wrong_usage(words: list[str]) -> None:
 
 @pytest.mark.parametrize("event", ["-odown", "-cmd-link", "-help-me", "+tilt", "-tilt"])
 def test_without_an_agent_it_is_to_be_run_again(event: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """An event that begins with a dash is no option; exit code 1 has Sentinel try again."""
+    """An event that begins with a dash must not be parsed as an option."""
     file = tmp_path / "f.yaml"
     file.write_text(FILE.format(port=free_port()))
     assert run(["sentinel-event", "--config", str(file), "--node", "r1", event, "master m 192.0.2.1 6379"]) == 1

@@ -27,7 +27,7 @@ from tests.unit.agent.simulation.worlds import plan_for_a_watchdog, plan_of
 
 @pytest.fixture
 def short(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """Runs of some seconds in which nothing goes wrong; the clock errors that were asked for."""
+    """Make every run short and free of faults, and return the list of clock drifts that were requested."""
     drifts: list[float] = []
 
     def draw(seed: int, drift: float = RATE_ERROR, engine: EngineName = EngineName.POSTGRES) -> Plan:
@@ -41,7 +41,7 @@ def short(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 @pytest.fixture
 def broken(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A watchdog that never fences, in worlds where it is the only one who could."""
+    """Disable the watchdog, in runs where nothing else can fence the primary."""
     monkeypatch.setattr(HostWatchdog, "enforce", lambda _: None)
     monkeypatch.setattr(run, "draw", lambda seed, *_: plan_for_a_watchdog(seed))
     monkeypatch.setattr(search, "shrink", functools.partial(shrink, tries=6))
@@ -213,7 +213,7 @@ from agent.__main__ import main
 signal.signal(signal.SIGINT, signal.default_int_handler)
 sys.exit(main())
 """
-"""A shell's background job, and all that it starts, begins with SIGINT ignored; these tests may be in one."""
+"""A shell's background job and its children start with SIGINT ignored, and these tests may run in one."""
 
 
 def test_a_real_interrupt_leaves_no_process_behind() -> None:

@@ -56,7 +56,7 @@ def test_a_trace_says_how_many_lines_came_before() -> None:
     assert isinstance(console.file, io.StringIO)
     told = console.file.getvalue()
     assert "7 earlier lines" in told
-    assert "[it] crashed" in told, "nothing is taken for markup"
+    assert "[it] crashed" in told, "data is not interpreted as markup"
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ def test_progress_is_for_terminals(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(sys, "stderr", stream)
         progress = view.Progress(10)
         progress.tell(tally_of(ended(1)), 0.05)
-        assert stream.getvalue() == "", "not so soon"
+        assert stream.getvalue() == "", "updates are rate-limited"
         progress.tell(tally_of(ended(1)), 1.0)
         assert ("1 of 10 runs, 1.0 per second, 0 violations" in stream.getvalue()) is is_told
         progress.clear()

@@ -1,4 +1,4 @@
-"""What is submitted for which plans. tests/integration/test_sites.py runs the commands against real agents."""
+"""Tests which orders and requests `--site` submits for given plans. tests/integration/test_sites.py runs it against real agents."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def refused(cause, **details):
 
 @dataclass
 class West(Face):
-    """The agent on pg2, with two groups. A group without a leader has lost it."""
+    """The fake agent on pg2, with two groups. A leader of None means that the group has lost its leader."""
 
     leaders: dict[str, str | None] = field(default_factory=lambda: {"one": "pg1", "two": "pg1"})
     plans: dict[str, OrderPlan] = field(default_factory=dict)

@@ -71,7 +71,7 @@ def test_what_is_wrong_stands_out() -> None:
     paused = text(changed(paused=True, blocking=blocking, reasons=reasons, failover_possible=False))
     assert "PAUSED" in paused
     assert "no member could take over" in paused
-    assert paused.lower().count("paused") == 1, "said once"
+    assert paused.lower().count("paused") == 1, "the pause is mentioned once"
     fences = replace(document().groups[0].fences, standing=(), refused="its deadline passed")
     unfenced = text(changed(fences=fences))
     assert "not in place: seal, watchdog" in unfenced
@@ -83,7 +83,7 @@ def test_what_is_wrong_stands_out() -> None:
 def test_a_host_that_cannot_lease_its_port_says_why() -> None:
     without = replace(document().groups[0].fences, kernel_problem="no right")
     assert "seal+watchdog (no kernel fence: no right)" in " ".join(text(changed(fences=without)).split())
-    assert "! the kernel fence" not in text(changed(fences=without)), "auto goes without it"
+    assert "! the kernel fence" not in text(changed(fences=without)), "with `fence: auto` it is optional"
     required = replace(without, required=(FenceLayer.KERNEL,))
     assert "! the kernel fence is not armed: no right" in text(changed(fences=required))
 

@@ -1,4 +1,4 @@
-"""A small right file, and all problems of a text. Tests add to the file or replace in it."""
+"""Fixtures for configuration tests: a small valid file, which tests extend or modify, and a function that lists a text's errors."""
 
 import textwrap
 from collections.abc import Mapping
@@ -33,7 +33,7 @@ class Problems(Protocol):
 
 @pytest.fixture
 def base() -> str:
-    """A small right file; tests add to it or replace in it."""
+    """Return a small valid file, which tests extend or modify."""
     return BASE
 
 
@@ -44,7 +44,7 @@ def configuration() -> Configuration:
 
 @pytest.fixture
 def problems() -> Problems:
-    """Every problem of a text, without the file's name; empty when it loads."""
+    """Return a function that lists all errors in a configuration text, without the file name. The list is empty if the text is valid."""
 
     def judged(text: str, environment: Mapping[str, str] = MappingProxyType({})) -> tuple[str, ...]:
         try:

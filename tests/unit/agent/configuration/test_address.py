@@ -32,7 +32,7 @@ def test_anything_else_is_no_address(address: str) -> None:
 
 
 def test_who_is_only_here() -> None:
-    assert all(map(is_local_only, ("127.0.0.1", "::1", "0.0.0.0", "Localhost")))  # noqa: S104 - nobody listens
+    assert all(map(is_local_only, ("127.0.0.1", "::1", "0.0.0.0", "Localhost")))  # noqa: S104 - only a string; nothing binds to it
     assert not any(map(is_local_only, ("192.0.2.1", "db.example.test")))
 
 

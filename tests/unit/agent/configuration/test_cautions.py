@@ -32,7 +32,7 @@ def test_those_of_the_device_and_of_failsafe_are_among_them(base: str) -> None:
 
 
 def test_among_several_hosts_none_may_be_called_this_host(base: str) -> None:
-    """Left out, `address` is 127.0.0.1: a standby would follow itself."""
+    """`address` defaults to 127.0.0.1, so a standby would try to replicate from itself."""
     keys = "api: {tokens_file: /t, peer_key_file: /k}\n"
     far = keys + base.replace("local: {path: /var/lib/quorate/coordination.sqlite}", "consul: {}")
     assert configuration_warnings(parse(far, "f", {})) == (), "all on one host, for trying things out"
@@ -46,7 +46,7 @@ def test_among_several_hosts_none_may_be_called_this_host(base: str) -> None:
 
 
 def test_health_that_is_not_asked(base: str) -> None:
-    """With what the check requires unhealthy it was never asked, and a hung Traefik kept the VIP."""
+    """A check does not run while its requirement is unhealthy, so a hung Traefik would keep the VIP."""
     checks = "checks: {ready: {type: tcp, address: '127.0.0.1:80', requires: [up]}, up: {type: tcp, address: '127.0.0.1:80'}}\n"
     group = "  edge: {engine: service, members: {pg1: {}, pg2: {}}, service: {runs: everywhere, health: [ready]}}\n"
     (caution,) = configuration_warnings(parse(checks + base + group, "f", {}))
@@ -55,7 +55,7 @@ def test_health_that_is_not_asked(base: str) -> None:
 
 
 def test_a_password_that_loses_a_dollar_sign() -> None:
-    """`pa$$word` of a password manager is `pa$word` here; in a path or a command it is told to nobody."""
+    """`pa$$word` from a password manager is read as `pa$word`. In a path or a command, `$$` causes no warning."""
     document = read_document("a:\n  password: pa$$word\n  token: pa$word\n  exec: [echo, $$]\n", {})
     (caution,) = value_warnings(document)
     assert caution.startswith("line 2: a.password: `$$`")

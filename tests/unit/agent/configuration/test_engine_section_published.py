@@ -11,7 +11,7 @@ def test_a_published_port_is_the_port_of_the_others(base: str) -> None:
         for node in ("pg1", "pg2")
     }
     assert ports == {"pg1": [5432, 5434], "pg2": [15432, 5434]}
-    assert local_leader(seen_from(configuration, "pg1"), "pg-main", "pg1").port == 15432, "clients come from outside, too"
+    assert local_leader(seen_from(configuration, "pg1"), "pg-main", "pg1").port == 15432, "clients also connect from outside"
 
 
 def test_containers_of_one_host_may_listen_on_one_port(base: str) -> None:

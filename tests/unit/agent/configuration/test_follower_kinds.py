@@ -25,7 +25,7 @@ def test_each_kind_has_its_key_after_those_that_are_no_proxies() -> None:
     "read", [FollowsLeaderEntry.model_validate, lambda raw: FollowsLeaderEntry.model_validate_json(json.dumps(raw), strict=True)]
 )
 def test_an_entry_is_read_by_its_own_kind(read: type[FollowsLeaderEntry]) -> None:
-    proxy = getattr(read({"haproxy": HAPROXY}), "haproxy")  # noqa: B009 - the key is found, not written in the model
+    proxy = getattr(read({"haproxy": HAPROXY}), "haproxy")  # noqa: B009 - the field is added dynamically, so type checkers do not know it
     assert isinstance(proxy, HAProxyOptions)
     assert (proxy.sockets, proxy.others) == (("/run/haproxy/admin.sock",), Others.DRAIN)
     assert isinstance(read({"dns": {"provider": "consul", "name": "db"}}).dns, ConsulOptions)

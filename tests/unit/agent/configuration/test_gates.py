@@ -1,4 +1,4 @@
-"""What is wrong with a gate: the bad examples `gate*` and `ha*`. Here: what the core gets of right ones."""
+"""Tests how valid gates become specs for the decision core. Invalid gates are covered by the examples bad/gate* and bad/ha*."""
 
 from __future__ import annotations
 

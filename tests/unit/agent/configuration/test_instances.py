@@ -44,7 +44,7 @@ def test_only_what_runs_on_the_leader_alone_has_a_port_to_shut() -> None:
     alone = Service.model_validate({"runs": "leader", "port": 80, "unit": "a.service"})
     assert (everywhere.fenced_port, alone.fenced_port) == (None, 80)
     contained = Service.model_validate({"runs": "leader", "port": 80, "container": "one"})
-    assert (contained.fenced_port, contained.probe_port) == (None, 80), "Docker's own rules pass its clients on"
+    assert (contained.fenced_port, contained.probe_port) == (None, 80), "Docker's own firewall rules forward its clients"
     assert (everywhere.preempt_after_s, alone.preempt_after_s) == (5.0, None)
     assert (everywhere.health_checks, everywhere.has_data) == (("edge",), False)
     assert (Instance().health_checks, Instance().has_data, Instance().preempt_after_s, Instance(port=1).fenced_port) == ((), True, None, 1)

@@ -158,7 +158,7 @@ def test_one_mistake_is_told_once(base: str, problems: Problems, old: str, new: 
     assert [line.split(": ")[1] for line in problems(base.replace(old, new))] == [only]
 
 
-# ------------------------------------------------------------------ any text is a configuration or lines
+# ------------------------------------------------------------------ fuzzing: any text either loads or gives well-formed errors
 
 SEEDS = [file.read_text(encoding="utf-8") for file in sorted((Path(__file__).parent / "bad").glob("*.yaml"))]
 SEEDS += [(REPOSITORY / "config/quorate.yaml").read_text(encoding="utf-8")]
@@ -225,7 +225,7 @@ def mutated(draw: st.DrawFn) -> str:
 
 @st.composite
 def one_value_changed(draw: st.DrawFn) -> str:
-    """A whole value replaced by another form: gets past YAML, into the judgement."""
+    """Replace a value with one of another type. The result is valid YAML, so it reaches the validation."""
     lines = draw(st.sampled_from(SEEDS)).splitlines()
     place = draw(st.integers(0, len(lines) - 1))
     other = st.sampled_from(["5", "true", "[]", "{}", "[1, {a: b}]", "{a: [b]}", "x", "''", "&z {<<: *z}", "12:30", "${X}", "-0.5"])

@@ -40,7 +40,7 @@ SECTIONS = [value for value in vars(model).values() if inspect.isclass(value) an
 def test_every_section_and_key_has_its_sentence(section: type[Section]) -> None:
     assert section.__doc__
     folder = {FollowsLeaderEntry: Package.PROXIES, Split: Package.WEIGHTS}.get(section)
-    elsewhere = set(known_followers(folder)) if folder else set()  # beside their classes
+    elsewhere = set(known_followers(folder)) if folder else set()  # documented with their own classes
     assert section.model_fields.keys() - elsewhere <= field_docstrings(section).keys()
 
 
@@ -65,13 +65,13 @@ def uncommented() -> Document:
 
 
 def keys_to_show(model: type[BaseModel]) -> list[str]:
-    """The http check shows all TLS keys. Elsewhere `ca` stands for them."""
+    """Return the keys that the annotated file must show. Only the http check shows all TLS keys; elsewhere `ca` is enough."""
     implied = TlsOptions.model_fields.keys() - {"ca"} if issubclass(model, TlsOptions) and model is not HttpOptions else set()
     return [name for name in model.model_fields if name not in implied]
 
 
 def paths(model: type[BaseModel], base: tuple[str, ...] = ()) -> list[tuple[str, ...]]:
-    """Every key of the model; `*` stands for any name."""
+    """Return the path of every key of the model, with `*` for any name."""
     found: list[tuple[str, ...]] = []
     for name in keys_to_show(model):
         field = model.model_fields[name]

@@ -66,7 +66,7 @@ def test_the_shortest_lease_that_is_promised_to_work(base: str, problems: Proble
 
 
 def test_the_kernel_may_be_demanded_where_addresses_are_numbers(base: str, problems: Problems) -> None:
-    """With a name: the example kernel_fence_by_name."""
+    """The example bad/kernel_fence_by_name covers host names."""
     assert problems(base.replace("engine: postgres", "engine: postgres\n    fence: [seal, kernel, watchdog]")) == ()
 
 

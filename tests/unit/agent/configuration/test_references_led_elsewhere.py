@@ -1,4 +1,4 @@
-"""Its problems are bad/sentinel_second_owner.yaml; here: what the rest of the configuration makes of such a group."""
+"""Tests how the rest of the configuration treats a Sentinel group. Its errors are covered by bad/sentinel_second_owner.yaml."""
 
 from __future__ import annotations
 

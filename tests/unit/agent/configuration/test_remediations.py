@@ -1,4 +1,4 @@
-"""The issue's five kinds of remediation as the core gets them, and what is refused."""
+"""Tests how remediations become specs for the decision core, and which ones are rejected."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Routing by site: what is refused, and what the members of each site maintain."""
+"""Tests routing by site: which settings are rejected, and which entries the members of each site maintain."""
 
 from __future__ import annotations
 

@@ -15,12 +15,15 @@ COMMITTED = Path(__file__).parents[4] / "config/schema.json"
 def walk(value: Any) -> Iterator[dict[str, Any]]:
     if isinstance(value, dict):
         yield value
-    for item in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+        children = list(value.values())
+    else:
+        children = value if isinstance(value, list) else []
+    for item in children:
         yield from walk(item)
 
 
 def test_the_committed_schema_is_the_generated_one() -> None:
-    assert json.loads(COMMITTED.read_text(encoding="utf-8")) == schema(), "renew it: quorate config schema > config/schema.json"
+    assert json.loads(COMMITTED.read_text(encoding="utf-8")) == schema(), "regenerate it: quorate config schema > config/schema.json"
 
 
 def test_each_reference_has_its_definition_and_each_definition_is_used() -> None:

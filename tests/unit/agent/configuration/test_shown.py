@@ -38,7 +38,7 @@ def test_defaults_are_filled_in_and_secrets_are_not(base: str) -> None:
 def test_drills_that_a_group_cannot_have_are_not_shown(example: str, *, has_backups: bool) -> None:
     file = yaml.safe_load((CONFIG / "examples" / example / "quorate.yaml").read_text(encoding="utf-8"))
     ((name, group),) = file["groups"].items()
-    file.pop("checks", None)  # YAML 1.1 reads their key `on` as true
+    file.pop("checks", None)  # YAML 1.1 would read the checks' key `on` as true
     group.get("service", {}).pop("health", None)
     group["drills"] = {}
     group.pop("backups", None)

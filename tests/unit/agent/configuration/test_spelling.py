@@ -1,4 +1,4 @@
-"""The same file as other people, programs and machines write it."""
+"""Tests that equivalent spellings, encodings and serialisations of a file give the same configuration."""
 
 import codecs
 import json
@@ -94,7 +94,7 @@ def test_another_spelling_is_the_same_configuration(old: str, new: str) -> None:
         FILE.rstrip("\n").encode(),
         f"---\n{FILE}...\n".encode(),
     ],
-    ids=["mark", "crlf", "utf16", "utf16be", "no newline", "marks of a document"],
+    ids=["bom", "crlf", "utf16", "utf16be", "no newline", "document markers"],
 )
 def test_another_editor_saves_the_same_configuration(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "quorate.yaml").write_bytes(content)
@@ -112,7 +112,7 @@ def test_another_editor_saves_the_same_configuration(tmp_path: Path, content: by
     ids=["json", "flow", "all in quotes", "all as blocks"],
 )
 def test_a_program_may_write_the_file_anew(written: Callable[[Tree], str]) -> None:
-    """Templates, spreadsheets and inventories give every value in quotes, or all of it as JSON."""
+    """Templates, spreadsheets and inventories quote every value, or write the whole file as JSON."""
     text = (Path(__file__).parents[4] / "config/quorate.yaml").read_text(encoding="utf-8")
     assert effective_configuration(parse(written(read_document(text, {}).values), "f", {})) == effective_configuration(parse(text, "f", {}))
 

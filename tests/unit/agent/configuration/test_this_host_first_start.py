@@ -30,7 +30,7 @@ groups:
 
 @pytest.fixture
 def taken() -> Iterator[int]:
-    """A port on which another program listens."""
+    """Yield a port on which another program listens."""
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         listener.listen()
@@ -39,7 +39,7 @@ def taken() -> Iterator[int]:
 
 @pytest.fixture
 def host(tmp_path: Path) -> Path:
-    """A folder with all that a member needs."""
+    """Return a directory that has the programs and data directory that a member needs."""
     (tmp_path / "bin").mkdir()
     (tmp_path / "data").mkdir()
     for program in ("pg_ctl", "pg_controldata", "pg_rewind", "pg_basebackup"):
@@ -88,7 +88,7 @@ def test_programs_that_are_missing(host: Path) -> None:
 
 def test_data_of_another_user(host: Path) -> None:
     if os.geteuid() != 0:
-        does_not_apply("only root can give files away")
+        does_not_apply("only root can change the owner of a file")
     nobody = pwd.getpwnam("nobody")
     set_path_owner(host / "data", nobody.pw_uid, nobody.pw_gid)
     (caution,) = said(host)
@@ -97,7 +97,7 @@ def test_data_of_another_user(host: Path) -> None:
 
 
 def test_data_beside_which_nothing_may_be_written(host: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A disk of its own, mounted right below a folder of root's: neither a start nor a rewind would work."""
+    """If the data directory is a mount point in a directory owned by root, neither a start nor a rewind would work."""
     access = os.access
     monkeypatch.setattr(os, "access", lambda path, mode: path != host and access(path, mode))  # root may write anywhere
     (caution,) = [each for each in said(host) if each.startswith("groups.")]

@@ -42,7 +42,7 @@ def test_what_people_call_a_key_leads_to_its_name() -> None:
 
 
 def test_a_value_that_is_quoted_anyway_hides_no_sentence() -> None:
-    """`api: 192.0.2.11` was told "invalid value", for the hint's example is of that address."""
+    """Regression: `api: 192.0.2.11` gave only "invalid value", because the example in the message contains that address."""
     fault = {"type": "value_error", "loc": ("api",), "msg": "", "input": None, "ctx": {"error": ValueError("expected 192.0.2.11:8480")}}
     assert error_message(fault, ("api",), "192.0.2.11", "192.0.2.11", ()) == "expected 192.0.2.11:8480, not '192.0.2.11'"  # type: ignore[arg-type]
 

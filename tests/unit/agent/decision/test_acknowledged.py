@@ -1,4 +1,4 @@
-"""The acknowledged position: what a renewal records, and whom it keeps from being promoted."""
+"""Tests of the acknowledged position: what a renewal records, and which members it keeps from being promoted."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ def members(lsn):
     ("given", "timeline", "lsn"),
     [
         pytest.param({}, 3, 5000, id="async: the primary's flush position"),
-        pytest.param(flushed(4500), 3, 4500, id="sync: the standby's"),
+        pytest.param(flushed(4500), 3, 4500, id="sync: the standby's flush position"),
         pytest.param(flushed(3200), 3, 4000, id="a restored standby does not lower it"),
-        pytest.param({**SYNC, "service": {"replicas": []}}, 3, 4000, id="nor does an absent one"),
+        pytest.param({**SYNC, "service": {"replicas": []}}, 3, 4000, id="an absent standby does not lower it"),
         pytest.param({"service": {"position": [3, PAGE]}}, 3, 4000, id="a page may end inside a record"),
         pytest.param({"service": {"state": "standby", "position": [3, 3100]}}, 3, 4000, id="only a primary moves it"),
         pytest.param({**SYNC, "service": {**FORKED, "replicas": []}}, 4, 3500, id="a point-in-time restore moves it to the fork"),

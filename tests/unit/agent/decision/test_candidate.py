@@ -63,7 +63,7 @@ def test_lag_counts_from_where_the_holder_was_heard_last() -> None:
 
 @pytest.mark.parametrize("state", ["down", "starting", "crashed", "hung", "unknown", "primary"])
 def test_lag_counts_from_what_the_record_says_of_a_leader_whose_host_knows_less(state: str) -> None:
-    """(After a reboot pg_control names the last checkpoint; a Postgres that hangs says nothing.)"""
+    """After a reboot, pg_control gives only the last checkpoint, and a hung Postgres reports no position."""
     given = {"lease": {"wrote_to": [3, 6001]}}
     for position in ([3, 2000], "none"):
         assert ranked({**given, "members": {"pg1": {"state": state, "position": position}}}).order == ()
@@ -72,13 +72,13 @@ def test_lag_counts_from_what_the_record_says_of_a_leader_whose_host_knows_less(
 
 
 def test_a_last_leader_that_stands_by_has_replayed_all_that_it_has() -> None:
-    """(All was set back to a backup: the record knows of more than there is.)"""
+    """All members were restored from a backup, so the recorded position is beyond any data that exists."""
     back = {"state": "standby", "position": [3, 5000], **STOPPED}
     assert ranked({"lease": {"wrote_to": [3, 9000]}, "members": {"pg1": back}}).order == ("pg2", "pg3", "pg1")
 
 
 def test_a_last_leader_that_may_still_be_replaying_does_not_hide_how_far_it_wrote() -> None:
-    """(It was rebooted, and answers before it has come to the end of its log.)"""
+    """It was rebooted, and accepts connections before it has reached the end of its WAL."""
     back = {"state": "standby", "position": [3, 2000]}
     assert ranked({"lease": {"wrote_to": [3, 9000]}, "members": {"pg1": back}}).order == ()
 
@@ -104,15 +104,15 @@ def test_max_lag_applies_until_a_redis_leader_is_known_to_have_lost_its_data(lea
 
 
 def test_a_name_that_two_agents_have_is_chosen_by_nobody() -> None:
-    """In sync one of the two may have what was acknowledged, and the other one would lead without it."""
+    """In sync mode, one of the two agents may have the acknowledged writes, and the other would be promoted without them."""
     twice = {"is_double": True, "problem": "two agents have this name"}
     found = ranked({"members": {"pg3": twice}})
     assert (found.order, found.reasons["pg3"]) == (("pg2",), "two agents have this name")
-    assert ranked({"service": {"state": "down"}, "members": {"pg3": twice}}).order == (), "not even when nobody else can"
+    assert ranked({"service": {"state": "down"}, "members": {"pg3": twice}}).order == (), "not even if no other member is eligible"
 
 
 def test_nobody_waits_for_a_redis_whose_host_is_gone() -> None:
-    """Whatever it had beyond the others, its fence has killed it by now."""
+    """Its fence has killed it by now, so any data that only it had is lost."""
     gone = {"state": "primary", "position": [3, 9000], "heard": "60s ago"}
     assert ranked({"group": {"engine": "redis"}, "lease": {"wrote_to": [3, 9000]}, "members": {"pg1": gone}}).order == ("pg2", "pg3")
 
@@ -126,7 +126,7 @@ def test_lag_counts_from_what_a_voter_was_told_when_no_renewal_could_say_it() ->
 def test_an_unwell_member_leads_when_the_other_one_lags_too_far() -> None:
     unwell = {"problem": "its disk is full"}
     assert ranked({"members": {"pg2": unwell, "pg3": {"position": [3, 3999]}}}).order == ("pg2",)
-    assert ranked({"members": {"pg2": unwell, "pg3": {"stopped_for_epoch": 6}}}).order == (), "it may be fit in a moment"
+    assert ranked({"members": {"pg2": unwell, "pg3": {"stopped_for_epoch": 6}}}).order == (), "pg3 may become eligible in a moment"
 
 
 def test_in_sync_lag_is_no_reason() -> None:
@@ -193,11 +193,11 @@ NEVER_LED: Mapping[str, Any] = {
     [
         ({}, ("pg1",)),
         ({"service": {"state": "down"}}, ("pg1",)),
-        # it used the number, so that it may have acknowledged writes that nobody else has
+        # It used the reserved timeline, so it may have acknowledged writes that no other member has.
         ({"service": {"state": "down", "position": [4, 5000]}}, ()),
         ({"service": {"state": "primary"}}, ()),
         ({"service": {"position": "none"}}, ()),
-        # it led before, and has reserved another number since
+        # It was promoted earlier, and has reserved another timeline since.
         ({"service": {"position": [4, 5000]}, "lease": {"promotions": [[8, "pg2", 4, 3, 0], [8, "pg2", 5, 4, 0]]}}, ()),
         # restored data may have lost a promotion too; the position of a stopped server is only a lower bound
         ({"lease": {"acknowledged": ["pg1", 3, 5000]}}, ("pg1",)),

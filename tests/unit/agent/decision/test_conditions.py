@@ -38,7 +38,7 @@ ARMED = {"fences": {"armed": {"epoch": 7, "deadline": "in 1s"}}}
 HUNG: Mapping[str, Any] = {"service": {"state": "hung", "since": "10s ago"}}
 STUCK: Mapping[str, Any] = {**HOLDER, "service": {"state": "hung", "since": "15.2s ago"}, **failed("FenceService")}
 REDIS: Mapping[str, Any] = {"group": {"engine": "redis"}}
-"""It loses what it has not saved when it is killed."""
+"""Redis loses its unsaved data when it is killed."""
 DIVERGED: Mapping[str, Any] = {"service": {"position": [2, 9000], "upstream": "none"}}
 SYNC: Mapping[str, Any] = {**HOLDER, "group": {"durability": "sync"}, "service": {"sync_names": []}}
 SWITCH = {**HOLDER, "intents": [{"kind": "switchover"}]}
@@ -249,18 +249,13 @@ SWITCH = {**HOLDER, "intents": [{"kind": "switchover"}]}
     ],
 )
 def test_when_it_holds(condition: Callable[[Context], bool], base: Mapping[str, Any], change: Mapping[str, Any], holds: bool) -> None:
-    given = (
-        {**base, **change}
-        if base is EXPIRED and change is DIVERGED
-        else merge(base, change)
-        if change.get("lease") != "none"
-        else {**base, **change}
-    )
+    replaces_sections = (base is EXPIRED and change is DIVERGED) or change.get("lease") == "none"
+    given = {**base, **change} if replaces_sections else merge(base, change)
     assert condition(context(given, not_streaming_since=-0.5)) is holds
 
 
 def test_a_standby_that_has_just_lost_its_leader_stays_free_to_take_over() -> None:
-    """(Integration: it was busy following the dead leader once more, and the one that had given up led again.)"""
+    """Regression test: the standby was busy following the dead leader again, so the node that had released the lease took it back."""
     deaf = {"service": {"receiving": False}}
     assert not c.must_follow(context(deaf, not_streaming_since=-0.4))
     assert c.must_follow(context(deaf, not_streaming_since=-0.5))

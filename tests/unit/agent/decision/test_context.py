@@ -173,7 +173,7 @@ def test_the_oldest_intent_is_the_one_written_first() -> None:
     assert oldest is not None
     assert oldest.identity == "z"
     assert ctx.pause_intent is not None
-    assert ctx.pause_intent.identity == "i0", "of pause and resume the newest counts: it was asked for by somebody who knew of the others"
+    assert ctx.pause_intent.identity == "i0", "the newest pause or resume request wins"
     assert context().pause_intent is None
 
 

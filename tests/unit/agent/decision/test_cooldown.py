@@ -1,4 +1,7 @@
-"""The hold-down of forced takeovers: it doubles, ends by itself within an hour, and at the limit only by hand."""
+"""Tests of the cooldown after forced takeovers.
+
+It doubles each time and lasts an hour at most. At the limit, only an operator can end it.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ def forced(*ages_s: float) -> cooldown.ForcedEpochs:
         ((60.0,), False),
         ((3000.0, 61.0), True),  # twice as long
         ((3000.0, 120.0), False),
-        ((WINDOW_S, 61.0), False),  # the first one counts no more
+        ((WINDOW_S, 61.0), False),  # the first one no longer counts
     ],
 )
 def test_the_hold_doubles_with_each_of_the_last_hour(ages_s: tuple[float, ...], held: bool) -> None:
@@ -45,7 +48,7 @@ def test_at_the_limit_only_a_person_ends_it(long_ago_s: float) -> None:
     assert found is not None
     assert found.until is None
     assert "quorate resume pg-main" in found.sentence
-    assert cooldown.epochs_to_keep(GROUP, (1, 2, 3), seen, START) == (1, 2, 3), "the record keeps what holds it"
+    assert cooldown.epochs_to_keep(GROUP, (1, 2, 3), seen, START) == (1, 2, 3), "the record keeps the epochs that reached the limit"
 
 
 def test_three_in_more_than_an_hour_are_no_limit() -> None:

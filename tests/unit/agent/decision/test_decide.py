@@ -20,7 +20,7 @@ from tests.scenarios.building import Scene, scene
 
 PATIENT = settings(max_examples=300, derandomize=True, database=None, suppress_health_check=list(HealthCheck))
 CLOCK_SLACK_NS = 3
-"""A wake-up may be this much later than the bound it is for: bounds are compared as floats."""
+"""A wake-up may be this much later than its time limit, because limits are compared as floats."""
 Seen = tuple[Scene, Memory]
 
 
@@ -69,7 +69,7 @@ def test_one_command_a_resource(seen: Seen) -> None:
     ordered = decided(seen).commands
     assert all(n == 1 for n in Counter(c.resource for c in ordered).values())
     busy = {f.command.resource for f in seen[0].view.in_flight}
-    if not conditions.is_service_busy(context(seen)):  # who follows a leader that is no more gives way
+    if not conditions.is_service_busy(context(seen)):  # a follow command for a former leader is preempted
         busy.discard(Resource.SERVICE)
     assert not [c for c in ordered if c.resource in busy and not isinstance(c, FenceService | RemoveVips)]
 
@@ -89,7 +89,8 @@ def test_a_held_lease_of_another_node_is_taken_only_after_its_time(seen: Seen) -
 @PATIENT
 @given(scenes(), st.lists(st.integers(0, 10**9), max_size=5))
 def test_nothing_changes_by_time_alone_before_the_wake_up(seen: Seen, extra_ns: list[int]) -> None:
-    (view, now) = (seen[0].view, seen[0].now)
+    view = seen[0].view
+    now = seen[0].now
     first = decided(seen)
     assert first.wake_at.boot_ns > now.boot_ns
     assert first.wake_at.raw_ns > now.raw_ns
@@ -99,12 +100,12 @@ def test_nothing_changes_by_time_alone_before_the_wake_up(seen: Seen, extra_ns: 
 
 
 def moments_between(now: Instant, wake_up: Instant, extra_ns: list[int]) -> list[int]:
-    """Offsets in ns at which the same view is decided upon again: a fine raster, the last possible moment, and a few of chance."""
+    """Return the offsets at which to decide again: one every 50 ms, the last one before the wake-up, and a few random ones."""
     end_ns = max(0, wake_up.boot_ns - now.boot_ns - CLOCK_SLACK_NS)
     return sorted({*range(0, end_ns, 50_000_000), *(n for n in extra_ns if n < end_ns), end_ns})
 
 
-# ------------------------------------------------------------------ what a decision says and remembers
+# ------------------------------------------------------------------ the reason and the memory of a decision
 
 
 def test_the_reason_is_the_first_row_that_is_more_than_busy() -> None:
@@ -153,7 +154,7 @@ def test_a_timer_runs_from_its_first_sight_and_ends_with_it(name: str, holds: di
 
 
 def test_a_holder_that_took_writes_hands_on_even_before_its_promotion_is_recorded() -> None:
-    """It crashed between its promotion and the renewal that tells of it; a record alone would call it one that never led."""
+    """It crashed between its promotion and the renewal that records it. By the record alone, it was never the primary."""
     unrecorded = {"node": "pg1", "lease": {"promotions": [[6, "pg1", 3, 2, 3000], [7, "pg1", 4, 3, 0]]}}
     down = {**unrecorded, "service": {"state": "down", "since": "0.02s ago"}, "outcomes": {"FenceService": {"ended": "0.01s ago"}}}
     led = scene(unrecorded)

@@ -75,7 +75,7 @@ def test_one_step_at_a_time(
     ],
 )
 def test_who_may_not_lead_makes_room_in_the_set_for_who_may(pg2: dict[str, Any], replicas: list[dict[str, Any]], shrinks: bool) -> None:
-    """Else a `nofailover` on the promised standby would switch failover off: nobody else is known to have every write."""
+    """Otherwise `nofailover` on the synchronous standby would disable failover, because no other member is known to have every write."""
     members = {"pg1": {"priority": 100}, "pg2": pg2, "pg3": {"priority": 80}}
     given = {"node": "pg1", "group": {"durability": "sync", "members": members}, "lease": {"sync_set": ["pg2"]}}
     found = context({**given, "service": {"seen": "0s ago", "replicas": replicas, "sync_names": ["pg2"]}}).sync_plan
@@ -193,7 +193,7 @@ def test_a_standby_that_owes_an_answer_is_alive_when_it_gives_any(before: Servic
     assert replica.last_alive_at == heard
 
 
-# ------------------------------------------------------------------ for people
+# ------------------------------------------------------------------ status reports
 
 
 @pytest.mark.parametrize(
@@ -218,7 +218,7 @@ def test_commits_that_wait_in_vain_are_named_after_a_second(given: Mapping[str, 
 
 @pytest.mark.parametrize(("sync_set", "kind"), [(["pg3"], ObjectionKind.NEVER), (["pg2"], None), (None, None)])
 def test_nosync_keeps_a_member_from_leading_only_where_the_sync_set_decides(sync_set: list[str] | None, kind: ObjectionKind | None) -> None:
-    """NEVER also keeps a switchover from waiting for it to join the set."""
+    """An objection of the kind NEVER also keeps a switchover from waiting for the member to join the set."""
     group = {"durability": "async" if sync_set is None else "sync", "members": {"pg1": {}, "pg2": {"nosync": True}, "pg3": {}}}
     objection = context({"node": "pg1", "group": group, "lease": {"sync_set": sync_set}}).forecast_ranking.objections.get("pg2")
     assert (objection and objection.kind) == kind

@@ -117,7 +117,7 @@ def test_what_only_delays_does_not_make_it_impossible(given: Mapping[str, Any], 
 
 @pytest.mark.parametrize(("holder", "why"), [({"heard": "60s ago"}, "unreachable"), ({"state": "starting"}, "starting")])
 def test_nobody_is_called_the_leader_after_its_lease(holder: Mapping[str, Any], why: str) -> None:
-    """All hosts were rebooted: the record still names who led."""
+    """All hosts were rebooted, and the record still names the former leader."""
     found = failover_forecast(context({"lease": {"moved": "60s ago"}, "members": {"pg1": holder}}))
     assert why in dict(found.rejected)["pg1"]
 

@@ -47,7 +47,7 @@ def sent(record: LeaseRecord, ago_s: float = 0.1) -> Attempt:
 
 @pytest.mark.parametrize("n", range(1, 8))
 def test_k_votes_and_enough_promises_always_share_a_voter(n: int) -> None:
-    """Exhaustively: whoever votes and whoever promises, when each voter does only one of the two."""
+    """Check every set of acknowledging voters, given that a voter never both votes and acknowledges."""
     voters = range(n)
     k = votes_needed(n)
     needed = rules.promises_needed(n, k)
@@ -78,7 +78,10 @@ VOTERS = st.frozensets(st.sampled_from("abcdefg"), min_size=1)
 def test_no_set_of_voters_has_k_left_who_did_not_promise_since_the_date(
     sets: list[frozenset[str]], rounds: dict[str, int], data: st.DataObject
 ) -> None:
-    """For each record that a takeover could be built upon; the date is the oldest question counted, and no newer one would do."""
+    """This must hold for every record that a takeover could be based on.
+
+    The start is the oldest request counted, and no later one suffices.
+    """
     promises = {name: at(number) for name, number in rounds.items()}
     wanted = [(voters, votes_needed(len(voters))) for voters in sets]
     since = rules.extension_start(promises, wanted)
@@ -100,11 +103,11 @@ def test_the_date_is_the_earlier_by_each_clock() -> None:
     assert rules.extension_start(ran_apart, [(frozenset({"a", "b"}), 1)]) == Instant(5, 8)
 
 
-# ------------------------------------------------------------------ the holder
+# ------------------------------------------------------------------ the leader
 
 
 def test_promises_date_the_lease_by_the_oldest_question_counted() -> None:
-    """Round 1: pg2 answers, pg3's answer is lost. Round 2: pg3 answers, pg2 is gone."""
+    """In round 1, pg2 replies and pg3's reply is lost. In round 2, pg3 replies and pg2 is gone."""
     first = rules.with_promise(rules.with_round(TENURE, at(0)), "pg2", at(0))
     assert (first.extended_at, first.deadline) == (at(0), at(2))
     second = rules.with_round(first, at(0.4))
@@ -138,7 +141,7 @@ def test_a_list_that_was_sent_and_may_not_be_confirmed_counts_beside_the_confirm
     assert rules.promise_count(some) == (2, 3)
     assert rules.with_promise(some, "pg5", at(0)).extended_at == at(0)
     foreign = rules.with_promise(rules.with_promise(rules.with_round(grown, at(0)), "pg4", at(0)), "pg5", at(0))
-    assert foreign.extended_at is None, "of the confirmed three only the own promise is there"
+    assert foreign.extended_at is None, "of the three confirmed voters, only the leader has acknowledged"
 
 
 def test_a_shorter_ttl_cuts_the_promised_deadline_when_it_is_sent() -> None:
@@ -214,7 +217,7 @@ def test_patience_is_not_over_yet() -> None:
 
 
 def test_no_promise_for_commits_that_wait_for_a_standby_which_is_well() -> None:
-    """(A leader lived on by a witness' promises, cut off from Consul and from its standby: nothing was acknowledged any more.)"""
+    """Regression test: a leader reached neither Consul nor its standby, so no commit completed, but a witness kept extending its lease."""
     waiting = replace(QUESTION, awaits=("pg2",))
     assert "healthy standby" in rules.refusal_reason(waiting, replace(FREE, standbys=frozenset({"pg2"})), NOW)
     assert rules.refusal_reason(waiting, replace(FREE, standbys=frozenset({"pg3"})), NOW) == ""
@@ -230,7 +233,7 @@ def test_a_promise_lasts_for_the_longest_wait_that_anybody_counts() -> None:
     assert wait_s(own=Terms(6.0, 0.3)) == Terms(6.0, 0.3).takeover_wait_s
     assert wait_s(record=replace(RECORD, prior_wait_s=30.0)) == 30.0
     assert wait_s(record=replace(RECORD, terms=Terms(8.0, 0.3))) == Terms(8.0, 0.3).takeover_wait_s
-    assert wait_s(before=Promise(7, "pg1", 20.0, NOW.after(-19))) == 20.0, "its terms may still be armed"
+    assert wait_s(before=Promise(7, "pg1", 20.0, NOW.after(-19))) == 20.0, "the earlier, longer wait may still apply"
     assert wait_s(before=Promise(7, "pg1", 20.0, NOW.after(-21))) == WAIT_S
 
 
@@ -240,9 +243,9 @@ def test_it_outlasts_the_deadline_that_it_extends_with_the_fence_and_clocks_that
     fenced_at_s = (TERMS.ttl_s + TERMS.fence_budget_s) / 0.99
     assert rules.is_in_force(promise, TERMS, None, NOW.after(fenced_at_s * 1.01 - 0.001))
     assert not rules.is_in_force(promise, TERMS, None, NOW.after(promise.wait_s + 1e-6))
-    assert rules.is_in_force(promise, Terms(9.0, 0.3), None, NOW.after(promise.wait_s)), "own terms that grew count, too"
+    assert rules.is_in_force(promise, Terms(9.0, 0.3), None, NOW.after(promise.wait_s)), "longer local timeouts count too"
     slow_raw = Instant(NOW.boot_ns + 10**12, NOW.raw_ns + 10**9)
-    assert rules.is_in_force(promise, TERMS, None, slow_raw), "both clocks have to say so"
+    assert rules.is_in_force(promise, TERMS, None, slow_raw), "the wait must have passed on both clocks"
 
 
 @pytest.mark.parametrize(("epoch", "speaks"), [(6, True), (7, True), (8, False)])
@@ -265,9 +268,9 @@ def test_a_fenced_receipt_of_that_epoch_frees_it_once_another_epoch_is_read() ->
     later = replace(RECORD, epoch=8, holder="pg2")
     receipt = Receipt(7, "boot-1", ("n1",))
     assert rules.is_ended_by(promise, later, "pg3", {"pg1": receipt})
-    assert not rules.is_ended_by(promise, later, "pg3", {"pg2": receipt}), "another's"
-    assert not rules.is_ended_by(promise, later, "pg3", {"pg1": replace(receipt, epoch=6)}), "of before"
-    assert not rules.is_ended_by(promise, RECORD, "pg3", {"pg1": receipt}), "the lease is still the holder's, as far as is read"
+    assert not rules.is_ended_by(promise, later, "pg3", {"pg2": receipt}), "it is from another node"
+    assert not rules.is_ended_by(promise, later, "pg3", {"pg1": replace(receipt, epoch=6)}), "it is for an earlier epoch"
+    assert not rules.is_ended_by(promise, RECORD, "pg3", {"pg1": receipt}), "the last read still shows the promised epoch"
 
 
 def test_what_a_forgotten_life_may_have_promised_ends_when_nobody_it_could_bind_to_is_left() -> None:
@@ -289,7 +292,7 @@ def test_only_the_answer_to_the_question_fits(change: dict[str, object]) -> None
     assert not replace(answer, **change).is_reply_to(QUESTION, "pg2")  # type: ignore[arg-type]
 
 
-# ------------------------------------------------------------------ the holder's disk
+# ------------------------------------------------------------------ records that the leader stores on disk
 
 
 def test_renewals_that_change_nothing_of_weight_cost_no_write() -> None:

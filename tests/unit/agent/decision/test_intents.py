@@ -79,7 +79,7 @@ def test_what_is_not_over_yet(given: Mapping[str, Any]) -> None:
 
 @pytest.mark.parametrize("first", ["pause", "resume"])
 def test_of_pause_and_resume_the_one_written_last_overtakes_the_other(first: str) -> None:
-    """(Simulator: a pause whose holder was gone before its fences were disarmed stood in the way of every resume after it, for ever.)"""
+    """Found by the simulator: a pause whose leader died before its fences were disarmed blocked every later resume."""
     kinds = [first, "pause" if first == "resume" else "resume"]
     intents = [{"kind": kinds[0], "index": 5, "identity": "i1"}, {"kind": kinds[1], "index": 6, "identity": "i0"}]
     ended = next_finished_intent(context({"node": "pg1", "intents": intents}))

@@ -1,4 +1,4 @@
-"""The lease as values: its record, its time limits, its transactions. The laws are tried by hypothesis with clocks of different rates."""
+"""Tests of the lease's record, time limits and transactions. The encoding is also tested with Hypothesis."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ FULL = replace(
 ZERO = Instant(0, 0)
 
 
-# ---------------------------------------------------------------------------------------------------- terms and record
+# ---------------------------------------------------------------------------------------------------- timeouts and the record
 
 
 def test_takeover_wait_is_ttl_and_fence_budget_stretched_by_the_clock_error() -> None:
@@ -195,13 +195,13 @@ def test_keys() -> None:
         lease.receipt_key("pg", "a"),
         lease.intent_key("pg", "a"),
     ]
-    assert not lease.history_key("pg", 3).startswith(lease.group_prefix("pg")), "every turn reads the group's folder"
+    assert not lease.history_key("pg", 3).startswith(lease.group_prefix("pg")), "every iteration reads the group's prefix"
     assert all(key.startswith(lease.group_prefix("pg")) for key in keys)
     assert len(set(keys)) == len(keys)
     assert lease.history_key("pg", 9) < lease.history_key("pg", 10)
 
 
-# ---------------------------------------------------------------------------------------------------- the holder
+# ---------------------------------------------------------------------------------------------------- the leader
 
 
 def attempt(sequence: int, sent_s: float, ttl_s: float = 5.0, state: LeaseState = LeaseState.HELD) -> Attempt:
@@ -222,11 +222,11 @@ def test_an_undecided_renewal_does_not_move_the_deadline() -> None:
 
 
 def test_a_shorter_ttl_cuts_the_deadline_when_it_is_sent_and_a_longer_does_not_stretch_it() -> None:
-    """From its own sending: nobody sees it before, and the last renewal may be older than it lasts."""
+    """The shorter ttl counts from when it was sent. No node can see it earlier, and the last renewal may be older than the new ttl."""
     assert with_attempt(HOLDING, attempt(8, 1, ttl_s=2)).deadline == ZERO.after(3)
     assert with_attempt(HOLDING, attempt(8, 4, ttl_s=2)).deadline == ZERO.after(5)
     promised = replace(HOLDING, extended_at=ZERO.after(3))
-    assert with_attempt(promised, attempt(8, 1, ttl_s=2)).deadline == ZERO.after(5), "who promised knew of it"
+    assert with_attempt(promised, attempt(8, 1, ttl_s=2)).deadline == ZERO.after(5), "the voters acknowledged after it was sent"
     assert with_attempt(HOLDING, attempt(8, 1, ttl_s=9)).deadline == ZERO.after(5)
 
 
@@ -329,14 +329,14 @@ def test_time_starts_anew_when_the_index_goes_back() -> None:
 
 
 def test_another_nonce_is_a_change_whatever_its_numbers_say() -> None:
-    """(Simulator: a key that was deleted and made anew bore the numbers of the renewal that nobody knew to have committed.)"""
+    """Found by the simulator: a recreated key had the same epoch and sequence as a renewal that was not known to have committed."""
     again = replace(PLAIN, nonce="another")
     assert observe(FIRST, again, 101, ZERO.after(3)) == replace(FIRST, index=101, since=ZERO.after(3), nonce="another")
 
 
 @pytest.mark.parametrize("index", [100, 105])
 def test_a_time_in_which_the_holder_did_not_write_is_not_counted_anew(index: int) -> None:
-    """Consul elects for 3 s and drops the dead holder's session: whoever saw the lease before has waited already."""
+    """Consul holds an election for 3 s and drops the dead leader's session. That time counts for a node that saw the lease before."""
     assert observe(FIRST, PLAIN, index, ZERO.after(3)) == replace(FIRST, index=index)
 
 

@@ -1,4 +1,7 @@
-"""The record's forms: an older one is read with defaults, a newer one is unreadable. And what a receipt proves."""
+"""Tests of the lease record's format versions, and of fencing confirmations.
+
+An older format is read with defaults, and a newer one is unreadable.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ RECEIPT = Receipt(6, "boot1-life2", ("n39",))
 
 
 def first_form(**changes: Any) -> bytes:
-    """A record as agents of the first version wrote it."""
+    """Return an encoded record in format version 1."""
     raw = json.loads(encode_record(RECORD))
     for later in ("debts", "forced_epochs", "shared"):
         del raw[later]
@@ -51,7 +54,7 @@ def test_the_debt_of_the_first_form_ends_by_time_alone() -> None:
 
 @pytest.mark.parametrize("protocol", [0, 4, 99, True, "2", None, 2.0])
 def test_a_form_that_nobody_knows_is_no_vacancy(protocol: object) -> None:
-    """A newer agent wrote it, perhaps: it counts as a change, and never as a vacancy."""
+    """A newer agent may have written it. It counts as a change, and never as a free lease."""
     raw = json.loads(encode_record(replace(RECORD, state=LeaseState.VACATED))) | {"protocol": protocol}
     with pytest.raises(UnreadableRecord):
         decode_record(json.dumps(raw).encode())
@@ -66,17 +69,17 @@ def test_the_newest_form_says_everything(word: str) -> None:
 
 
 def test_a_receipt_ends_the_very_debt_that_it_names() -> None:
-    assert RECEIPT.ends_wait(DEBT), "written by a later life on the same boot"
-    assert replace(RECEIPT, epoch=9, nonces=("n12", "n39")).ends_wait(DEBT), "it names several, the newest of a later epoch"
+    assert RECEIPT.ends_wait(DEBT), "written by a restarted agent in the same boot"
+    assert replace(RECEIPT, epoch=9, nonces=("n12", "n39")).ends_wait(DEBT), "it names several writes, the newest from a later epoch"
 
 
 @pytest.mark.parametrize(
     ("receipt", "debt"),
     [
-        (replace(RECEIPT, nonces=("n3",)), DEBT),  # of long ago: before the group was formed anew, say
+        (replace(RECEIPT, nonces=("n3",)), DEBT),  # an old one, such as from before the group was bootstrapped again
         (replace(RECEIPT, nonces=()), DEBT),
-        (replace(RECEIPT, epoch=5), DEBT),  # as an older reading shows it
-        (replace(RECEIPT, incarnation="boot2-life1"), DEBT),  # a clone that bears the name, or a reboot
+        (replace(RECEIPT, epoch=5), DEBT),  # as an older read shows it
+        (replace(RECEIPT, incarnation="boot2-life1"), DEBT),  # a clone with the same name, or a reboot
         (replace(RECEIPT, nonces=("",)), replace(DEBT, nonce="")),
     ],
 )

@@ -30,7 +30,7 @@ STOPPED = {"upstream": "none", "stopped_for_epoch": 7}
 
 
 def dead_leader(ago_s: int = 70, *, lease: dict[str, Any] | None = None, pg3: dict[str, Any] | None = None, **more: Any) -> dict[str, Any]:
-    """It died with an empty sync set, 4,000 bytes ahead of pg2."""
+    """Return a scenario in which the leader died with an empty sync set, 4,000 bytes ahead of pg2."""
     return {
         "group": {"durability": "sync"},
         "lease": {"moved": f"{ago_s}s ago", "sync_set": [], "wrote_to": [3, 9000], **(lease or {})},

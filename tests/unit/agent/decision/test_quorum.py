@@ -14,7 +14,7 @@ def test_a_majority_of_the_voters_and_one_of_two(voters: int, needed: int) -> No
 
 @pytest.mark.parametrize(("voters", "votes_needed", "forced"), [(2, 1, 2), (3, 2, 2), (4, 3, 3), (5, 3, 3), (5, 4, 4)])
 def test_a_live_holder_is_replaced_by_a_majority_of_all_voters(voters: int, votes_needed: int, forced: int) -> None:
-    """Of two voters one alone cannot tell whose network is bad."""
+    """With two voters, one alone cannot tell which of them has the network fault."""
     record = context({"lease": {"voters": [f"pg{n}" for n in range(voters)], "votes_needed": votes_needed}}).record
     assert record is not None
     assert votes_to_force(record) == forced

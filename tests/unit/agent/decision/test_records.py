@@ -24,13 +24,13 @@ def test_the_first_record() -> None:
 
 
 def test_a_group_that_everybody_forgot_begins_above_what_was_voted_in_it() -> None:
-    """(Simulator: the votes of the forgotten epoch 1 called the new holder of epoch 1 unusable, and nobody could take them back.)"""
+    """Found by the simulator: votes from a forgotten epoch 1 counted against the new leader of epoch 1, and could not be withdrawn."""
     record = records.first_record(context({"lease": "none", "votes": {"pg3": {"epoch": 4, "down": True}}}))
     assert (record.epoch, record.promotions[-1].epoch) == (5, 5)
 
 
 def test_a_group_that_its_members_forgot_begins_above_what_a_witness_remembers() -> None:
-    """Nobody had voted in the lost epoch 2, and the group would be formed anew in epoch 2."""
+    """Otherwise a lost epoch in which no node voted would be used again."""
     remembers = {"pg3": {"highest_epoch": 6}}
     record = records.first_record(context({"lease": "none", "members": remembers, "votes": {"pg3": {"epoch": 4, "down": True}}}))
     assert record.epoch == 7
@@ -46,7 +46,7 @@ def test_a_taker_goes_above_every_epoch_it_ever_saw_and_inherits_what_must_not_b
 
 
 def test_a_number_is_reserved_however_many_promotions_there_were() -> None:
-    """(After the 32nd the reservation itself was dropped, and nobody could promote any more.)"""
+    """Regression test: after the 32nd promotion the reservation itself was dropped, so no member could be promoted."""
     led = [[epoch, "pg1", epoch + 1, epoch, 100 * epoch] for epoch in range(1, 33)]
     given = {"lease": {"epoch": 32, "promotions": led}, "service": {"position": [33, 9000]}}
     record = records.takeover_record(context(given), "")
@@ -54,7 +54,7 @@ def test_a_number_is_reserved_however_many_promotions_there_were() -> None:
 
 
 def test_a_number_that_may_have_been_used_is_not_forgotten() -> None:
-    """(Who took it died before it recorded that. Dropped, the next promotion would have taken it again.)"""
+    """The leader may have used it and died before recording that. If it were dropped, the next promotion would reuse it."""
     led = [[epoch, "pg1", epoch + 1, epoch, 100 * epoch] for epoch in range(1, 32)]
     given = {"lease": {"epoch": 32, "promotions": [*led, [32, "pg1", 33, 32, 0]]}, "service": {"position": [32, 9000]}}
     assert [p.timeline for p in records.takeover_record(context(given), "").promotions[-3:]] == [32, 33, 34]
@@ -101,23 +101,27 @@ NEW = context({}).group.shared_settings
 def test_whoever_takes_over_in_a_rolling_edit_records_the_terms_that_most_others_have(
     others: Mapping[str, Any], shared: str | None
 ) -> None:
-    """None: as many have the one as the other, and what is recorded stays.
+    """`shared` is None for a tie, in which the recorded settings stay.
 
-    (A new member came with the new file. With a tie for the new terms, the only standby with data had no right to lead.)
+    Regression test: a new member had the new configuration. The tie went to the new settings, which made the only standby with data
+    ineligible.
     """
     members = {"pg1": "none", "pg2": {"shared": [NEW, OLD]}, **others}
-    for recorded in (OLD, NEW):  # also after it was alone for a while, and recorded its own
+    for recorded in (OLD, NEW):  # also after it was alone for a while and recorded its own settings
         assert records.takeover_record(context({"lease": {"shared": recorded}, "members": members}), "").shared == (shared or recorded)
 
 
 def test_terms_that_this_node_never_had_are_not_recorded_anew() -> None:
-    """It could not lead by them itself."""
+    """The new leader itself would not be eligible under them."""
     given = {"lease": {"shared": "long ago"}, "members": {"pg2": {"shared": [NEW, OLD]}, "pg3": {"shared": ["long ago"]}}}
     assert records.takeover_record(context(given), "").shared == NEW
 
 
 def test_a_holder_is_never_the_only_voter_that_counts_where_others_are_to_vote() -> None:
-    """(pg2 was replaced by pg4, whose agent did not run yet. With one voter left nobody could have replaced that one.)"""
+    """Regression test: pg2 was replaced by pg4, whose agent was not running yet.
+
+    As the only voter, the leader could not have been replaced.
+    """
     given = {"node": "pg1", "group": {"members": {"pg1": {}, "pg4": {}}}, "lease": {"voters": ["pg1", "pg2"], "votes_needed": 1}}
     ctx = context({**given, "members": {"pg4": "none"}})
     assert records.wanted_record(ctx).voters == ("pg1", "pg4")
@@ -263,7 +267,7 @@ def test_promised_is_who_is_in_any_record_that_counts_or_may_yet_count() -> None
         )
     )
     assert records.guaranteed_standbys(ctx) == {"a", "b", "c", "d"}
-    # what the leader before promised binds nobody else: least of all to wait for itself
+    # The previous leader's sync set does not bind the new one, which would otherwise wait for itself.
     earlier = merge(SYNC, {"node": "pg2", "lease": {"sync_set": ["pg2"]}, "tenure": {"record": {"epoch": 8, "sync_set": []}}})
     assert records.guaranteed_standbys(context(earlier)) == frozenset()
     assert records.guaranteed_standbys(context({"lease": "none"})) == frozenset()
@@ -276,7 +280,7 @@ def test_promised_is_who_is_in_any_record_that_counts_or_may_yet_count() -> None
         ({"lease": {"paused": True}}, True),
         ({"intents": [{"kind": "pause"}]}, True),
         ({"intents": [{"kind": "pause", "epoch": 6}]}, True),
-        # asked of an earlier leader: this one leads first, for in a pause nobody promotes
+        # The request was made to an earlier leader. This one promotes first, because no promotion happens during a pause.
         (
             {"intents": [{"kind": "pause", "epoch": 6}], "lease": {"promotions": [[7, "pg1", 4, 3, 0]]}, "service": {"state": "standby"}},
             False,
@@ -285,7 +289,7 @@ def test_promised_is_who_is_in_any_record_that_counts_or_may_yet_count() -> None
             {"intents": [{"kind": "pause", "epoch": 7}], "lease": {"promotions": [[7, "pg1", 4, 3, 0]]}, "service": {"state": "standby"}},
             True,
         ),
-        ({"intents": [{"kind": "pause", "seen": "60s ago"}]}, False),  # reported as expired: nobody would know of that pause
+        ({"intents": [{"kind": "pause", "seen": "60s ago"}]}, False),  # it is reported as expired, so the operator would not expect a pause
         ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False}}, False),
         ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": True}}, True),
         ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False, "armed": "none"}}, True),
@@ -320,7 +324,7 @@ def test_a_taker_completes_what_its_predecessor_could_not_record(service: Mappin
 
 
 def _leading(confirmed: Terms, configured: Terms, *, dated_s: float, armed_s: float, prior_wait_s: float = 0.0) -> Context:
-    """A leader whose confirmed record has these terms; moments are seconds on a clock of this test's own."""
+    """Return the context of a leader whose last confirmed record has the timeouts `confirmed`. Times are seconds from zero."""
     ctx = context({"node": "pg1"})
     assert ctx.held_lease is not None
     zero = Instant(0, 0)
@@ -332,7 +336,7 @@ def _leading(confirmed: Terms, configured: Terms, *, dated_s: float, armed_s: fl
 
 
 def test_shorter_terms_carry_the_longer_wait_until_the_watchdog_has_gone_over() -> None:
-    """An agent that dies after it sent a shorter ttl leaves a watchdog that is armed by the longer one."""
+    """If the agent dies after sending a shorter ttl, its watchdog is still armed with the longer one."""
     long = Terms(6.0, 0.5)
     short = Terms(2.0, 0.5)
     ctx = _leading(long, short, dated_s=0.0, armed_s=6.0)
@@ -345,7 +349,7 @@ def test_shorter_terms_carry_the_longer_wait_until_the_watchdog_has_gone_over() 
     assert gone_over.held_lease is not None
     adopted = replace(gone_over.held_lease, confirmed_sent_at=None, adopted_deadline=gone_over.view.fences.armed_deadline)
     begun_anew = Context(replace(gone_over.view, held_lease=adopted), gone_over.memory, gone_over.engine, gone_over.now)
-    assert records.wanted_record(begun_anew).prior_wait_s == long.takeover_wait_s, "it has the watchdog's deadline for its own"
+    assert records.wanted_record(begun_anew).prior_wait_s == long.takeover_wait_s, "it has only adopted the watchdog's deadline"
 
 
 def test_longer_terms_carry_no_prior_wait() -> None:

@@ -74,7 +74,7 @@ def test_each_safeguard_forbids_alone(change: Mapping[str, Any], sentence: str) 
 def test_a_debt_ends_with_its_wait_and_the_seal_is_set_by_the_promotion() -> None:
     paid = context(merge(ELECTED, {"lease": {"debts": [[6, "pg3", 4.0]]}, "tenure": {"began": "4s ago"}}))
     assert (paid.pending_debts, context().pending_debts) == ((), ())
-    assert len(promotion_blockers(paid)) == 1, "the record has to say so first"
+    assert len(promotion_blockers(paid)) == 1, "the record must first show that the wait has ended"
     assert promotion_blockers(context(merge(ELECTED, {"fences": {"standing": ["watchdog"]}}))) == ()
 
 
@@ -157,7 +157,7 @@ def test_when_a_holder_gives_up_and_why(change: Mapping[str, Any], reason: str) 
 
 @pytest.mark.parametrize("engine", ["postgres", "service"])
 def test_what_failed_is_tried_once_more_in_a_new_epoch(engine: str) -> None:
-    """It was chosen again because it had rested; in the very epoch of its failures it is not."""
+    """The member was elected again after its hold-down time. Failures in the current epoch still count."""
     failed = {"PromoteService": {"ok": False, "failures": 3, "command": {"epoch": 6}}}
     before = context(merge(ELECTED, {"group": {"engine": engine}, "outcomes": failed}))
     now = context(
@@ -176,7 +176,7 @@ def test_what_failed_is_tried_once_more_in_a_new_epoch(engine: str) -> None:
     ],
 )
 def test_each_epoch_in_a_row_that_nobody_led_lasts_longer(promotions: list[object], seconds: float) -> None:
-    """(Two members that could not promote passed the lease on three times a second.)"""
+    """Regression test: two members that could not promote passed the lease on three times a second."""
     ctx = context(merge(ELECTED, {"lease": {"promotions": promotions}, "fences": {"standing": []}}), unwritable_since=-seconds - 0.01)
     assert min_promotion_time_s(ctx) == seconds
     assert min_promotion_time_s(context(merge(ELECTED, {"group": {"engine": "service"}, "lease": {"promotions": promotions}}))) == 0

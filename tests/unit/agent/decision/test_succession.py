@@ -70,7 +70,7 @@ def test_a_primary_that_runs_forms_the_group_around_itself(change: Mapping[str, 
     members = {"pg1": {"state": "standby"}, "pg3": {"state": "down"}}
     ctx = context(merge({"lease": "none", "service": RUNS, "words": OTHERS, "members": members}, change))
     assert (can_adopt_running_primary(ctx) and is_best_for_bootstrap(ctx)) is forms
-    assert must_stop_for_bootstrap(ctx) is not forms, "it is stopped only where that cannot be"
+    assert must_stop_for_bootstrap(ctx) is not forms, "it is stopped only if it cannot be adopted"
 
 
 def test_nobody_counts_the_word_of_one_that_takes_writes_by_now() -> None:
@@ -82,7 +82,7 @@ def test_nobody_counts_the_word_of_one_that_takes_writes_by_now() -> None:
 MASTER = [0, 1]
 STALE = [0, 52]
 EMPTY = [0, 0]
-"""What an append-only file leaves of a master's offset; what a replica has that was cut off long ago; what a new server has."""
+"""The positions of a primary reloaded from its append-only file, of a replica that was disconnected long ago, and of a new server."""
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,11 @@ EMPTY = [0, 0]
     ],
 )
 def test_offsets_decide_only_within_one_replication_id(words: Mapping[str, Any], founder: str | None, why: str) -> None:
-    given = {n: {"position": p, "replication_id": i, "took_writes": w} for n, (p, i, w) in {"pg3": (EMPTY, "", False), **words}.items()}
+    all_words = {"pg3": (EMPTY, "", False), **words}
+    given = {
+        name: {"position": position, "replication_id": replication_id, "took_writes": was_primary}
+        for name, (position, replication_id, was_primary) in all_words.items()
+    }
     group = {"engine": "redis", "witnesses": [], "members": {"pg1": {}, "pg2": {}, "pg3": {"nofailover": True}}}
     asked = {node: context({"node": node, "lease": "none", "group": group, "words": given}) for node in given}
     assert [node for node, ctx in asked.items() if is_best_for_bootstrap(ctx)] == ([] if founder is None else [founder])
@@ -162,7 +166,10 @@ def test_whom_the_first_commits_wait_for(change: Mapping[str, Any], names: tuple
 
 
 def test_while_an_heir_is_waited_for_the_others_positions_had_time_enough() -> None:
-    """The gathering counts from the vacancy itself; else a second wait, with a bound that no timer knows, would follow the first."""
+    """The wait for positions counts from when the lease became free.
+
+    Otherwise a second wait, which has no timer, would follow the first.
+    """
     waited = {
         "node": "pg3",
         "members": {"pg2": {"upstream": "none"}},

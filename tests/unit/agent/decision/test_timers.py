@@ -10,7 +10,7 @@ from agent.toolkit.instant import NANOSECONDS, Instant
 from tests.scenarios.building import context
 
 FAR = {"lease": "none", "members": {"pg1": "none", "pg3": "none"}}
-"""Nothing in sight: a turn after a second, and the own last reading grows old only later."""
+"""No time limit is near, so the next iteration is after one second. The last read becomes too old only later."""
 
 
 def wakes_s(given: Mapping[str, Any], **persistent_state: float) -> float:
@@ -50,7 +50,7 @@ def test_the_nearest_bound_wakes(given: Mapping[str, Any], persistent_state: Map
 
 
 def test_a_bound_is_never_met_a_nanosecond_too_early() -> None:
-    """(5 + 0.5) * 1.01 / 0.99 s is no whole number of nanoseconds: woken exactly there, the lease would not yet have run out."""
+    """(5 + 0.5) * 1.01 / 0.99 s is not a whole number of nanoseconds. At the rounded time, the lease would not have expired yet."""
     ctx = context({"lease": {"moved": "5.2s ago"}})
     assert not ctx.is_expired
     late = type(ctx)(ctx.view, ctx.memory, ctx.engine, next_decision_at(ctx))
@@ -60,7 +60,7 @@ def test_a_bound_is_never_met_a_nanosecond_too_early() -> None:
 
 
 def drifted(given: Mapping[str, Any], boot_ns: int, raw_ns: int) -> tuple[int, int]:
-    """What is left by each clock when they have run apart."""
+    """Return the time until the wake-up on each clock, after the clocks have advanced by different amounts."""
     ctx = context(given)
     now = Instant(ctx.now.boot_ns + boot_ns, ctx.now.raw_ns + raw_ns)
     moment = next_decision_at(type(ctx)(ctx.view, ctx.memory, ctx.engine, now))

@@ -1,4 +1,4 @@
-"""Who may veto: fresh voters of the record, by what they saw lately, of the very epoch in question."""
+"""Only a live voter of the record can veto, with a recent sighting of the primary of the epoch in question."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def vetoes(members: Mapping[str, Any], **lease: Any) -> tuple[Veto, ...]:
 
 def test_a_voter_that_is_heard_and_saw_it_lately() -> None:
     assert vetoes({"edge1": {"witnessed": [["pg1", 7, 0.4]]}}) == (Veto("pg1", 7, ("edge1",)),)
-    assert vetoes({"edge1": {"heard": "1s ago", "witnessed": [["pg1", 7, 2.0]]}}), "three renew periods in all"
+    assert vetoes({"edge1": {"heard": "1s ago", "witnessed": [["pg1", 7, 2.0]]}}), "the two ages may add up to three renewal periods"
 
 
 @pytest.mark.parametrize(
@@ -49,4 +49,4 @@ def test_whom_a_record_has_watched() -> None:
     assert made is not None
     assert given_up is not None
     assert primaries_to_watch(made) == (("pg1", 7), ("pg3", 6))
-    assert primaries_to_watch(given_up) == (("pg3", 6),), "who gave up is proven over"
+    assert primaries_to_watch(given_up) == (("pg3", 6),), "a leader that released the lease has fenced its server"

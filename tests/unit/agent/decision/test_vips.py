@@ -123,7 +123,7 @@ def test_a_service_that_failed_is_told_apart_from_one_that_was_stopped(given: di
 
 
 def test_a_hook_that_fails_is_tried_three_times_for_one_occasion_and_a_leaders_for_as_long_as_it_leads() -> None:
-    """It may be all that brings the clients: an API that refused for a second left them with the old leader."""
+    """The elected hook may be all that redirects clients. An API that failed for a second once left them with the old leader."""
 
     def tries(failures: int, role: str = "elected", wanted: str = "elected", ended: str = "60s ago") -> bool:
         last = {"ok": False, "failures": failures, "ended": ended, "command": {"role": role}}
@@ -133,7 +133,7 @@ def test_a_hook_that_fails_is_tried_three_times_for_one_occasion_and_a_leaders_f
 
     assert [tries(failures) for failures in (1, 2, 3, 9)] == [True, True, True, True]
     assert not tries(9, ended="1s ago")
-    assert tries(9, role="defeated", ended="0s ago"), "another occasion begins anew"
+    assert tries(9, role="defeated", ended="0s ago"), "failures of another hook do not count"
     assert [tries(failures, "error", "error") for failures in (1, 2, 3, 9)] == [True, True, False, False]
 
 

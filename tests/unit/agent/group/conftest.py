@@ -1,4 +1,4 @@
-"""One node's hands, for the tests of what works with them."""
+"""The fixture for tests that need one node's executor context."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A thing that follows the leader, in memory, for the tests of what raises and drops it; and a signpost."""
+"""In-memory fakes of a VIP and of an endpoint, for tests of the code that points them to the leader."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from actions.endpoint import EndpointState, Leader
 
 @dataclass
 class StandInFollower:
-    """`errors`: what each call raises; `wait`: what each call waits for first."""
+    """A VIP in memory. By call name, `errors` has the exception to raise, and `gates` has an event to wait for first."""
 
     name: str = "vip 192.0.2.100"
     address: str | None = "192.0.2.100/24"
@@ -63,14 +63,18 @@ LEADER = Leader("pg-main", 0, "pg1", "192.0.2.11", 5432)
 
 @dataclass
 class StandInEndpoint:
-    """Somebody who keeps a name. `turned`: the epoch it was turned for. `errors`: what each call raises. `deaf`: looks too early."""
+    """An endpoint in memory, such as a DNS record.
+
+    `updated_epoch` is the epoch of its last update. `errors` has the exception to raise, by call name. `stale_reads` is the number of reads
+    after an update that do not show it yet.
+    """
 
     name: str = "dns db"
     turned: int | None = None
     errors: dict[str, Exception] = field(default_factory=dict)
     hangs: bool = False
     slow_looks: int = 0
-    """So many looks never end."""
+    """The number of initial reads that never return."""
     deaf: int = 0
     looks: int = 0
     turns: int = 0

@@ -42,7 +42,7 @@ def test_that_everybody_goes_on_as_before_is_no_news() -> None:
 def test_whatever_may_change_a_decision_is_news() -> None:
     changed = {
         "vote": {vote_key(GROUP, "pg3"): Entry(encode(VoteValue(1, down=True)), 31)},
-        "word": {bootstrap_key(GROUP, "pg3"): Entry(encode(ConsentValue("x", None, None)), 31)},
+        "confirmation": {bootstrap_key(GROUP, "pg3"): Entry(encode(ConsentValue("x", None, None)), 31)},
         "intent": {intent_key(GROUP, "a"): Entry(encode(INTENT), 31)},
         "receipt": {receipt_key(GROUP, "pg3"): Entry(encode(Receipt(1, "x", ("n",))), 31)},
         "record": {lease_key(GROUP): Entry(encode_record(replace(first_record(), paused=True)), 31, "s1")},
@@ -62,7 +62,7 @@ def test_what_stood_still_and_moves_again_is_news() -> None:
     assert _news(beat(3, 31), after_s=2.6)
 
 
-# ------------------------------------------------------------------ the own service
+# ------------------------------------------------------------------ the local service
 
 PRIMARY = ServiceView(ServiceState.PRIMARY, polled_at=NOW, position=Position(2, 100), sync_effective_lsn=90)
 STANDBY = replace(PRIMARY, state=ServiceState.STANDBY)

@@ -1,4 +1,4 @@
-"""The voter's desk, and above all: a vote and a promise, a takeover and a promise exclude each other in every interleaving."""
+"""Tests of the failsafe voter. Above all, a promise excludes both a vote and a takeover in every interleaving."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def question(**changes: object) -> PromiseRequest:
 
 
 async def led(stage: Stage, record: LeaseRecord = THEIRS) -> None:
-    """The lease as its holder wrote it, and read here."""
+    """Write the lease as its holder would, and let this node read it."""
     await write(stage, KEY, encode_record(record))
     await stage.read()
 
@@ -67,7 +67,7 @@ async def order(stage: Stage) -> TakeLease:
     return TakeLease(1, first_record(epoch=2, nonce=""), entry, ())
 
 
-# ------------------------------------------------------------------ one question
+# ------------------------------------------------------------------ a single request
 
 
 async def test_a_promise_is_on_the_disk_and_in_force_before_it_is_answered(stage: Stage, desk: FailsafeVoter) -> None:
@@ -95,7 +95,7 @@ async def test_it_counts_from_the_answer_however_long_the_disk_took(
     answering = asyncio.create_task(desk.handle_request(question()))
     await asyncio.sleep(0)
     marked = stage.runtime_state.promise
-    assert marked is not None, "it binds before the disk has it"
+    assert marked is not None, "it is binding before it is on disk"
     stage.clock.shift_s += 5.0
     slow.set()
     assert (await answering).promised
@@ -106,7 +106,7 @@ async def test_it_counts_from_the_answer_however_long_the_disk_took(
 async def test_what_the_disk_did_not_keep_is_not_promised_and_binds_all_the_same(
     stage: Stage, desk: FailsafeVoter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Whether it was written is not known: the node that comes back may find it there."""
+    """The write may have succeeded, and a restarted agent would then find the promise on disk."""
     await led(stage)
 
     def refuse(*_: object, **__: object) -> None:
@@ -120,7 +120,7 @@ async def test_what_the_disk_did_not_keep_is_not_promised_and_binds_all_the_same
 
 
 async def test_a_question_of_an_epoch_that_was_not_read_yet_raises_the_height(stage: Stage, desk: FailsafeVoter) -> None:
-    """Cut off from the coordinator: a record of before, once read, is the past."""
+    """This node cannot read the coordinator. A record of an earlier epoch that it reads later is known to be outdated."""
     await led(stage)
     stage.clock.shift_s += 10.0
     assert (await desk.handle_request(question(epoch=4))).promised
@@ -163,7 +163,7 @@ async def test_a_quorum_that_calls_it_unusable_for_longer_than_patience_ends_the
     for voter in ("edge1", "pg3"):
         await write(stage, vote_key(SPEC.name, voter), encode(VoteValue(1, down=True)))
     await stage.read()
-    assert stage.runtime_state.voted_out_since is None, "pg3 is no voter of the record"
+    assert stage.runtime_state.voted_out_since is None, "pg3 is not a recorded voter"
     await write(stage, vote_key(SPEC.name, "pg2"), encode(VoteValue(1, down=True)))
     await stage.read()
     assert (await desk.handle_request(question())).promised
@@ -172,13 +172,16 @@ async def test_a_quorum_that_calls_it_unusable_for_longer_than_patience_ends_the
     assert "patience" in (await desk.handle_request(question())).reason
 
 
-# ------------------------------------------------------------------ interleavings: at every await of one side the other one comes
+# ------------------------------------------------------------------ interleavings: each operation is started at every await of the other
 
 Step = Callable[[], Awaitable[object]]
 
 
 async def meanwhile(stage: Stage, monkeypatch: pytest.MonkeyPatch, at: str, then: Step) -> list[object]:
-    """Have `then` happen once, at this point of whatever runs next: before or after its disk, before or after its request."""
+    """Run `step` once, at the given point of the next operation: before or after its disk write or its request.
+
+    Return a list that then contains the step's result or refusal.
+    """
     came: list[object] = []
 
     async def once(_: object = None) -> None:
@@ -191,7 +194,7 @@ async def meanwhile(stage: Stage, monkeypatch: pytest.MonkeyPatch, at: str, then
 
     if at in DISK:
         around_the_disk(stage, monkeypatch, at, once)
-    elif at == "after the fresh look":
+    elif at == "after the fresh read":
         stage.wires.after_read = once
     elif at == "before it is sent":
         stage.wires.before_transact = once
@@ -232,9 +235,9 @@ async def test_a_question_while_a_vote_is_under_way_gets_no_promise(
 async def test_a_question_before_the_vote_is_marked_gets_its_promise_and_there_is_no_vote(
     stage: Stage, desk: FailsafeVoter, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Between the fresh look of the vote writer and its mark."""
+    """The request arrives after the vote writer's fresh read, and before it marks the vote in memory."""
     await led(stage)
-    came = await meanwhile(stage, monkeypatch, "after the fresh look", lambda: desk.handle_request(question()))
+    came = await meanwhile(stage, monkeypatch, "after the fresh read", lambda: desk.handle_request(question()))
     with pytest.raises(CoordinationRefused, match="has acknowledged"):
         await vote_writer.cast_vote(stage.tools, DOWN)
     assert isinstance(came[0], PromiseReply)
@@ -299,7 +302,7 @@ async def test_a_promise_that_is_over_forbids_nothing_more(stage: Stage, desk: F
     await vote_writer.cast_vote(stage.tools, DOWN)
 
 
-# ------------------------------------------------------------------ what is out
+# ------------------------------------------------------------------ pending votes and takeovers
 
 
 async def test_a_vote_whose_answer_is_lost_is_out_until_a_withdrawal_has_committed(stage: Stage, desk: FailsafeVoter) -> None:
@@ -310,7 +313,7 @@ async def test_a_vote_whose_answer_is_lost_is_out_until_a_withdrawal_has_committ
         await vote_writer.cast_vote(stage.tools, replace(DOWN, down=False))
     stage.wires.away = None
     await stage.read()
-    assert "vote" in (await desk.handle_request(question())).reason, "nothing is there, but it may come"
+    assert "vote" in (await desk.handle_request(question())).reason, "the vote is not stored, but may still arrive"
     assert runtime_state.view(stage.clock.now()).vote_is_uncertain
     await vote_writer.cast_vote(stage.tools, replace(DOWN, down=False))
     assert not (await desk.handle_request(question())).promised, (
@@ -322,9 +325,9 @@ async def test_a_vote_whose_answer_is_lost_is_out_until_a_withdrawal_has_committ
 
 
 async def test_a_vote_that_was_taken_back_is_out_until_that_is_read_with_the_epoch_unchanged(stage: Stage, desk: FailsafeVoter) -> None:
-    """A takes the lease over a live holder's head with this vote; this node, whose reading is older, takes the vote back.
+    """Another node forces a takeover with this vote. This node has not read that yet, and withdraws the vote.
 
-    If it promised now, the holder, which is cut off from the coordinator, would live on by it for longer than A waits.
+    If it gave a promise now, the partitioned old leader would extend its lease beyond the new leader's wait.
     """
     await led(stage)
     await vote_writer.cast_vote(stage.tools, DOWN)
@@ -407,7 +410,7 @@ async def test_a_takeover_of_which_nothing_is_known_forbids_a_promise_until_its_
     assert (await desk.handle_request(question())).promised
 
 
-# ------------------------------------------------------------------ a new life
+# ------------------------------------------------------------------ after an agent restart
 
 
 async def test_a_restarted_agent_counts_its_promise_anew_and_in_full(stage: Stage) -> None:
@@ -438,20 +441,20 @@ async def test_after_a_lost_state_folder_nothing_is_promised_voted_or_taken_befo
         await vote_writer.cast_vote(stage.tools, DOWN)
     with pytest.raises(CoordinationRefused, match="has acknowledged"):
         await lease_writer.acquire_lease(stage.tools, await order(stage))
-    assert runtime_state.view(stage.clock.now()).vote_is_uncertain, "so that the core takes it back"
+    assert runtime_state.view(stage.clock.now()).vote_is_uncertain, "so that the core withdraws it"
     assert "lost" in (await desk.handle_request(question())).reason
     stage.clock.shift_s += WAIT_S + 0.1
     await stage.read()
-    assert not await is_over(), "a vote may be out"
+    assert not await is_over(), "a vote may be pending"
     await vote_writer.cast_vote(stage.tools, replace(DOWN, down=False))
-    assert not await is_over(), "a takeover may be out, over what was there at the first reading"
+    assert not await is_over(), "a takeover of the lease that was first read may be pending"
     await led(stage, replace(THEIRS, sequence=4))
     assert await is_over()
     assert (await desk.handle_request(question())).promised
 
 
 async def test_after_a_lost_state_folder_the_vote_that_is_read_is_not_the_last_word(stage: Stage, desk: FailsafeVoter) -> None:
-    """A vote that an earlier life sent over it may still be under way: a killed agent's request outlives it for minutes behind a cut."""
+    """A vote from an earlier run may still be in flight. During a partition, a request can outlive its agent by minutes."""
     restore_saved_state(stage.runtime_state, GroupState(lost=True), stage.clock.now())
     index = await write(stage, vote_key(SPEC.name, NODE), encode(VoteValue(0, down=False)))
     await led(stage)
@@ -459,7 +462,7 @@ async def test_after_a_lost_state_folder_the_vote_that_is_read_is_not_the_last_w
     await led(stage, replace(THEIRS, sequence=4))
     runtime_state = stage.runtime_state
     await clear_lost_mark_if_safe(runtime_state, stage.tools.persistent_state, stage.clock.now())
-    assert runtime_state.view(stage.clock.now()).vote_is_uncertain, "so that the core takes it back"
+    assert runtime_state.view(stage.clock.now()).vote_is_uncertain, "so that the core withdraws it"
     assert not (await desk.handle_request(question())).promised
     await vote_writer.cast_vote(stage.tools, replace(DOWN, down=False, expected_index=index))
     await stage.read()

@@ -29,10 +29,10 @@ async def group() -> AsyncIterator[Looped]:
 
 
 ALONE = replace(SPEC, members={NODE: SPEC.members[NODE]}, witnesses=())
-"""A group of one: it forms itself."""
+"""A group with one member, which bootstraps by itself."""
 
 
-# ---------------------------------------------------------------------------------------------------- living
+# ---------------------------------------------------------------------------------------------------- starting, running and stopping
 
 
 async def test_a_group_of_one_forms_leads_and_renews() -> None:
@@ -48,7 +48,7 @@ async def test_a_group_of_one_forms_leads_and_renews() -> None:
         assert one.loop.task_error is None
         beat = await eventually_async(one.heartbeat, 5)
         assert beat is not None
-        await one.stage.clock.advance_until(lambda: one.stage.runtime_state.beat > beat.beat, "the heart beats")
+        await one.stage.clock.advance_until(lambda: one.stage.runtime_state.beat > beat.beat, "the heartbeat advances")
 
 
 async def test_before_anything_is_decided_it_has_looked_at_everything(group: Looped) -> None:
@@ -65,7 +65,7 @@ async def test_before_anything_is_decided_it_has_looked_at_everything(group: Loo
 async def test_a_coordinator_that_is_away_holds_nothing_up_and_is_found_again(group: Looped) -> None:
     group.stage.wires.away = CoordinationError("nobody is there")
     await group.loop.start()
-    await eventually_async(lambda: len(group.decided) > 2, 5, "it decides all the same")
+    await eventually_async(lambda: len(group.decided) > 2, 5, "it decides without the coordinator")
     assert (group.stage.runtime_state.session, group.stage.runtime_state.reading) == (None, None)
     group.stage.wires.away = None
     await eventually_async(lambda: group.stage.runtime_state.session and group.stage.runtime_state.reading, 5, "it reads again")
@@ -74,13 +74,16 @@ async def test_a_coordinator_that_is_away_holds_nothing_up_and_is_found_again(gr
 
 @pytest.mark.parametrize("broken", ["away", "session_error"])
 async def test_no_fault_of_the_outside_ends_a_loop(group: Looped, broken: str) -> None:
-    """A coordinator that fails, or that does not answer in time: the loop goes on."""
     await group.loop.start()
     await eventually_async(lambda: group.stage.runtime_state.session, 5)
-    setattr(group.stage.wires, broken, CoordinationError("no") if broken == "away" else TimeoutError())
+    if broken == "away":
+        group.stage.wires.away = CoordinationError("no")
+    else:
+        group.stage.wires.session_error = TimeoutError()
     await group.stage.wires.real.transact((Operation(Verb.SET, f"{SPEC.name}/x", value=b""),), TIMEOUT_S)
     await holds_async(lambda: group.loop.task_error is None, 0.25, "no loop ends")
-    setattr(group.stage.wires, broken, None)
+    group.stage.wires.away = None
+    group.stage.wires.session_error = None
     await group.write(first_record(holder="pg2"))
     await eventually_async(lambda: group.decided[-1][0].lease.record, 5, "it reads again")
     beat = group.stage.runtime_state.beat
@@ -92,7 +95,7 @@ async def test_a_full_disk_does_not_end_it(group: Looped) -> None:
     await eventually_async(lambda: group.stage.runtime_state.session, 5)
     group.stage.folder.close()  # nothing can be saved any more
     await group.write(first_record(holder="pg2"))
-    await eventually_async(lambda: group.decided[-1][0].lease.record, 5, "what was read is decided upon")
+    await eventually_async(lambda: group.decided[-1][0].lease.record, 5, "a decision uses the new record")
     assert group.loop.task_error is None
     assert group.stage.tools.persistent_state.state.highest == HighWaterMark()
 
@@ -101,7 +104,7 @@ async def test_a_mistake_of_ours_is_told(group: Looped) -> None:
     await group.loop.start()
     assert group.loop.task_error is None
 
-    async def broken(timeout_s: float) -> object:  # noqa: ARG001  # as the real one
+    async def broken(timeout_s: float) -> object:  # noqa: ARG001  # same signature as the real method
         raise KeyError("a bug")
 
     group.stage.service.read = broken  # type: ignore[method-assign,assignment]
@@ -155,7 +158,7 @@ async def test_a_changed_specification_is_taken_in_the_next_turn(group: Looped) 
     assert group.loop.fresh_view().group.patience_s == 77
 
 
-# ---------------------------------------------------------------------------------------------------- readings
+# ---------------------------------------------------------------------------------------------------- reading the coordinator
 
 
 async def test_what_was_seen_is_on_the_disk(group: Looped) -> None:
@@ -165,7 +168,7 @@ async def test_what_was_seen_is_on_the_disk(group: Looped) -> None:
 
 
 async def test_a_reading_that_was_overtaken_is_no_past_restored(group: Looped) -> None:
-    """An older answer that arrives after a newer one shows a record below the highest seen."""
+    """An older response that arrives after a newer one shows a record below the highest seen."""
     await group.write(first_record(holder="pg2", sequence=1))
     gate = asyncio.Event()
     held = asyncio.Event()
@@ -203,7 +206,7 @@ async def test_another_store_than_the_one_known_is_the_past_restored(group: Loop
     await group.loop._ensure_session()
     await group.loop.refresh_reading()
     assert group.stage.runtime_state.went_back
-    assert group.stage.folder.load(SPEC.name).coordinator == "the one before", "a person decides"
+    assert group.stage.folder.load(SPEC.name).coordinator == "the one before", "an operator must decide"
 
 
 async def test_the_store_is_remembered_when_it_is_met_first(group: Looped) -> None:
@@ -221,7 +224,7 @@ async def test_a_lease_that_a_reading_confirms_is_handed_over() -> None:
         handed = len(stage.watchdog.handed)
         stage.wires.lose = CoordinationError("the answer was lost")
         stage.clock.shift_s += 2 * SPEC.renew_s
-        await eventually_async(lambda: len(stage.watchdog.handed) > handed, 5, "a renewal without an answer is handed over")
+        await eventually_async(lambda: len(stage.watchdog.handed) > handed, 5, "a renewal with a lost response arms the watchdog")
         assert not any(f.ok for f in one.finished[-1:] if f.command.stored_as == "RenewLease")
 
 
@@ -263,7 +266,7 @@ async def test_nothing_else_is_adopted(group: Looped, changes: dict[str, object]
 
 
 async def test_a_paused_lease_is_adopted_however_long_the_agent_was_away(group: Looped) -> None:
-    """A pause is for longer work: nobody's time runs, and only a tenure can end it."""
+    """A pause is meant for longer work. No lease expires during it, and only the leader can end it."""
     past = group.stage.clock.now().after(-600)
     held_lease = await restarted(group, first_record(incarnation="life-0", epoch=3, paused=True), Armed(3, past, "n", paused=True))
     assert held_lease is not None
@@ -291,7 +294,7 @@ async def test_its_death_is_noticed_at_once(group: Looped) -> None:
     group.stage.service.seen = replace(group.stage.service.seen, state=ServiceState.CRASHED)
     process.kill()
     await process.wait()
-    await eventually_async(lambda: group.stage.service.reads > reads, 2, "it is read after its death")
+    await eventually_async(lambda: group.stage.service.reads > reads, 2, "the service is polled after its exit")
     await eventually_async(lambda: group.stage.runtime_state.service.state is ServiceState.CRASHED, 2)
     fence.set()
     await eventually_async(lambda: group.stage.runtime_state.service.state is ServiceState.DOWN, 2)
@@ -303,7 +306,7 @@ async def test_a_proven_standby_without_the_lease_needs_no_deadline(group: Loope
     armed = replace(runtime_state.fences, armed_epoch=1, armed_deadline=Instant(5, 5), suspended=True)
     runtime_state.fences = armed
     await group.loop.refresh_service()
-    assert runtime_state.fences == armed, "before the first reading nobody knows whose lease it is"
+    assert runtime_state.fences == armed, "before the first read, the leader is unknown"
     await group.loop.refresh_reading()
     await group.loop.refresh_service()
     assert group.stage.watchdog.calls == ["release pg-main"]
@@ -334,7 +337,7 @@ async def test_a_deadline_that_may_be_needed_stays(group: Looped, why: str) -> N
     [(ServiceState.STANDBY, ["stand"]), (ServiceState.DOWN, ["close"]), (ServiceState.PRIMARY, []), (ServiceState.HUNG, [])],
 )
 async def test_the_port_of_a_node_without_the_lease(group: Looped, state: ServiceState, call: list[str]) -> None:
-    """Readers may reach a proven standby; who starts a service that is down gets no clients with it."""
+    """Readers may reach a proven standby. A stopped service that is started manually gets no clients."""
     kernel = group.stage.with_kernel()
     group.stage.service.seen = replace(group.stage.service.seen, state=state)
     await group.loop.refresh_service()
@@ -342,7 +345,7 @@ async def test_the_port_of_a_node_without_the_lease(group: Looped, state: Servic
 
 
 async def test_the_port_of_a_standby_without_data_is_shut(group: Looped) -> None:
-    """It has no readers, and who starts it by hand gets no clients with it."""
+    """It has no readers, and must get no clients if it is started manually."""
     kernel = group.stage.with_kernel()
     runtime_state = group.stage.runtime_state
     runtime_state.group = replace(runtime_state.group, engine="service")
@@ -392,7 +395,7 @@ async def test_a_witness_has_no_service_to_look_at() -> None:
         assert one.loop.task_error is None
 
 
-# ---------------------------------------------------------------------------------------------------- the look at the leader
+# ---------------------------------------------------------------------------------------------------- probing the leader
 
 
 async def test_the_holders_service_is_looked_at_from_here(group: Looped) -> None:
@@ -403,7 +406,7 @@ async def test_the_holders_service_is_looked_at_from_here(group: Looped) -> None
     assert first is not None
     assert (first.node, first.writable, first.sentence) == ("pg2", True, "it takes writes")
     group.stage.clock.shift_s += SPEC.renew_s
-    await eventually_async(lambda: group.stage.runtime_state.observation != first, 5, "it is asked again")
+    await eventually_async(lambda: group.stage.runtime_state.observation != first, 5, "it is probed again")
     again = group.stage.runtime_state.observation
     assert again is not None
     assert again.since == first.since
@@ -425,14 +428,14 @@ async def test_a_predecessor_that_the_record_waits_for_is_looked_at_and_told_of_
         return set() if own is None else {(seen.node, seen.epoch) for seen in own.sightings}
 
     await eventually_async(lambda: {"pg2", "edge1"} <= set(group.probe.asked), 5)
-    await eventually_async(lambda: said() == {("pg2", 7), ("edge1", 6)}, 5, "the others read it")
+    await eventually_async(lambda: said() == {("pg2", 7), ("edge1", 6)}, 5, "the heartbeat lists both")
     group.stage.clock.shift_s += SPEC.renew_s
     group.probe.answer = (False, "it refuses")
-    await eventually_async(lambda: not said(), 5, "it is taken back")
+    await eventually_async(lambda: not said(), 5, "the heartbeat lists neither")
 
 
 async def test_a_holder_that_was_forced_out_is_fenced_and_writes_its_receipt(group: Looped) -> None:
-    """Another node takes the lease over this one's head: the whole way, from the reading to the receipt, and to a standby again."""
+    """Another node takes the lease by force. This covers every step from reading that to the receipt and the restart as a standby."""
     group.stage.service.seen = replace(group.stage.service.seen, state=ServiceState.PRIMARY)
     debt = Debt(6, NODE, 99.0, "life-1", "n39")
     await group.write(first_record(holder="pg2", epoch=7, debts=(debt,)))
@@ -458,7 +461,7 @@ async def test_nobody_looks_at_the_own_lease_or_at_a_vacancy(group: Looped) -> N
 
 
 async def test_a_service_that_moved_is_guarded_where_it_is_now(group: Looped, tmp_path: Path) -> None:
-    """Behind a link, as a container that is made anew."""
+    """The directory is behind a symbolic link, as for a container that is recreated."""
     place = tmp_path / "current"
     guarded = group.stage.watchdog.calls
     place.symlink_to(tmp_path / "one")
@@ -478,7 +481,7 @@ async def test_a_service_that_moved_is_guarded_where_it_is_now(group: Looped, tm
     await group.loop.refresh_service()
     group.stage.watchdog.error = ""
     await group.loop.refresh_service()
-    assert guarded[again:].count("register pg-main current 0 0.3") >= 1, "it is asked until it guards the new place"
+    assert guarded[again:].count("register pg-main current 0 0.3") >= 1, "registration is retried until it succeeds"
 
 
 async def test_the_port_of_what_ran_before_the_group_had_a_leader_stays_open(group: Looped) -> None:
@@ -489,7 +492,7 @@ async def test_the_port_of_what_ran_before_the_group_had_a_leader_stays_open(gro
 
 
 async def test_what_ran_before_the_group_had_a_leader_is_left_to_its_operator(group: Looped) -> None:
-    """(The watchdog holds whatever it guards without a deadline: it killed the primary that a first agent was installed beside.)"""
+    """The watchdog kills a registered primary that has no deadline. It once killed the primary on which a first agent was installed."""
     for state, is_guarded in ((ServiceState.PRIMARY, False), (ServiceState.DOWN, True)):
         group.stage.service.seen = replace(group.stage.service.seen, state=state, sealed=False)
         await group.loop.refresh_service()

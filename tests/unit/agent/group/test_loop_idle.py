@@ -1,4 +1,4 @@
-"""What the loop of a group leaves undone: an agent that turns without reason costs the database beside it."""
+"""Tests that a group's loop avoids needless work, which would take CPU time from the database on the same host."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.unit.agent.looped import Looped, looped
 from tests.unit.agent.stage import SPEC, first_record
 
 OWES = Replica("pg2", streaming=True, flushed_lsn=90, is_sync=True, sender_pid=1, reply_stamp="once", has_unflushed_wal=True)
-"""A standby that has not all of what is flushed at its primary."""
+"""A standby that has not yet flushed everything that its primary has."""
 
 
 @pytest.fixture
@@ -26,7 +26,7 @@ async def group() -> AsyncIterator[Looped]:
 
 
 async def test_the_session_is_asked_about_each_renew_period_and_at_once_when_a_command_failed(group: Looped) -> None:
-    """Not with each reading: of those there is one for each heartbeat of each member."""
+    """It is not checked with each read, because every heartbeat of every member causes one."""
     asked = group.stage.wires.session_questions
     clock = group.stage.clock
     spec = group.stage.runtime_state.group = replace(SPEC, renew_s=PATIENCE_S)  # only the test lets a period pass
@@ -60,13 +60,13 @@ async def test_a_look_that_finds_all_as_it_was_is_no_reason_to_decide(group: Loo
     for changes, is_news in (
         ({}, True),  # nothing was decided yet
         ({}, False),
-        ({"position": Position(1, 101)}, False),  # a position that only moves on can wait
+        ({"position": Position(1, 101)}, False),  # an advancing LSN can wait
         ({"position": Position(2, 101)}, True),
         ({"receiving": True}, True),
         ({"state": ServiceState.PRIMARY, "position": Position(2, 102)}, True),
         ({}, False),
         ({"replicas": (OWES,)}, True),
-        ({}, True),  # how long a primary's standby has been silent is told by the moment of the look
+        ({}, True),  # an unresponsive standby is timed by each poll
         ({"replicas": (replace(OWES, flushed_lsn=102, reply_stamp="later"),)}, True),
         ({}, False),
     ):
@@ -93,7 +93,7 @@ async def test_a_leader_that_goes_on_taking_writes_is_no_reason_to_decide(group:
     for node, writable, later_s, is_news in (
         ("pg2", True, 0.0, True),
         ("pg2", True, SPEC.renew_s, False),
-        ("pg2", True, 10 * SPEC.renew_s, True),  # the one before had become stale
+        ("pg2", True, 10 * SPEC.renew_s, True),  # the previous probe had become stale
         ("pg2", False, 0.0, True),
         ("pg2", False, 0.0, True),
         ("pg2", None, 0.0, True),
@@ -107,7 +107,7 @@ async def test_a_leader_that_goes_on_taking_writes_is_no_reason_to_decide(group:
 
 
 async def test_patience_with_a_holder_begins_anew_with_each_of_its_epochs(group: Looped) -> None:
-    """(Simulator: a holder that took its own lease back was called unusable at once, for what was seen in the epoch before.)"""
+    """Found by the simulator: a leader that reacquired its lease was voted unusable at once, based on probes from the previous epoch."""
     since = []
     for epoch in (1, 1, 2, 2):
         group.stage.clock.shift_s += SPEC.renew_s
@@ -120,16 +120,16 @@ async def test_patience_with_a_holder_begins_anew_with_each_of_its_epochs(group:
 
 
 async def test_a_question_about_the_session_that_hangs_holds_up_no_reading(group: Looped) -> None:
-    """As Consul does with it right after an election: two seconds of not reading cost a failover as much."""
+    """Consul delays this request right after an election. Two seconds without a read would delay a failover by as much."""
     await group.loop.start()
     await eventually_async(lambda: group.stage.runtime_state.session and group.stage.runtime_state.reading, 5)
     asked = len(group.stage.wires.session_questions)
     group.stage.wires.session_gate.clear()
     group.stage.clock.shift_s += 2 * SPEC.renew_s
-    await eventually_async(lambda: len(group.stage.wires.session_questions) > asked, 5, "it asks about its session")
+    await eventually_async(lambda: len(group.stage.wires.session_questions) > asked, 5, "it checks its session")
     await group.write(first_record(holder="pg2"))
     try:
         reading = group.stage.runtime_state.reading
-        await eventually_async(lambda: group.stage.runtime_state.reading is not reading, 0.5, "it reads all the same")
+        await eventually_async(lambda: group.stage.runtime_state.reading is not reading, 0.5, "it keeps reading")
     finally:
         group.stage.wires.session_gate.set()

@@ -55,7 +55,7 @@ def own_tenure(**changes: object) -> HeldLease:
     return HeldLease(first_record(nonce="n1", **changes), 5, "s1", confirmed_sent_at=NOW.after(-1), acquired_at=NOW.after(-9))
 
 
-# ---------------------------------------------------------------------------------------------------- readings
+# ---------------------------------------------------------------------------------------------------- reading the coordinator
 
 
 def test_a_first_reading_shows_the_group() -> None:
@@ -85,7 +85,7 @@ def test_an_answer_below_what_was_written_before_the_question_is_the_past_restor
 
 
 def test_what_is_new_in_an_earlier_state_of_the_store_was_not_said_just_now() -> None:
-    """An answer from before a restore, and one from after it: no time went by between them, but the store went back."""
+    """One response is from before a restore and the next from after it. Hardly any time passed, but the store went back."""
     runtime_state = knowing()
     for tenths, index in enumerate((40, 41, 26, 27)):
         take(runtime_state, snapshot(index), now=NOW.after(tenths / 10))
@@ -93,7 +93,7 @@ def test_what_is_new_in_an_earlier_state_of_the_store_was_not_said_just_now() ->
 
 
 def test_a_closed_order_is_open_again_only_if_it_returns_to_the_standby_site() -> None:
-    """There, a reading that still shows the order may be older than the write that closed it."""
+    """In the standby site, a read that still shows the order may be older than the write that closed it."""
     group = replace(SPEC, sites=Sites({"pg1": "west", "pg2": "east", "pg3": "east"}, active="east"))
     order = Order(OrderRequest(OrderKind.RECOVER, "pg1"), 2, identity="0a1b2c3d")
     with_order = Snapshot(7, {order_key(SPEC.name, slot_of(order.request)): Entry(encode(order), 7)})
@@ -133,7 +133,7 @@ def test_the_highest_only_rises() -> None:
 
 
 def test_a_member_behind_a_translated_address_is_no_stranger() -> None:
-    """Its upstream sees an address that nobody knows, and it says itself that it receives from there."""
+    """The primary sees an unknown address, and the member itself reports that it streams from this primary."""
     runtime_state = knowing(service=ServiceView(ServiceState.PRIMARY, unknown_replicas=("172.18.0.1:6379",)))
     assert runtime_state.build_heartbeat(NOW).strangers == ("172.18.0.1:6379",)
     receives = MemberValue(1, "life-2", ServiceState.STANDBY, upstream="pg1", receiving=True)
@@ -144,7 +144,7 @@ def test_a_member_behind_a_translated_address_is_no_stranger() -> None:
     assert runtime_state.build_heartbeat(NOW).strangers == ("172.18.0.1:6379", "192.0.2.9")
 
 
-# ---------------------------------------------------------------------------------------------------- the own lease
+# ---------------------------------------------------------------------------------------------------- the held lease
 
 
 def test_the_own_attempt_is_dated_by_the_record_that_names_it() -> None:
@@ -249,7 +249,7 @@ def test_a_final_position_stays_final_while_it_stands_by_and_receives_nothing(se
 
 
 def test_a_final_position_is_what_was_replayed_whatever_else_was_received() -> None:
-    """(Half a record of the dead leader made the best standby seem to be of another history.)"""
+    """Regression test: a partial WAL record from the dead leader made the best standby seem to have a different history."""
     runtime_state = knowing(stopped_for_epoch=3, stopped_at=Position(1, 90))
     runtime_state.apply_service_poll(STANDBY, NOW)
     assert runtime_state.service.position == Position(1, 90)
@@ -261,16 +261,16 @@ def test_a_final_position_is_what_was_replayed_whatever_else_was_received() -> N
     ("state", "sealed", "ran"),
     [
         (ServiceState.PRIMARY, False, True),
-        (ServiceState.UNKNOWN, False, True),  # a wrong password, no connection left: it may take writes all the same
+        (ServiceState.UNKNOWN, False, True),  # a wrong password or no free connection: it may still accept writes
         (ServiceState.HUNG, False, True),
-        (ServiceState.PRIMARY, True, False),  # an earlier life promoted it, and its memory is lost
+        (ServiceState.PRIMARY, True, False),  # an earlier run promoted it, and the state was lost
         (ServiceState.STANDBY, False, False),
         (ServiceState.DOWN, False, False),
     ],
 )
 def test_what_ran_before_the_group_had_a_leader(state: ServiceState, sealed: bool, ran: bool) -> None:
     runtime_state = knowing()
-    assert not runtime_state.is_unmanaged_primary, "not looked at yet"
+    assert not runtime_state.is_unmanaged_primary, "not polled yet"
     runtime_state.apply_service_poll(ServiceView(state, sealed=sealed), NOW)
     assert runtime_state.is_unmanaged_primary is ran
     runtime_state.highest_seen = max(runtime_state.highest_seen, HighWaterMark(1, 1))
@@ -278,7 +278,7 @@ def test_what_ran_before_the_group_had_a_leader(state: ServiceState, sealed: boo
 
 
 def test_a_service_without_data_that_ran_before_is_no_less_its_operators() -> None:
-    """(It counts as sealed by nature.)"""
+    """Such a service always counts as sealed."""
     runtime_state = knowing(group=replace(SPEC, engine="service"))
     runtime_state.apply_service_poll(ServiceView(ServiceState.PRIMARY, sealed=True), NOW)
     assert runtime_state.is_unmanaged_primary
@@ -300,7 +300,7 @@ def test_a_standby_of_this_primary_is_watched_for_signs_of_life() -> None:
     runtime_state.apply_service_poll(replace(silent, replicas=()), NOW)
     for after_s in (1, 2, 3):
         runtime_state.apply_service_poll(silent, NOW.after(after_s))
-    assert [r.last_alive_at for r in runtime_state.service.replicas] == [NOW.after(1)], "it connected, and then said nothing"
+    assert [r.last_alive_at for r in runtime_state.service.replicas] == [NOW.after(1)], "it connected, and then never replied"
 
 
 def test_failures_in_a_row_are_counted_by_kind() -> None:
@@ -316,7 +316,7 @@ def test_failures_in_a_row_are_counted_by_kind() -> None:
     assert runtime_state.outcomes["StartService"].failures == 0
 
 
-# ---------------------------------------------------------------------------------------------------- what goes out
+# ---------------------------------------------------------------------------------------------------- the heartbeat and the view
 
 
 def test_the_heartbeat_says_which_old_primaries_were_seen() -> None:
@@ -330,14 +330,14 @@ def test_the_heartbeat_says_which_old_primaries_were_seen() -> None:
     runtime_state.apply_service_poll(ServiceView(ServiceState.PRIMARY), NOW)
     later = NOW.after(0.2)
     said = runtime_state.build_heartbeat(later).witnessed
-    assert [(w.node, w.epoch) for w in said] == [("pg2", 7), ("pg3", 6), ("pg1", 5)], "the own service, too, when it has no lease"
+    assert [(w.node, w.epoch) for w in said] == [("pg2", 7), ("pg3", 6), ("pg1", 5)], "this node's service is listed if it has no lease"
     assert all(w.age_s == pytest.approx(0.2) for w in said)
     assert runtime_state.build_heartbeat(NOW.after(0.4)).witnessed == (), "three renew periods ago"
     runtime_state.note_former_leader_probe("pg3", writable=None, sentence="", probed_at=later)
     assert ("pg3", 6) not in runtime_state.primaries_seen(later)
     take(runtime_state, snapshot(4, replace(record, debts=(), sequence=2)))
     runtime_state.note_former_leader_probe("pg3", writable=True, sentence="", probed_at=later)
-    assert runtime_state.former_leader_probes == {}, "nobody waits for it any more"
+    assert runtime_state.former_leader_probes == {}, "the record no longer has a wait for it"
 
 
 def test_the_heartbeat_says_which_terms_it_has_and_had() -> None:
@@ -345,7 +345,7 @@ def test_the_heartbeat_says_which_terms_it_has_and_had() -> None:
     assert runtime_state.build_heartbeat(NOW).shared == (SPEC.shared_settings,)
     fresh = replace(SPEC, witnesses=("edge1", "edge2"))
     runtime_state.set_group(replace(SPEC, patience_s=99.0))
-    assert runtime_state.build_heartbeat(NOW).shared == (SPEC.shared_settings,), "not a term that others must agree on"
+    assert runtime_state.build_heartbeat(NOW).shared == (SPEC.shared_settings,), "not a setting that members must agree on"
     runtime_state.set_group(fresh)
     assert runtime_state.build_heartbeat(NOW).shared == (fresh.shared_settings, SPEC.shared_settings)
     again = replace(SPEC, witnesses=("edge1",))
@@ -374,7 +374,7 @@ def test_the_heartbeat_says_whom_it_promised() -> None:
     assert runtime_state.build_heartbeat(NOW.after(1)).promised_epoch == 1
     assert runtime_state.build_heartbeat(NOW.after(9)).promised_epoch is None
     runtime_state.promise = Promise(None, "", 2.5, NOW)
-    assert runtime_state.build_heartbeat(NOW.after(1)).promised_epoch == 1, "what a forgotten life may have promised"
+    assert runtime_state.build_heartbeat(NOW.after(1)).promised_epoch == 1, "a promise that is assumed after state loss"
 
 
 def test_the_heartbeat_says_what_this_node_is() -> None:

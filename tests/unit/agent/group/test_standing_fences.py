@@ -68,7 +68,7 @@ async def test_what_has_not_changed_is_no_news(group: Looped) -> None:
 async def test_a_deadline_of_before_does_not_kill_what_starts_or_follows_for_long(
     group: Looped, command: Command, state: ServiceState
 ) -> None:
-    """A renewal that was on its way armed the watchdog once more, after the service had been stopped for a switchover."""
+    """Regression test: a renewal in flight armed the watchdog again after the service had been stopped for a switchover."""
     runtime_state = group.stage.runtime_state
     now = group.stage.clock.now()
     await group.loop.refresh_reading()

@@ -20,7 +20,7 @@ PROMOTE = PromoteService(1, None, ())
 
 @pytest.fixture
 def leading(stage: Stage) -> Stage:
-    """It holds epoch 1 for 2 s by its own reckoning, and the watchdog for 1.5 s."""
+    """Make this node the leader of epoch 1. Its lease lasts 2 s, and the watchdog's deadline is in 1.5 s."""
     now = stage.clock.now()
     stage.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
     stage.runtime_state.highest_seen = max(stage.runtime_state.highest_seen, HighWaterMark(1, 1))

@@ -1,4 +1,4 @@
-"""Jobs that were written into the coordinator directly, and that no agent has planned."""
+"""Tests jobs that were written directly into the coordinator, without being planned by an agent."""
 
 from __future__ import annotations
 

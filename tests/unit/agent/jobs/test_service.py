@@ -38,7 +38,7 @@ async def test_the_coordinator_is_asked_about_jobs_only_once_they_are_configured
         await jobs.reconfigure(configured(drills={"switchover": {"schedule": "0 0 29 2 *"}}))
         (scheduled,) = await eventually_async(lambda: jobs.status.kinds)
         assert (scheduled.kind, scheduled.next_wall_s > clock.wall_s(), bool(requests)) == ("switchover-drill", True, True)
-        assert (await (await jobs.control()).list_jobs("", "", 10)).reports == ()  # a new schedule makes up for no earlier time
+        assert (await (await jobs.control()).list_jobs("", "", 10)).reports == ()  # a new schedule does not catch up on earlier times
     finally:
         await jobs.stop()
         await coordinator.close()

@@ -59,7 +59,7 @@ def said(**by_check: ComponentHealth) -> dict[str, dict[str, ComponentHealth]]:
 
 @given(st.lists(standings, min_size=1, max_size=6), st.data())
 def test_so_many_are_well_or_can_be_or_cannot(of: list[ComponentHealth], data: st.DataObject) -> None:
-    """Of whoever cannot tell each may be well or not: the answer is certain only if it is the same in every such world."""
+    """Each unknown component may be healthy or not. The result is certain only if it is the same in all these cases."""
     at_least = data.draw(st.integers(1, len(of)))
     sure = sum(each.is_healthy is True for each in of)
     hidden = sum(each.is_healthy is None for each in of)
@@ -83,9 +83,9 @@ def test_more_than_half_of_the_nodes_have_to_agree(nodes: int, needed: int) -> N
     names = tuple(f"n{number}" for number in range(nodes))
     check = Component("east", names)
     assert component_health(check, {"east": dict.fromkeys(names[:needed], WELL)}).is_healthy is True
-    assert component_health(check, {"east": dict.fromkeys(names[: needed - 1], WELL)}).is_healthy is None, "the others are silent"
+    assert component_health(check, {"east": dict.fromkeys(names[: needed - 1], WELL)}).is_healthy is None, "the others have not reported"
     assert component_health(check, {"east": dict.fromkeys(names[: nodes - needed + 1], DOWN)}).is_healthy is False
-    assert component_health(check, {"east": {"stranger": WELL}}).is_healthy is None, "who does not run the check has no say"
+    assert component_health(check, {"east": {"stranger": WELL}}).is_healthy is None, "a node that does not run the check does not count"
 
 
 # ---------------------------------------------------------------------------------------------------- gates
@@ -103,7 +103,7 @@ def test_a_gate_is_open_only_when_its_needs_were_well_for_the_hold(
     assert (after.healthy_since is None) == bool(blocked)
     if blocked:
         mended = by_check | {name: dict.fromkeys(("n1", "n2", "n3"), well_for(hold_s + 1)) for name in blocked}
-        assert decide_gate(spec, mended, None, NOW).healthy_since is not None, "to mend what is named is enough"
+        assert decide_gate(spec, mended, None, NOW).healthy_since is not None, "fixing the blocking checks is enough"
         assert after.state is not GateState.OPEN
     if after.state is GateState.OPEN:
         assert any(each.is_healthy for each in after.components.values())
@@ -114,7 +114,7 @@ def test_a_gate_is_open_only_when_its_needs_were_well_for_the_hold(
 def test_what_is_unknown_never_opens_a_gate(
     tree: Component | Requirement, by_check: dict[str, dict[str, ComponentHealth]], name: str
 ) -> None:
-    """Whatever is open with a check that cannot tell is open with the same check down, too."""
+    """A gate that is open with an unknown check is also open if that check is down."""
     spec = GateSpec("ha", Requirement(1, (tree,)), 1.0)
     dark, down = (by_check | {name: dict.fromkeys(("n1", "n2", "n3"), standing)} for standing in (DARK, DOWN))
     assert (decide_gate(spec, dark, None, NOW).state is GateState.OPEN) == (decide_gate(spec, down, None, NOW).state is GateState.OPEN)
@@ -158,7 +158,7 @@ def test_it_opens_after_the_hold_and_closes_at_once() -> None:
 
 
 def test_agents_that_restart_one_after_the_other_do_not_close_it() -> None:
-    """Each begins anew to count for how long it has seen the check well; who saw a majority all the time remembers."""
+    """A restarted agent counts the healthy time from zero. A node that has seen a healthy majority throughout remembers that."""
     spec = gate(Component("east", ("n1", "n2", "n3")))
     before: GateDecision | None = None
     for restarted in ("n2", "n3"):
@@ -167,7 +167,7 @@ def test_agents_that_restart_one_after_the_other_do_not_close_it() -> None:
         assert before.state is GateState.OPEN
     both = {"n1": WELL, "n2": well_for(9), "n3": well_for(1)}
     assert decide_gate(spec, {"east": both}, before, NOW).state is GateState.OPEN
-    assert decide_gate(spec, {"east": both}, None, NOW).state is GateState.CLOSED, "who has just begun cannot know"
+    assert decide_gate(spec, {"east": both}, None, NOW).state is GateState.CLOSED, "a node without an earlier decision cannot know that"
 
 
 def test_each_component_counts_once() -> None:

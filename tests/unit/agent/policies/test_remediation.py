@@ -87,7 +87,7 @@ def test_after_a_step_a_check_that_is_well_again_means_that_it_helped() -> None:
     well = {"shop": frozenset({"pg1"})}
     assert evaluate(replace(after, evidence=replace(SEEN, unhealthy={}, passing=well))) == (Verdict.HELPED, "shop is healthy again")
     assert evaluate(replace(after, evidence=replace(SEEN, is_active=False)))[0] is Verdict.HELPED
-    assert evaluate(replace(after, evidence=replace(SEEN, unhealthy={})))[0] is Verdict.WAIT, "nobody says so: they may be silent"
+    assert evaluate(replace(after, evidence=replace(SEEN, unhealthy={})))[0] is Verdict.WAIT, "no node reports it as healthy"
     there = replace(SPEC, confirm={"shop": TARGET_NODE})
     assert (
         evaluate(replace(after, spec=there, evidence=replace(SEEN, unhealthy=well, passing={"shop": frozenset({"edge1"})})))[0]

@@ -99,7 +99,7 @@ RUNS = 200
 
 
 def simulated_step(random, rules, rate, errors, outage, began_s):
-    """The outcome and the duration of one step. During `outage`, both sides fail every request."""
+    """Return the outcome and the duration of one step. During `outage`, both sides fail every request."""
     times = np.arange(TICK_S, rules.patience_s + 1, TICK_S)
     is_out = (outage[0] < began_s + times) & (began_s + times <= outage[1])
     totals = []
@@ -119,7 +119,7 @@ def simulated_step(random, rules, rate, errors, outage, began_s):
         ).outcome
         if outcome is not Outcome.WAIT:
             return outcome, elapsed_s
-    raise AssertionError("the step has outlasted its patience")
+    raise AssertionError("the step has no outcome after its timeout")
 
 
 def passes(random, rate, errors, has_outage):

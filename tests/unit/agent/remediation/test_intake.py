@@ -30,7 +30,7 @@ SHOP = {"alertname": "ShopDown", "severity": "page"}
 
 
 class Ear:
-    """An agent that hears alerts."""
+    """An agent that receives alerts."""
 
     def __init__(self, wires: Wires) -> None:
         clock = ShiftedClock()

@@ -17,7 +17,7 @@ PLAIN = RemediationSpec("disk-full", (parse_matcher("alertname=DiskFull"),), 1, 
 
 
 async def test_a_label_on_which_a_pattern_takes_for_ever_costs_its_own_alert_alone() -> None:
-    """Without a limit the first one would take longer than anybody waits, and the lease would run out."""
+    """Without a time limit, matching the first alert would block the agent until its lease expired."""
     alerts = [{"alertname": "ShopDown", "pod": "a" * 1000}, {"alertname": "ShopDown", "pod": "aab"}, {"alertname": "DiskFull"}]
     calls = await match_alerts_cooperatively(ShiftedClock(), (SLOW, PLAIN), {}, alerts)
     assert calls.wanted == {("shop-hangs", "edge1"): "ShopDown", ("disk-full", "edge1"): "DiskFull"}
@@ -28,8 +28,9 @@ async def test_a_label_on_which_a_pattern_takes_for_ever_costs_its_own_alert_alo
 
 @pytest.mark.parametrize(("each_s", "expected"), [(0.02, 100), (0.0001, 2)], ids=["slow alerts", "quick alerts"])
 async def test_others_get_their_turn_by_the_time_that_alerts_take(each_s: float, expected: int) -> None:
-    """On a busy agent each turn is long. With a turn for each alert, a long message is never heard before its request is cut off."""
-    turns, now = 0, Instant(0, 0)
+    """On a busy agent each loop iteration is slow. Yielding after every alert would make a large request time out."""
+    turns = 0
+    now = Instant(0, 0)
 
     def alerts() -> Iterator[dict[str, str]]:
         nonlocal now

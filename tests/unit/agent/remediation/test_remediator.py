@@ -1,4 +1,4 @@
-"""What real agents would meet too rarely for a test: tests/integration/test_alerts.py has the rest."""
+"""Tests cases that real agents hit too rarely for an integration test. tests/integration/test_alerts.py covers the rest."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ RUN = StoredRun("r1", "Down", 0.0)
 
 @dataclass
 class Acting:
-    """A node alone whose check finds its job down, and whose Alertmanager says so, too."""
+    """A single node whose check finds its job down, and whose Alertmanager reports the same."""
 
     folder: Path
     clock: ShiftedClock
@@ -135,20 +135,20 @@ async def test_nothing_begins_while_a_person_has_paused_them(tmp_path: Path) -> 
         await eventually_async(lambda: [run.identity for run in one.remediator.status.open] == ["r1"], 30)
         one.clock.shift_s += 1.0
         assert one.remediator.status.paused == "anna: storage work"
-        await holds_async(lambda: not (tmp_path / "done").exists(), 3.0, "it waits")
+        await holds_async(lambda: not (tmp_path / "done").exists(), 3.0, "no step runs during the pause")
         entry = (await one.store.read(PAUSE_KEY, 5)).entries[PAUSE_KEY]
         await one.store.transact((Operation(Verb.DELETE_CAS, PAUSE_KEY, index=entry.index),), 5)
         await one.clock.advance_until((tmp_path / "done").exists)
 
 
 async def test_what_no_budget_counts_any_more_is_forgotten(tmp_path: Path) -> None:
-    """Or an agent that starts would take a run of last year for one of now."""
+    """Otherwise a newly started agent would mistake last year's run for a recent one."""
     async with acting(tmp_path, "true") as one:
         await one.write("one", replace(RUN, end=Verdict.HELPED, past=(StoredPastRun("r0", 0.0, helped=True),)))
         await one.write("two", replace(RUN, identity="r2", end=Verdict.HELPED))
         await eventually_async(lambda: "r0" in one.remediator.first_seen, 30)
         one.clock.shift_s += 86401
-        await one.write("three", RUN)  # it looks when something is new, and every few seconds
+        await one.write("three", RUN)  # the remediator polls after each change, and every few seconds
 
         async def is_forgotten() -> bool:
             return (await one.run("one")).past == ()

@@ -1,4 +1,4 @@
-"""Views and documents that several tests start from: a group of three that is well, as pg1 (its leader) sees it. Tests change one thing."""
+"""Sample views and documents for tests to modify: a healthy group of three nodes, as its leader pg1 sees it."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ TERMS = Terms(ttl_s=5.0, fence_budget_s=0.5)
 
 
 class StillClock:
-    """Moves only when a test says so."""
+    """A clock that advances only when a test sets `instant`."""
 
     def __init__(self) -> None:
         self.instant = at(100)
@@ -159,7 +159,7 @@ def ha() -> HaStatus:
 
 
 def group_status() -> GroupStatus:
-    """The group with what looking on has told."""
+    """Return the status of the sample group, including what a GroupWatch has observed."""
     watch = GroupWatch()
     view = leading_view()
     watch.observe(view, None, NOW, WALL_S)

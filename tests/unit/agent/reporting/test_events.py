@@ -10,7 +10,7 @@ from tests.unit.agent.reporting.samples import WALL_S, StillClock
 
 
 class Lines:
-    """A log that keeps its lines."""
+    """A logger that records its lines."""
 
     def __init__(self) -> None:
         self.lines: list[tuple[str, dict[str, object]]] = []

@@ -9,7 +9,7 @@ from tests.unit.agent.reporting.samples import at, lease, record
 
 
 def lost() -> FailoverTimeline:
-    """Of who led epoch 3, lost its service, and gave up."""
+    """Return the timeline of the node that led epoch 3, lost its service, and released the lease."""
     passage = FailoverTimeline()
     passage.observe(lease(record()), at(10), writes_resumed=False)
     passage.note_command(FenceService(3, "gone"), at(11))

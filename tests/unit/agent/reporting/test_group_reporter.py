@@ -50,19 +50,19 @@ from tests.unit.agent.reporting.samples import WALL_S, StillClock, at, document,
 from tests.unit.agent.stage import Stage, staged
 
 OVER = record()
-"""The record of epoch 3, which pg1 holds."""
+"""The lease record of epoch 3, which pg1 holds."""
 
 
 class Quiet:
     def warning(self, event: str, **fields: object) -> None:
-        """No log is read here."""
+        """Discard the line."""
 
     def info(self, event: str, **fields: object) -> None:
-        """No log is read here."""
+        """Discard the line."""
 
 
 class Told:
-    """A chronicle on pg2, which takes over from pg1, and all that it told."""
+    """A GroupReporter on pg2, which takes over from pg1, with access to the events, metrics and history that it produces."""
 
     def __init__(self, stage: Stage) -> None:
         self.stage = stage
@@ -77,13 +77,13 @@ class Told:
         self.votes: dict[str, VoteView] = {}
 
     def turn(self, held: LeaseRecord | None = OVER, *commands: Command, situation: Situation = Situation.VACANT) -> None:
-        """A turn of pg2 that sees this lease."""
+        """Run one iteration of pg2's loop with this lease record."""
         view = self.view(held)
         decision = replace(decide(Memory(), view, self.clock.now()), commands=commands, situation=situation)
         self.chronicle.on_decision(view, decision, self.clock.now())
 
     def leads(self, command: PromoteService) -> None:
-        """The promotion ended well, and the next turn sees what came of it."""
+        """Finish the promotion successfully, and run the iteration that observes its result."""
         self.end(command)
         self.turn(replace(OVER, holder="pg2", epoch=command.epoch), situation=Situation.LEADING)
 
@@ -109,7 +109,7 @@ class Told:
         return self.audit.recent()[-1]
 
     def metric(self, line: str) -> float | None:
-        """The value of a line of the metrics, such as `name{label="x"}`."""
+        """Return the value of a metrics line such as `name{label="x"}`, or None if it is absent."""
         text, _ = self.metrics.exposition(document())
         found = [part.rpartition(b" ")[2] for part in text.splitlines() if part.rpartition(b" ")[0] == line.encode()]
         return float(found[0]) if found else None
@@ -150,7 +150,7 @@ async def test_a_new_situation_is_an_event(told: Told) -> None:
 
 
 async def test_a_coordinator_that_falls_silent_and_answers_again_is_told_once_each(told: Told) -> None:
-    """Also while the situation stays what it is: a leader leads on by promises."""
+    """This holds even if the state does not change, as when a leader continues in failsafe mode."""
     seen = leading_view()
     decision = decide(Memory(), seen, told.clock.now())
     now = told.clock.now()
@@ -221,10 +221,10 @@ async def test_routine_is_none(told: Told, command: Command) -> None:
 async def test_a_failure_of_anything_is_an_event(told: Told) -> None:
     told.end(RenewLease(3, OVER), sentence="it does not answer", error=CoordinationError("x"))
     assert told.events == [(EventKind.COMMAND_FAILED, None, "RenewLease failed: it does not answer")]
-    assert told.last().group is None, "before the first turn nothing is known of the group"
+    assert told.last().group is None, "the group is unknown before the first iteration"
 
 
-# ---------------------------------------------------------------------------------------------------- numbers
+# ---------------------------------------------------------------------------------------------------- metrics
 
 
 @pytest.mark.parametrize(
@@ -282,7 +282,7 @@ async def test_an_epoch_is_written_by_who_leads_when_it_takes_writes(told: Told)
 
 
 async def test_a_turn_between_the_takeover_and_its_end_does_not_hide_who_led_before(told: Told) -> None:
-    """The new record is often read before the takeover's executor has saved and handed over."""
+    """The new lease record is often read before the takeover's executor has saved its state and returned."""
     order = takes()
     told.turn(OVER, order)
     told.clock.instant = at(101)
@@ -354,13 +354,13 @@ async def test_a_promotion_in_the_same_epoch_is_no_new_one(told: Told) -> None:
 
 @pytest.mark.parametrize(("lasts_s", "noted"), [(20.0, 1), (0.5, 0)])
 async def test_a_leader_that_takes_writes_again_tells_how_long_it_did_not(told: Told, lasts_s: float, noted: int) -> None:
-    """No other node leads meanwhile, so no epoch would tell of it."""
+    """The leader does not change, so no epoch entry would record the outage."""
     view = leading_view()
     for after_s, refuses in ((0.0, ""), (0.2, "the disk of /data is full"), (0.2 + lasts_s, "")):
         told.clock.instant = at(100).after(after_s)
         now = told.clock.now()
         seen = replace(view, service=replace(view.service, write_refusal=refuses, polled_at=now))
-        told.chronicle.watch.observe(seen, None, now, WALL_S)  # somebody asks for the status
+        told.chronicle.watch.observe(seen, None, now, WALL_S)  # as a status request does
         told.chronicle.on_decision(seen, decide(Memory(), seen, now), now)
     entries = await told.history()
     assert [(e.epoch, e.reason, e.sentence) for e in entries] == [(3, HistoryReason.BACK, "the disk of /data is full")] * noted
@@ -383,7 +383,7 @@ async def test_the_history_names_only_members_as_the_cause_of_waiting_commits(to
 
 @pytest.mark.parametrize(("sync_set", "beyond", "lost"), [((), 0, 0), ((), 677, 677), ((), None, None), (None, 677, 677), (None, 0, None)])
 async def test_the_loss_is_measured(told: Told, sync_set: tuple[str, ...] | None, beyond: int | None, lost: int | None) -> None:
-    """`beyond`: how far the recorded position is ahead of the new primary; None: an older agent recorded none."""
+    """`beyond` is how far the acknowledged position is ahead of the new primary, or None if an older agent recorded none."""
     here = leading_view().service.position
     acknowledged = None if beyond is None else Acknowledged("pg1", here.timeline, here.lsn + beyond)
     order = takes(replace(OVER, acknowledged=acknowledged), sync_set=sync_set)
@@ -418,7 +418,7 @@ async def test_a_promotion_that_fails_may_succeed_the_next_time(told: Told) -> N
 
 
 async def test_the_history_is_written_after_a_short_outage_of_the_coordinator(told: Told) -> None:
-    """A host that shuts down takes its Consul server along, just after the switchover."""
+    """A host that shuts down also stops its Consul server, just after the switchover."""
     told.stage.wires.away = CoordinationError("no cluster leader")
     order = takes()
     told.turn(OVER, order)
@@ -450,7 +450,7 @@ async def test_the_history_waits_until_the_service_is_seen_to_take_writes(told: 
     told.turn(order.record)
     (entry,) = await told.history()
     assert entry.timeline == 2
-    assert entry.duration_s == pytest.approx(0.3), "the time ends with the promotion, not with the look at it"
+    assert entry.duration_s == pytest.approx(0.3), "downtime ends at the promotion, not when it is observed"
 
 
 async def test_what_follows_the_leader_is_told_whoever_changed_it(told: Told) -> None:
@@ -480,7 +480,7 @@ def test_what_becomes_of_a_signpost_is_an_event_of_its_own() -> None:
 
 
 async def test_a_pause_is_history_with_who_and_why(told: Told) -> None:
-    """The intent is gone from the coordinator before the answer that finished it is here."""
+    """The request disappears from the coordinator before the response that finished it arrives."""
     ends = FinishIntent(3, "i1", 1, IntentOutcome.DONE, "paused")
     view = replace(told.view(OVER), intents=(Intent("i1", 1, IntentKind.PAUSE, None, 3, "anna", "storage work", told.clock.now()),))
     told.chronicle.on_decision(view, replace(decide(Memory(), view, told.clock.now()), commands=(ends,)), told.clock.now())
@@ -491,7 +491,7 @@ async def test_a_pause_is_history_with_who_and_why(told: Told) -> None:
 
 
 async def test_the_time_without_writes_counts_from_the_last_one(told: Told) -> None:
-    told.turn(situation=Situation.FOLLOWING)  # pg1 is seen to take writes
+    told.turn(situation=Situation.FOLLOWING)  # pg1 is seen to accept writes
     began = told.clock.now()
     told.clock.instant = began.after(362.0)
     told.turn(OVER, takes())
@@ -519,7 +519,7 @@ async def test_the_steps_of_a_takeover_are_told(told: Told) -> None:
 
 
 async def test_who_gave_up_tells_its_half_once_somebody_else_leads(told: Told) -> None:
-    """Here pg2 led epoch 3."""
+    """In this test, pg2 led epoch 3."""
     own = replace(OVER, holder="pg2")
     told.is_writable = False
     told.turn(own, situation=Situation.CRASHED)
@@ -583,7 +583,7 @@ async def test_an_order_is_recorded_with_who_why_and_the_loss(
 async def test_a_planned_move_to_the_other_site_counts_as_a_switchover(
     told: Told, site_of_pg1: str, assume_down: tuple[str, ...], reason: HistoryReason
 ) -> None:
-    """Otherwise two drills within an hour would page as QuorateFailsOverTooOften."""
+    """Otherwise two drills within an hour would trigger the alert QuorateFailsOverTooOften."""
     told.sites = Sites({"pg1": site_of_pg1, "pg2": "west", "edge1": "east"}, active="west")
     command = RecoverGroup(4, RECOVERED, None, "o1", keeps_lease=False)
     told.turn()

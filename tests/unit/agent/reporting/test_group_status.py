@@ -34,7 +34,7 @@ def test_position_is_written_as_postgres_writes_it() -> None:
 def test_leader_and_lease() -> None:
     status = build(leading_view())
     assert (status.leader, status.epoch, status.lease_moved_s) == ("pg1", 3, 0.3)
-    assert status.lease_remaining_s == 3.5, "the watchdog's deadline is earlier than the own one (4 s)"
+    assert status.lease_remaining_s == 3.5, "the watchdog's deadline is earlier than the agent's (4 s)"
     assert status.failover_possible
     assert not build(leading_view(), "nobody could").failover_possible
 
@@ -50,7 +50,10 @@ def test_a_deadline_that_does_not_bind_is_not_shown(change: str) -> None:
 
 
 def test_in_a_pause_the_leader_goes_on_leading() -> None:
-    """The watchdog's last deadline means nothing then. Load balancers dropped a healthy primary, and an alert said that nobody leads."""
+    """The watchdog's last deadline is irrelevant during a pause.
+
+    Regression: load balancers dropped a healthy primary, and an alert reported that the group had no leader.
+    """
     view = leading_view()
     long_ago = NOW.after(-600.0)
     assert view.held_lease is not None
@@ -116,7 +119,7 @@ def test_a_member_with_other_terms_than_the_leader_is_named() -> None:
         view = with_member(replace(leading_view().members["pg2"], shared_settings=shared))
         return member_of(replace(view, lease=lease(replace(record(), shared="ours"))), "pg2").problem
 
-    assert problem_of("new", "ours") == "", "what it had before will do"
+    assert problem_of("new", "ours") == "", "the member's previous settings also count"
     assert "reload" in problem_of("new", "older")
     assert "Upgrade" in problem_of()
 
@@ -158,7 +161,7 @@ def test_only_votes_of_this_epoch_by_the_living_count() -> None:
     view = replace(leading_view(), votes=votes)
     assert {v.voter: v.counts for v in build(view).votes} == {"edge1": True, "pg2": False, "stranger": False}
     after_a_gap = replace(view, coordination=replace(view.coordination, connected_since=NOW))
-    assert not any(v.counts for v in build(after_a_gap).votes), "nobody has spoken since: a takeover counts none of them either"
+    assert not any(v.counts for v in build(after_a_gap).votes), "no heartbeat since the gap, so a takeover ignores them too"
 
 
 def test_how_long_commits_wait_and_for_whom() -> None:

@@ -47,7 +47,7 @@ def test_another_leader_is_a_change_and_the_first_one_that_is_seen_is_none() -> 
 def test_an_agent_that_was_away_counts_from_the_last_renewal_that_it_saw_if_there_was_none_after(
     mark: HighWaterMark, state: ServiceState, since_s: float
 ) -> None:
-    """After a power cut of all hosts nobody else knows how long nobody took writes."""
+    """After a power cut on all hosts, no other node knows how long the outage lasted."""
     view = leading_view()
     view = replace(
         view, lease=lease(replace(record(), epoch=3, sequence=7)), service=replace(view.service, state=state, since=None, polled_at=NOW)
@@ -76,7 +76,7 @@ def test_the_status_has_its_verdict_and_how_late_each_standby_is() -> None:
 
 
 def test_a_heartbeat_of_unknown_age_does_not_date_the_lag() -> None:
-    """A new agent treats the heartbeats that it finds as an hour old, and showed standbys as that far behind."""
+    """A new agent treats existing heartbeats as an hour old. Regression: it showed the standbys as an hour behind."""
     watch = GroupWatch()
     view = leading_view()
     found = replace(view.members["pg1"], heartbeat_at=NOW.after(-LONG_AGO_S))

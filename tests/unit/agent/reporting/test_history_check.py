@@ -16,7 +16,7 @@ GOOD = (FORMED, CRASHED, BACK)
 def test_a_good_history_has_none() -> None:
     assert contradictions(GOOD) == ()
     assert contradictions(()) == ()
-    assert contradictions(GOOD[1:]) == (), "the oldest entries may have been cleared away"
+    assert contradictions(GOOD[1:]) == (), "the oldest entries may have been pruned"
 
 
 @pytest.mark.parametrize(

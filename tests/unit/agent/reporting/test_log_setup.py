@@ -18,7 +18,7 @@ from agent.toolkit.secrets import MASK, hide_secrets
 
 
 class Pipe:
-    """A pipe whose reading end a test looks at."""
+    """A pipe that a test reads log lines from."""
 
     def __init__(self) -> None:
         self.reads, self.writes = os.pipe()
@@ -130,7 +130,7 @@ def test_everything_is_bounded() -> None:
 def test_nobody_reads_and_nobody_waits(pipe: Pipe) -> None:
     writer = LineWriter(pipe.writes, limit=10)
     for _ in range(20):
-        writer.write("x" * 50_000)  # a pipe holds 64 KiB: the thread hangs in the second line, the queue is full after ten more
+        writer.write("x" * 50_000)  # a pipe holds 64 KiB, so the thread blocks on the second line and the queue fills after ten more
     assert not writer.flush(0.05)
     os.set_blocking(pipe.reads, False)
     read = b""
@@ -155,7 +155,7 @@ def test_a_reader_that_went_away_ends_nothing() -> None:
 
 
 def test_a_number_that_was_closed_and_given_away_gets_no_lines() -> None:
-    """Were it not so, log lines would go down whatever connection has the number next."""
+    """Otherwise log lines would be sent to whichever connection gets that descriptor number next."""
     reads, writes = os.pipe()
     writer = LineWriter(writes)
     os.close(writes)

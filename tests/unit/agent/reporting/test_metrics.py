@@ -58,7 +58,7 @@ def metrics() -> Metrics:
 
 
 def everything(metrics: Metrics) -> None:
-    """Have each counted metric make a series."""
+    """Record a sample for every counter and histogram, so that each has a series."""
     metrics.check_ran(ALIVE, Status.HEALTHY, 0.002, WALL_S)
     metrics.failover_ended("pg-main", HistoryReason.CRASHED, FailoverOutcome.DONE, 0.4)
     metrics.service_fenced("pg-main", FenceLayer.WATCHDOG)
@@ -190,7 +190,7 @@ def test_what_was_removed_leaves_no_series(metrics: Metrics) -> None:
     series = read(metrics, replace(document(), checks=(check_status("gateway", "tcp"),), groups=()))
     left = {dict(labels).get("check") or dict(labels).get("group") for _, labels in series}
     assert left == {"gateway", None}
-    assert value(series, "quorate_check_runs_total", check="gateway", kind="tcp", level="liveness") == 1, "the others go on"
+    assert value(series, "quorate_check_runs_total", check="gateway", kind="tcp", level="liveness") == 1, "the other series are kept"
 
 
 def test_a_check_that_changed_its_kind_starts_anew(metrics: Metrics) -> None:
@@ -238,7 +238,7 @@ def test_promtool_would_say_something() -> None:
 
 
 def run_promtool(*arguments: str | Path) -> str:
-    """What promtool says; it must be content."""
+    """Run promtool, assert that it succeeds, and return its output."""
     done = subprocess.run([require_part("promtool"), *arguments], capture_output=True, text=True, timeout=240, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

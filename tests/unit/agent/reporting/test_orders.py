@@ -1,4 +1,4 @@
-"""The override that the verdict names, from the core's real advice."""
+"""Tests which override command the verdict suggests, using the decision core's real advice."""
 
 from __future__ import annotations
 

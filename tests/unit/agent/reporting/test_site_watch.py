@@ -18,7 +18,7 @@ COMMAND = "quorate recover --site west --assume-down east"
 
 
 def west_after(watch: GroupWatch, seconds: float, written: int, received: int | None, *, streams: bool = True) -> SiteStatus:
-    """As the primary sees it. Without `received`, the agent in west has been silent since the start."""
+    """Return the status of site west as the primary sees it. If `received_lsn` is None, its agent has sent nothing since the start."""
     now = NOW.after(seconds)
     view = replace(in_two_sites(), node="pg1")
     view = with_member(view, "pg1", heartbeat_at=now, position=Position(2, written))

@@ -11,7 +11,7 @@ from tests.unit.agent.reporting.samples import NOW, leading_view, member
 
 
 def follower(**changes: object) -> View:
-    """The same group as pg2 sees it, which follows pg1."""
+    """Return the same group as seen by pg2, a standby of pg1."""
     standby = ServiceView(ServiceState.STANDBY, polled_at=NOW.after(-0.1))
     view = replace(leading_view(), node="pg2", service=standby, held_lease=None, observation=look(writable=True))
     return replace(view, **changes)  # type: ignore[arg-type]
@@ -52,7 +52,7 @@ def test_who_alone_is_cut_off_from_the_leader_takes_its_agents_word() -> None:
     cut_off = follower(observation=look(writable=False, since_s=3.0), members=leader_says(ServiceState.PRIMARY))
     assert seen(cut_off) == (True, "pg1", "")
     votes = {name: VoteView(name, 1, 3, down=True) for name in ("pg2", "edge1")}
-    assert seen(replace(cut_off, votes=votes))[0] is False, "most cannot use it"
+    assert seen(replace(cut_off, votes=votes))[0] is False, "a majority cannot use the primary"
 
 
 def test_a_dead_leaders_last_words_count_for_nothing() -> None:

@@ -1,4 +1,4 @@
-"""Runs `quorate init --from` without writing its result, and has a sample of each format."""
+"""A helper that runs `quorate init --from` without writing its result, and a sample file of each format."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ services:
 
 @dataclass(frozen=True, slots=True)
 class Imported:
-    """`keys` is the generated file as the agent reads it, and `problems` lists what it would refuse."""
+    """The result of an import. `keys` is the generated file as the agent reads it, and `problems` lists its validation errors."""
 
     draft: Draft
     keys: Any
@@ -118,7 +118,7 @@ class Imported:
 
     @property
     def remarks(self) -> set[str]:
-        """The settings that any remark names."""
+        """Return the settings that any remark names."""
         return {place for _, remark in self.draft.remarks for place in remark.setting.split(", ")}
 
     @property
@@ -130,7 +130,7 @@ class Imported:
 
 
 def imported(directory: Path, *contents: str | bytes, **options: Any) -> Imported:
-    """Import the files in this order on the node `here`. Raises what the command reports."""
+    """Import the files in this order on the node `here`. Raises the errors that the command would report."""
     paths = [directory / f"file{number}" for number in range(len(contents))]
     for path, content in zip(paths, contents, strict=True):
         path.write_bytes(content if isinstance(content, bytes) else content.encode())
@@ -146,7 +146,7 @@ def imported(directory: Path, *contents: str | bytes, **options: Any) -> Importe
 
 
 def refusal(directory: Path, *contents: str | bytes, **options: Any) -> str:
-    """The one line with which the files are refused."""
+    """Return the single error with which the files are rejected."""
     try:
         imported(directory, *contents, **options)
     except ConfigurationError as error:

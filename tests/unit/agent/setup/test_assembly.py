@@ -1,4 +1,4 @@
-"""What a person says holds against what was found."""
+"""Tests that the operator's options and answers override detected and imported values."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_members_witnesses_consul_and_an_address_are_added(patroni: Path, tmp_pa
 
 
 def test_a_group_of_one_is_told_that_nobody_can_take_over(patroni: Path, tmp_path: Path) -> None:
-    """A patroni.yml names its own host alone, and the file that it becomes is right all the same."""
+    """A patroni.yml names only its own host, and the resulting file is valid, so only this remark points out the problem."""
     _, (group, remark) = whole(InitOptions("pg1", sources=(patroni,)), tmp_path).remarks
     assert (group, remark.setting) == ("shop", "members")
     assert remark.sentence.startswith("pg1 is the only member")

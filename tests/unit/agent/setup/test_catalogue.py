@@ -1,4 +1,4 @@
-"""Which checks init writes. tests/integration/test_init_catalogue.py runs them against real servers."""
+"""Tests which checks `quorate init` generates. tests/integration/test_init_catalogue.py runs them against real servers."""
 
 from __future__ import annotations
 
@@ -64,7 +64,8 @@ def test_long_names_that_begin_alike_keep_their_own_checks(tmp_path: Path) -> No
     ],
 )
 def test_a_pooler_is_found_by_its_process(text: str, expected: object, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (process := tmp_path / "7").mkdir()
+    process = tmp_path / "7"
+    process.mkdir()
     (process / "comm").write_text("pgbouncer\n")
     (process / "cmdline").write_text(f"/usr/sbin/pgbouncer\0-d\0{tmp_path}/pool.ini\0")
     (tmp_path / "pool.ini").write_text(f"[pgbouncer]\n{text}")

@@ -1,4 +1,4 @@
-"""The environment variables of container stacks."""
+"""Tests importing the environment variables of container stacks."""
 
 from __future__ import annotations
 

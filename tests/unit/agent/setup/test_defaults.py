@@ -1,4 +1,4 @@
-"""What a quorate.yaml needs beside what the sources say."""
+"""Tests the defaults that are added to a quorate.yaml beyond what the imported files contain."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Several readings as one."""
+"""Tests merging several imported files into one draft."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When a group is new. tests/lab/test_containers.py has one begin."""
+"""Tests when a group counts as new. tests/lab/test_containers.py creates a real one."""
 
 import pytest
 

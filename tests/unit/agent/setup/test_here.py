@@ -1,4 +1,4 @@
-"""What runs on this host. With a real Postgres: tests/integration/test_init.py."""
+"""Tests detecting what runs on this host. tests/integration/test_init.py does so with a real Postgres."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_one_that_lets_nobody_in_is_one_line(tmp_path: Path) -> None:
         pytest.raises(ServerUnavailable, match=f"Postgres in {tmp_path} refused the connection via {tmp_path}: ") as caught,
         session(server),
     ):
-        pytest.fail("it was let in")
+        pytest.fail("the connection succeeded")
     assert "\n" not in str(caught.value)
 
 

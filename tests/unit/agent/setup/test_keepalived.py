@@ -1,4 +1,4 @@
-"""keepalived.conf."""
+"""Tests importing keepalived.conf."""
 
 from __future__ import annotations
 

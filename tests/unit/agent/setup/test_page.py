@@ -1,4 +1,4 @@
-"""quorate.yaml as text."""
+"""Tests rendering quorate.yaml as text."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""patroni.yml, and the cluster-wide settings that belong to it."""
+"""Tests importing patroni.yml and its cluster-wide settings."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ tags: {nofailover: false, failover_priority: 3, nosync: true}
 
 
 def member(number: int = 1, more: str = "{}", dcs: str | None = None) -> str:
-    """A minimal file, overlaid with `more` and with `dcs` as bootstrap.dcs."""
+    """Return a minimal patroni.yml, overlaid with `overrides` and with `dcs` as bootstrap.dcs."""
     keys: Any = {"scope": "shop", "name": f"pg{number}", "postgresql": {"listen": f"192.0.2.1{number}", "data_dir": "/nonexistent"}}
     overlay(keys, yaml.safe_load(more) | ({} if dcs is None else {"bootstrap": {"dcs": yaml.safe_load(dcs)}}))
     return yaml.safe_dump(keys)

@@ -1,4 +1,4 @@
-"""Roles, and lines of pg_hba.conf. With a real Postgres: tests/integration/test_init.py."""
+"""Tests the generated roles and pg_hba.conf entries. tests/integration/test_init.py applies them to a real Postgres."""
 
 from __future__ import annotations
 
@@ -36,4 +36,4 @@ def test_the_lines_of_an_earlier_time_are_replaced_and_no_other_one_is_lost() ->
     once = with_pg_hba_entries(theirs, ["one"])
     assert once == f"{BEGIN}\none\n{END}\n{theirs}"
     assert with_pg_hba_entries(once, ["two"]) == f"{BEGIN}\ntwo\n{END}\n{theirs}"
-    assert with_pg_hba_entries(once.replace(f"{END}\n", ""), ["two"]).endswith(theirs), "somebody deleted the mark of the end"
+    assert with_pg_hba_entries(once.replace(f"{END}\n", ""), ["two"]).endswith(theirs), "the end marker was deleted"

@@ -1,4 +1,4 @@
-"""What a source says, with the keys of quorate.yaml."""
+"""Tests Reading, which holds the settings of an imported file under the keys of quorate.yaml."""
 
 from __future__ import annotations
 

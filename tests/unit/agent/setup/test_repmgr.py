@@ -1,4 +1,4 @@
-"""repmgr.conf, and the variables of images that run repmgr."""
+"""Tests importing repmgr.conf, and the variables of container images that run repmgr."""
 
 from __future__ import annotations
 

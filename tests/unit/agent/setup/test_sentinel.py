@@ -1,4 +1,4 @@
-"""sentinel.conf. With a file that a real Sentinel rewrote: tests/integration/test_init.py."""
+"""Tests importing sentinel.conf. tests/integration/test_init.py uses a file that a real Sentinel rewrote."""
 
 from __future__ import annotations
 

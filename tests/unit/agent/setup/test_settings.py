@@ -1,4 +1,4 @@
-"""The settings of another tool's file: what is used, and what is left over."""
+"""Tests Settings, which tracks which settings of another tool's file were read and which are left over."""
 
 from __future__ import annotations
 

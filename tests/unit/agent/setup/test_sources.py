@@ -1,4 +1,4 @@
-"""What holds for every format: other ways of saving a file, templates, and damaged or oversized input."""
+"""Tests that apply to every import format: different encodings, templates, and damaged or oversized input."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.unit.agent.setup.imports import SAMPLES, Imported, imported, refusal
 
 
 def keys_in(case: Callable[[str], str]) -> Callable[[str], str]:
-    """Changes the first word of each line that has a value or opens a block."""
+    """Return a function that applies `case` to the first word of each line that has a value or opens a block."""
     return lambda text: re.sub(r"(?m)^ *(?!pg-)[A-Za-z_]+(?=[ :=])", lambda found: case(found[0]), text)
 
 
@@ -99,7 +99,7 @@ PIECES = (
 
 @st.composite
 def damaged(draw: st.DrawFn) -> str:
-    """A sample in which a few words or separators are replaced, by special pieces or by words of any sample."""
+    """Generate a sample in which a few words or separators are replaced by special pieces or by words of any sample."""
     parts = re.findall(r"[\w.-]+|.", draw(st.sampled_from([*SAMPLES.values()])), re.DOTALL)
     words = sorted(set(re.findall(r"[\w.-]+", "".join(SAMPLES.values()))))
     for _ in range(draw(st.integers(1, 3))):
@@ -133,7 +133,7 @@ for path in sorted(pathlib.Path(sys.argv[1]).iterdir()):
 
 
 def limit_resources() -> None:
-    """Far more than linear parsers need, and far less than a quadratic one would."""
+    """Set limits that are far above what a linear parser needs, and far below what a quadratic one would."""
     resource.setrlimit(resource.RLIMIT_CPU, (60, 60))
     resource.setrlimit(resource.RLIMIT_DATA, (512 << 20, 512 << 20))
 

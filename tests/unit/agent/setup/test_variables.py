@@ -1,4 +1,4 @@
-"""Environment files and Compose files."""
+"""Tests importing environment files and Compose files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Files are whole, and what stood there is kept."""
+"""Tests that files are written atomically, and that the previous version is kept."""
 
 from __future__ import annotations
 

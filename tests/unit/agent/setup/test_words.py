@@ -1,4 +1,4 @@
-"""Lines to words."""
+"""Tests splitting configuration lines into words."""
 
 from __future__ import annotations
 
@@ -32,6 +32,8 @@ def test_a_comment_begins_behind_a_blank_and_not_in_quotes() -> None:
 @given(st.lists(st.text()))
 def test_words_that_redis_escaped_are_read_back(words: list[str]) -> None:
     def escaped(byte: int) -> str:
-        return f"\\{chr(byte)}" if byte in b'"\\' else chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}"
+        if byte in b'"\\':
+            return f"\\{chr(byte)}"
+        return chr(byte) if 32 <= byte < 127 else f"\\x{byte:02x}"
 
     assert split_tokens(" ".join(f'"{"".join(map(escaped, word.encode()))}"' for word in words)) == words

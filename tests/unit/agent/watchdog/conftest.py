@@ -1,4 +1,4 @@
-"""The watchdog keeps its one socket to the kernel for life; a test does not."""
+"""The watchdog keeps its netlink socket open for its whole life. Tests close it afterwards."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def line_closed_in_the_end() -> Iterator[None]:
 
 
 def close_line() -> None:
-    """The next question opens another, in the network where it is asked."""
+    """Close the cached socket. The next request opens a new one, in the network namespace that is current then."""
     if address._netlink_socket.cache_info().currsize:
         address._netlink_socket().close()
         address._netlink_socket.cache_clear()

@@ -43,30 +43,30 @@ def test_an_address_of_this_host_is_known(text: str, here: bool) -> None:
 
 @pytest.mark.parametrize(("text", "more"), [("192.0.2.100/24", ()), ("192.0.2.100/32", ()), ("2001:db8::100/64", ("nodad",))])
 def test_a_second_address_of_the_same_network_is_known(text: str, more: tuple[str, ...]) -> None:
-    """A VIP is one."""
+    """A VIP is such an address."""
     with wired():
-        close_line()  # a socket stays in the network that it was opened in
+        close_line()  # a socket stays in the network namespace in which it was opened
         assert is_assigned(text) is False
         ip("addr", "add", text, "dev", "near", *more)
-        eventually(lambda: is_assigned(text), what="the kernel has made its way there")
+        eventually(lambda: is_assigned(text), what="the kernel has a local route for it")
         assert remove_address(text) == ""
         assert is_assigned(text) is False
         close_line()
 
 
 def test_an_ipv6_address_falls_whatever_its_prefix() -> None:
-    """keepalived puts it there as /128."""
+    """keepalived assigns it as /128."""
     with wired():
         close_line()
         ip("addr", "add", "2001:db8::100/128", "dev", "near", "nodad")
-        eventually(lambda: is_assigned("2001:db8::100/64"), what="it stands")
+        eventually(lambda: is_assigned("2001:db8::100/64"), what="it is assigned")
         assert remove_address("2001:db8::100/64") == ""
         assert is_assigned("2001:db8::100/64") is False
         close_line()
 
 
 def test_where_it_does_not_stand_there_is_nothing_to_do() -> None:
-    """Also for an ordinary user: then the kernel refuses before it looks, and says which right is missing."""
+    """For an unprivileged user, the kernel refuses before it checks the address, and the message names the missing capability."""
     said = remove_address("192.0.2.100/24")
     assert said == "" or "EPERM" in said
     assert remove_address("nonsense") == "nonsense is not a valid address"

@@ -1,4 +1,4 @@
-"""The socket: nobody makes it wait, nobody makes it fall."""
+"""Tests of the watchdog's control socket. No client can block it or crash it."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from tests.polling import PATIENCE_S
 
 
 class House:
-    """A door, what came in through it, and clients."""
+    """A control socket, with the requests that it has received and a way to connect clients."""
 
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         self.path = str(folder / "s")
@@ -93,7 +93,7 @@ def test_an_answer_may_come_later_and_only_to_who_asked(house: House) -> None:
     house.serve()
     third = house.client()
     house.serve()
-    house.door.send_reply(asker, Fenced(0, 3))  # it is gone; its number may be another client's by now
+    house.door.send_reply(asker, Fenced(0, 3))  # that client is gone, and another may have its descriptor number by now
     for client in (second, third):
         with pytest.raises(BlockingIOError):
             client.recv(100)
@@ -175,7 +175,7 @@ def test_the_kernel_says_who_comes() -> None:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp")))
         folder.chmod(0o755)
         house = House(folder, stack)
-        Path(house.path).chmod(0o777)  # by its mode alone it would be kept out
+        Path(house.path).chmod(0o777)  # otherwise the file mode alone would keep it out
         _comes_as_nobody(house)
 
 

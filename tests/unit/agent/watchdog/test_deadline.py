@@ -1,4 +1,4 @@
-"""Every rule of a deadline, and a machine that tries to break them in any order."""
+"""Tests of each rule for the watchdog's deadline, and a state machine that applies them in any order."""
 
 from __future__ import annotations
 
@@ -194,7 +194,7 @@ def test_every_refusal_has_a_sentence_of_its_own() -> None:
 
 
 class Breaker(RuleBasedStateMachine):
-    """Any order of calls, on clocks that run apart: nothing extends a passed deadline or carries one into another epoch."""
+    """Makes calls in any order, with drifting clocks. None may extend a passed deadline or carry one into another epoch."""
 
     def __init__(self) -> None:
         super().__init__()

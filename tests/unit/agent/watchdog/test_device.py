@@ -1,4 +1,4 @@
-"""The device that resets the machine, with a named pipe in its place: no test can have the real one."""
+"""Tests of the hardware watchdog device, which resets the host. A named pipe replaces it, because no test can use a real one."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HEADER = Path("/usr/include/linux/watchdog.h")
 
 
 class Pipe:
-    """Takes what would feed a device."""
+    """A named pipe that receives what would be written to the device."""
 
     def __init__(self, path: Path) -> None:
         os.mkfifo(path)
@@ -130,7 +130,7 @@ def test_a_reason_against_it_stops_the_food_and_is_said_once(feeder: Feeder, pip
     feeder.use(UseDevice(pipe.path, 4))
     feeder.feed_if_due(at(100), "", "")
     assert pipe.taken() == device.KEEPALIVE
-    feeder.feed_if_due(at(101), "a renewal is late", "")  # it may come in a moment
+    feeder.feed_if_due(at(101), "a renewal is late", "")  # the renewal may still arrive in a moment
     assert 0 < feeder.wait_ns(at(101)) <= device.KEEPALIVE_RETRY_NS
     for tenth in range(21, 40):
         feeder.feed_if_due(at(100 + tenth / 10), "the fence of g does not succeed", "")
@@ -147,7 +147,7 @@ def test_a_reason_against_it_stops_the_food_and_is_said_once(feeder: Feeder, pip
 def test_the_magic_letter_is_written_on_giving_up_and_at_no_other_end(feeder: Feeder, pipe: Pipe, lines: list[str]) -> None:
     feeder.use(UseDevice(pipe.path, 4))
     feeder.use(UseDevice(pipe.path, 4))
-    assert pipe.taken() == b""  # the same one again: still open
+    assert pipe.taken() == b""  # the same device and timeout, so it stays open
     feeder.use(UseDevice(pipe.path, 5))
     assert pipe.taken() == b"V"
     feeder.use(UseDevice("", 0))

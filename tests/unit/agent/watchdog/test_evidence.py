@@ -1,4 +1,4 @@
-"""What is believed about a Postgres that one cannot ask, with a made-up data directory and real processes."""
+"""Tests of how the watchdog decides whether Postgres is writable without a query, with a fake data directory and real processes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def write_lock(data_dir: Path, pid: int, status: str | None) -> None:
 
 @pytest.fixture
 def run(tmp_path: Path) -> Iterator[Run]:
-    """Starts a process in the data directory that shows itself under this title; its pid."""
+    """Return a function that starts a process with the given title in the data directory, and returns its pid."""
     with ExitStack() as stack:
 
         def start(title: str) -> int:
@@ -83,15 +83,15 @@ def test_any_other_state_is_unknown(tmp_path: Path, run: Run, state: DbState) ->
 def test_a_sealed_server_that_starts_after_a_crash_is_not_taken_for_writable(
     tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    write_control(tmp_path, DbState.IN_PRODUCTION)  # of its last life
+    write_control(tmp_path, DbState.IN_PRODUCTION)  # left from its previous run
     postmaster = run("/usr/bin/postgres")
-    write_lock(tmp_path, 1 << 22, "ready")  # not yet its own
+    write_lock(tmp_path, 1 << 22, "ready")  # the lock file is still the old one
     assert judged(tmp_path) is None
     write_lock(tmp_path, postmaster, None)
     assert judged(tmp_path) is None
     write_lock(tmp_path, postmaster, "starting")
     assert judged(tmp_path) is None
-    monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)  # it recovers for an hour
+    monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)  # as if it had been recovering for an hour
     run("postgres: main: startup recovering 000000010000000000000002")
     assert judged(tmp_path) is None
 
@@ -100,7 +100,7 @@ def test_a_server_whose_status_was_never_written_is_believed_when_it_is_old(
     tmp_path: Path, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     write_control(tmp_path, DbState.IN_PRODUCTION)
-    write_lock(tmp_path, run("/usr/bin/postgres"), "starting")  # the disk was full when it wanted to say "ready"
+    write_lock(tmp_path, run("/usr/bin/postgres"), "starting")  # the disk was full when it tried to write "ready"
     monkeypatch.setattr(evidence, "STARTUP_GRACE_S", 0.0)
     assert judged(tmp_path) is True
 

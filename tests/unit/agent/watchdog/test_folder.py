@@ -1,4 +1,4 @@
-"""One watchdog a folder, a socket for our user only, groups that outlive us."""
+"""Tests of the watchdog's state directory: one watchdog per directory, a private socket, and state that survives a restart."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_a_lock_that_cannot_be_opened_is_told(tmp_path: Path) -> None:
 def test_the_socket_is_reached_through_the_longest_path_and_by_us_only(tmp_path: Path) -> None:
     deep = tmp_path / ("x" * 120)
     deep.mkdir()
-    (deep / SOCKET_FILE).touch()  # left by an earlier life
+    (deep / SOCKET_FILE).touch()  # left by an earlier run
     folder = StateDirectory(str(deep))
     with folder.listen():
         assert stat.S_IMODE((deep / SOCKET_FILE).stat().st_mode) == 0o600
@@ -159,7 +159,7 @@ def test_pauses_are_read_back_in_the_same_boot_only(tmp_path: Path, monkeypatch:
 def test_the_last_pause_ends_without_room_for_a_file(tmp_path: Path) -> None:
     folder = StateDirectory(str(tmp_path))
     folder.save_pauses(PAUSED)
-    (tmp_path / f"{PAUSES_FILE}.new").mkdir()  # stands for a full disk
+    (tmp_path / f"{PAUSES_FILE}.new").mkdir()  # simulates a full disk
     with pytest.raises(OSError, match="Is a directory"):
         folder.save_pauses({"g": PAUSED["g"]})
     assert folder.read_pauses() == (PAUSED, [])

@@ -1,4 +1,4 @@
-"""The groups and what is done with them: real processes, real clocks, a made-up data directory."""
+"""Tests of the guard and its groups, with real processes, real clocks and a fake data directory."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ Run = Callable[[Path], int]
 
 
 class Kept:
-    """Where a guard's words and lists go."""
+    """Collects the log lines of a guard, and the groups and pauses that it saves."""
 
     def __init__(self) -> None:
         self.lines: list[str] = []
@@ -92,14 +92,14 @@ def registration(data: Path, group: str = "g", budget_s: float = 0.5) -> Registe
 
 @contextmanager
 def time_stops_at(last: Moment) -> Iterator[None]:
-    """For the guard: however long a process takes to start, no deadline after `last` passes."""
+    """Stop the guard's clock at `last`, so that no later deadline passes however long a process takes to start."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(guard, "read_clocks", lambda: min(host.read_clocks(), last))
         yield
 
 
 def hand_over(watch: Guard, ahead_s: float, epoch: int = 1, group: str = "g") -> Reply:
-    """It arrives in the moment in which it is sent, however busy the machine is."""
+    """Arm the group with a deadline `ahead_s` from now. No time passes during the request, however busy the machine is."""
     now = host.read_clocks()
     ahead = int(ahead_s * NANOSECONDS)
     with pytest.MonkeyPatch.context() as patch:
@@ -124,7 +124,7 @@ def in_production(data: Path, pid: int) -> None:
 
 
 def turn_until(watch: Guard, condition: Callable[[], object]) -> None:
-    """Turn as the loop does, but without its waits."""
+    """Run the guard as the watchdog's loop does, but without sleeping, until `condition` is true."""
     end = time.monotonic() + PATIENCE_S
     while not condition():
         assert time.monotonic() < end
@@ -182,7 +182,7 @@ def test_a_writable_service_is_not_armed_for_a_new_epoch(watch: Guard, data: Pat
     watch.register(registration(data))
     assert isinstance(hand_over(watch, 5, epoch=1), Acknowledged)
     in_production(data, run(data))
-    assert isinstance(watch.register(registration(data.parent)), Refused), "the old place would go unguarded"
+    assert isinstance(watch.register(registration(data.parent)), Refused), "the old directory would go unguarded"
     assert isinstance(hand_over(watch, 6, epoch=1), Acknowledged)
     assert hand_over(watch, 6, epoch=2) == Refused("not_proven", Refusal.NOT_PROVEN.value)
     watch.enforce()
@@ -244,7 +244,7 @@ def test_what_cannot_be_killed_is_told_and_struck_on(watch: Guard, data: Path, r
     watch.register(registration(data, budget_s=0.05))
     run(data)
     with monkeypatch.context() as stuck:
-        stuck.setattr(process, "_kill", lambda *_: None)  # stands for a process in state D
+        stuck.setattr(process, "_kill", lambda *_: None)  # simulates a process in state D
         watch.fence_now("g")
         turn_until(watch, lambda: watch.fence_result("g", host.read_clocks()) == Fenced(left=1, killed=1))
         assert phase(watch) == "fencing"
@@ -369,7 +369,7 @@ def test_it_sleeps_no_longer_than_it_may(watch: Guard, data: Path) -> None:
     watch.enforce()
     assert watch.wait_ns(host.read_clocks()) <= guard.POLL_INTERVAL_NS
     hand_over(watch, 5)
-    assert watch.wait_ns(host.read_clocks()) == NANOSECONDS // 8  # a quarter of fence_budget, for waits that stop in suspend
+    assert watch.wait_ns(host.read_clocks()) == NANOSECONDS // 8  # a quarter of fence_budget, because sleep timers stop during suspend
     hand_over(watch, 5.01)
     hand_over(watch, 0.05, epoch=2)
     assert watch.wait_ns(host.read_clocks()) <= NANOSECONDS // 20
@@ -403,7 +403,7 @@ def test_addresses_are_taken_off_after_the_kill_and_each_time(
         turn_until(watch, lambda number=number: len(seen) == number and phase(watch) == "held")  # type: ignore[misc]
     assert seen == [("192.0.2.100/24", ())] * 3
     assert pid not in service_pids(str(data), UID)
-    assert len([line for line in kept.lines if "EPERM" in line]) == 1  # said once
+    assert len([line for line in kept.lines if "EPERM" in line]) == 1  # logged once
 
 
 def test_what_will_not_die_loses_its_address_all_the_same(watch: Guard, data: Path, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -435,11 +435,11 @@ def test_a_pause_is_kept_before_it_begins_and_forgotten_before_it_ends(watch: Gu
     assert watch.suspend(Suspend("g", 1)) == Done()
     assert [(name, deadline.epoch) for name, deadline in kept.pauses.items()] == [("g", 1)]
     kept.broken = True
-    assert watch.suspend(Suspend("g", 1)) == Done()  # as each renewal in a pause says it again
+    assert watch.suspend(Suspend("g", 1)) == Done()  # each renewal during a pause repeats the request
     assert isinstance(hand_over(watch, 6), Refused)
     assert phase(watch) == "paused"
     kept.broken = False
-    assert isinstance(hand_over(watch, 0.01), Refused)  # backwards: the pause stands, and stays kept
+    assert isinstance(hand_over(watch, 0.01), Refused)  # an earlier deadline is refused, so the pause remains, also on disk
     assert list(kept.pauses) == ["g"]
     assert isinstance(hand_over(watch, 6), Acknowledged)
     assert kept.pauses == {}
@@ -455,7 +455,7 @@ def test_a_pause_that_ends_otherwise_is_forgotten_too(watch: Guard, kept: Kept, 
     else:
         kept.broken = True
         watch.fence_now("g")
-        turn_until(watch, lambda: phase(watch) == "held")  # a fence waits for no disk
+        turn_until(watch, lambda: phase(watch) == "held")  # a fence does not wait for the disk
         assert list(kept.pauses) == ["g"]
         kept.broken = False
     turn_until(watch, lambda: kept.pauses == {})

@@ -1,4 +1,4 @@
-"""When the reset device is fed. Tenths of a second count, so the clock stands still."""
+"""Tests of when keepalives are sent to the reset device. Tenths of a second matter, so the clock is stopped."""
 
 from pathlib import Path
 
@@ -18,7 +18,7 @@ def test_a_device_is_fed_only_while_it_would_still_reset_before_the_lease_is_ove
     watch = Guard(kept.lines.append, kept)
     assert hungry(watch, TWO_S, 0) == ""
     watch.register(registration(tmp_path))
-    assert hungry(watch, TWO_S, 1000) == ""  # nothing was handed over: nothing here is writable
+    assert hungry(watch, TWO_S, 1000) == ""  # nothing was armed, so nothing here is writable
     hand_over(watch, 3)
     assert hungry(watch, TWO_S, 1.4) == ""
     assert hungry(watch, TWO_S, 1.6) == "the lease of g has not been renewed"
@@ -27,8 +27,8 @@ def test_a_device_is_fed_only_while_it_would_still_reset_before_the_lease_is_ove
     assert hungry(watch, TWO_S, 1.6) == ""
     watch._watches["g"].longest_lease_ns = TEN_S
     hand_over(watch, 5.1)
-    assert watch.group_with_shorter_lease(TEN_S) == ""  # the longest of this epoch counts, not the last
-    hand_over(watch, 1, epoch=2)  # another epoch begins anew: now two seconds are longer than any lease
+    assert watch.group_with_shorter_lease(TEN_S) == ""  # the longest lease of this epoch counts, not the last
+    hand_over(watch, 1, epoch=2)  # a new epoch resets that, so two seconds is now longer than any lease
     assert (watch.group_with_shorter_lease(TWO_S), hungry(watch, TWO_S, 1.6)) == ("g", "")
     hand_over(watch, 4, epoch=2)
     watch.suspend(Suspend("g", 2))

@@ -1,4 +1,4 @@
-"""Groups that are no Postgres: real processes in a folder; addresses of which a stand-in tells."""
+"""Tests of groups other than Postgres: real processes in a directory, and addresses whose presence is faked."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_what_runs_already_lives_until_its_first_deadline(watch: Guard, kept: Ke
     later = Moment(now.boot_ns + NANOSECONDS, now.raw_ns + NANOSECONDS)
     first = registration(tmp_path)._replace(kind=TargetKind.FOLDER.value, epoch=1, boot_ns=later.boot_ns, raw_ns=later.raw_ns, nonce="n")
     assert watch.register(first) == Done()
-    assert list(kept.groups) == ["g"], "a watchdog that is started anew holds it"
+    assert list(kept.groups) == ["g"], "a restarted watchdog still guards it"
     again = [watch.register(first), watch.register(first._replace(group="other"))]
     assert [answer.reason for answer in again if isinstance(answer, Refused)] == ["not_proven", "armed"], "it is guarded already"
     last = Moment(later.boot_ns - NANOSECONDS // 10, later.raw_ns - NANOSECONDS // 10)
@@ -89,7 +89,7 @@ def test_what_ran_already_and_got_no_lease_is_left_as_it_ran(watch: Guard, kept:
 
 
 def test_a_trial_ends_when_the_service_is_registered_for_good(watch: Guard, kept: Kept, tmp_path: Path) -> None:
-    """It stopped before it got a lease. Its agent counts on the registration, and does not send it again."""
+    """The service stopped before it got a lease. Its agent relies on the registration, and does not send it again."""
     now = host.read_clocks()
     for_good = registration(tmp_path)._replace(kind=TargetKind.FOLDER.value)
     first = for_good._replace(epoch=1, boot_ns=now.boot_ns + 600 * NANOSECONDS, raw_ns=now.raw_ns + 600 * NANOSECONDS, nonce="n")
@@ -99,7 +99,7 @@ def test_a_trial_ends_when_the_service_is_registered_for_good(watch: Guard, kept
 
 
 def test_one_that_may_no_longer_see_is_not_armed_anew(watch: Guard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Registered in a life that had more rights. What is armed already it goes on with."""
+    """The group was registered when the watchdog had more privileges. An epoch that is already armed can still be extended."""
     assert watch.register(registration(tmp_path)._replace(kind=TargetKind.FOLDER.value)) == Done()
     assert isinstance(hand_over(watch, 5), Acknowledged)
     monkeypatch.setattr(guard, "can_kill", lambda _: False)
@@ -108,7 +108,7 @@ def test_one_that_may_no_longer_see_is_not_armed_anew(watch: Guard, tmp_path: Pa
 
 
 def test_what_is_armed_goes_along_with_a_service_that_moved(watch: Guard, tmp_path: Path, run: Run) -> None:
-    """A container made anew works in another place. The old one was guarded on, and the deadline killed nobody."""
+    """Regression test: a recreated container had another directory. The old one stayed guarded, so the deadline killed nothing."""
     before = registration(tmp_path / "before")._replace(kind=TargetKind.FOLDER.value)
     assert watch.register(before) == Done()
     with time_stops_at(host.read_clocks()):
@@ -133,8 +133,8 @@ def test_of_addresses_alone_the_host_loses_them(watch: Guard, kept: Kept, monkey
     monkeypatch.setattr(places, "is_assigned", lambda address: address in here)
     request = Register("g", "", UID, 0.5, ("192.0.2.100/24",), TargetKind.ADDRESSES.value)
     assert watch.register(request) == Done()
-    assert watch.register(request._replace(group="other")) == Done(), "nothing is no place that two could have"
-    assert isinstance(hand_over(watch, 5), Refused), "nobody is armed anew while the address still stands here"
+    assert watch.register(request._replace(group="other")) == Done(), "two groups without a directory do not conflict"
+    assert isinstance(hand_over(watch, 5), Refused), "no new epoch is armed while the address is assigned"
     eventually(lambda: watch.enforce() or not here)
     eventually(lambda: watch.enforce() or isinstance(hand_over(watch, 0.05), Acknowledged))
     here.add("192.0.2.100/24")
@@ -147,7 +147,7 @@ def test_of_addresses_alone_the_host_loses_them(watch: Guard, kept: Kept, monkey
 def test_a_unit_that_it_may_not_kill_is_refused(
     watch: Guard, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capabilities: bytes, is_taken: bool
 ) -> None:
-    """The shipped unit runs it as postgres, without CAP_KILL: a deadline over another user's unit would be none."""
+    """The shipped unit runs the watchdog as postgres, without CAP_KILL, so it could not enforce a deadline on another user's unit."""
     monkeypatch.setattr(os, "geteuid", lambda: 4242)
     monkeypatch.setattr(places, "read_cached", lambda *_: b"Uid:\t4242\nCapEff:\t" + capabilities + b"\n")
     answer = watch.register(registration(tmp_path)._replace(kind=TargetKind.CGROUP.value, uid=0))

@@ -1,4 +1,4 @@
-"""Speaking never blocks and never fails; protections are told as they are."""
+"""Tests of the watchdog's use of the host: the clocks, logging that never blocks or fails, and supervisor notifications."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from agent.watchdog.host import StderrLog, Supervisor
 
 @pytest.fixture
 def stderr() -> Iterator[int]:
-    """Lets a test put something else in the place of descriptor 2, which is put back afterwards."""
+    """Let a test replace file descriptor 2, and restore it afterwards."""
     saved = os.dup(2)
     yield 2
     os.dup2(saved, 2)

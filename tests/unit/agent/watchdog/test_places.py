@@ -1,4 +1,4 @@
-"""Real processes in a folder and in a cgroup, and real addresses."""
+"""Tests of the kinds of target, with real processes in a directory and in a cgroup, and real addresses."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_of_a_service_that_runs_everywhere_the_agents_note_speaks_of_one_very_pr
     target = Target(str(tmp_path), UID, 0.5, kind=TargetKind.NOTED.value)
     note = tmp_path / ROLE_FILE
     eventually(lambda: pids_of(target) == (sleeper.pid,))
-    assert is_active(target) is None, "nobody told it anything: it is neither armed nor fenced"
+    assert is_active(target) is None, "without a role file, it is neither armed nor fenced"
     ticks = start_ticks(sleeper.pid)
     for text, active in (("leader", True), ("standby", False)):
         note.write_text(f"{text} {sleeper.pid} {ticks}\n")
@@ -72,14 +72,14 @@ def test_of_a_service_that_runs_everywhere_the_agents_note_speaks_of_one_very_pr
 
 
 def test_the_noted_process_is_known_wherever_it_works(tmp_path: Path, sleeper: subprocess.Popen[bytes]) -> None:
-    """Redis changes its working directory with CONFIG SET dir, and goes on leading."""
+    """Redis changes its working directory with CONFIG SET dir, and remains the primary."""
     (tmp_path / "data").mkdir()
     target = Target(str(tmp_path / "data"), UID, 0.5, kind=TargetKind.NOTED.value)
     assert is_active(target) is False
     (tmp_path / "data" / ROLE_FILE).write_text(f"leader {sleeper.pid} {start_ticks(sleeper.pid)}\n")
     assert (is_active(target), pids_of(target)) == (True, (sleeper.pid,))
     assert kill_target(target) == (sleeper.pid,)
-    eventually(lambda: pids_of(target) == (), what="a zombie is over")
+    eventually(lambda: pids_of(target) == (), what="a zombie does not count")
     assert is_active(target) is False
 
 
@@ -96,7 +96,7 @@ def test_a_cgroup_dies_whole(cgroup: Path, sleeper: subprocess.Popen[bytes]) -> 
 
 @pytest.mark.parametrize(("capabilities", "may"), [(0, False), (1 << 5, False), (1 << 19, False), (1 << 5 | 1 << 19, True)])
 def test_root_may_lack_the_right_to_see(monkeypatch: pytest.MonkeyPatch, capabilities: int, may: bool) -> None:
-    """A unit's CapabilityBoundingSet made a root's watchdog blind: it found no process, and called the service fenced."""
+    """Regression test: a CapabilityBoundingSet hid processes from a root watchdog, which then reported the service as fenced."""
     monkeypatch.setattr(places, "_capabilities", lambda: capabilities)
     assert can_kill(Target("/srv/pg", UID + 1, 0.5)) is may
     assert can_kill(Target("/srv/pg", UID, 0.5))

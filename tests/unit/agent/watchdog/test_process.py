@@ -1,4 +1,4 @@
-"""Killing real processes: whole trees, forking ones, stopped ones, and nobody else's."""
+"""Tests of killing real processes: whole trees, forking and stopped processes, and never unrelated ones."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ Start = Callable[..., subprocess.Popen[bytes]]
 FORKING = """
 import os, time
 end = time.monotonic() + 20
-while time.monotonic() < end:          # a chain: each one makes the next, and lives a little longer, so that one look takes less
+while time.monotonic() < end:          # a chain: each process forks the next, and then lives longer than one scan takes
     time.sleep(0.02)
     if os.fork():
         time.sleep(0.3)
@@ -50,7 +50,7 @@ time.sleep(60)
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
-    """Starts a program that works in the folder; whatever is left of it is ended after the test."""
+    """Return a function that starts a program in the directory. Any remaining processes are killed after the test."""
     with ExitStack() as stack:
 
         def run(*command: str, cwd: Path = tmp_path) -> subprocess.Popen[bytes]:
@@ -150,7 +150,7 @@ def test_two_empty_looks_are_no_proof(tmp_path: Path, monkeypatch: pytest.Monkey
         (),
         (),
         (),
-    ]  # a parent ended meanwhile, and its child had not been there yet
+    ]  # a parent exited during the scan, before its child was listed
     monkeypatch.setattr(process, "kill_once", lambda *_: looks.pop(0))
     assert kill_tree(str(tmp_path), UID, 5) == KillResult(left=0, killed=1)
     assert looks == []
@@ -174,7 +174,7 @@ def test_a_zombie_does_not_count(start: Start, tmp_path: Path) -> None:
 
 def test_what_cannot_be_killed_is_told_when_the_budget_ends(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     start()
-    monkeypatch.setattr(process, "_kill", lambda *_: None)  # stands for a process in state D
+    monkeypatch.setattr(process, "_kill", lambda *_: None)  # simulates a process in state D
     began = time.monotonic()
     assert kill_tree(str(tmp_path), UID, 0.05) == KillResult(left=1, killed=1)
     assert 0.05 <= time.monotonic() - began < PATIENCE_S
@@ -217,7 +217,7 @@ def test_one_free_file_descriptor_is_enough(start: Start, tmp_path: Path) -> Non
 
 
 def test_no_other_file_system_is_asked(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A shell on a network file system that hung kept the whole fence waiting."""
+    """Regression test: a shell on a hung network file system blocked the whole fence."""
     inner = tmp_path / "inner"
     inner.mkdir()
     member = start()
@@ -225,7 +225,7 @@ def test_no_other_file_system_is_asked(start: Start, tmp_path: Path, monkeypatch
     plain = os.stat
 
     def stat(path: object, **more: bool) -> os.stat_result:
-        assert path != f"/proc/{other.pid}/cwd", "it hangs"
+        assert path != f"/proc/{other.pid}/cwd", "this call would hang"
         return plain(path, **more)  # type: ignore[call-overload,no-any-return]
 
     monkeypatch.setattr(process.os, "stat", stat)
@@ -233,7 +233,7 @@ def test_no_other_file_system_is_asked(start: Start, tmp_path: Path, monkeypatch
 
 
 def test_on_a_broken_disk_the_service_is_still_seen(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """XFS answers everything with EIO once it has shut down, and a Postgres there may go on from memory: nobody seen is no proof."""
+    """After a shutdown, XFS fails every call with EIO, while Postgres may keep running from memory. It must still be found."""
     inner = tmp_path / "inner"
     inner.mkdir()
     member = start()
@@ -253,7 +253,7 @@ def test_on_a_broken_disk_the_service_is_still_seen(start: Start, tmp_path: Path
 def test_a_neighbour_with_the_same_inode_on_another_disk_is_spared(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, broken: str
 ) -> None:
-    """Disks that are made alike number their folders alike."""
+    """Disks that are formatted the same way give their directories the same inode numbers."""
     other = tmp_path / "other"
     other.mkdir()
     neighbour = start(cwd=other)
@@ -299,4 +299,4 @@ def test_a_look_over_300_processes_is_cheap(start: Start, tmp_path: Path) -> Non
         began_s = time.thread_time()
         assert service_pids(str(tmp_path), UID) == (member.pid,)
         best_s = min(best_s, time.thread_time() - began_s)
-    assert best_s < 0.03  # of this thread's own time; measured: 2.5 ms
+    assert best_s < 0.03  # CPU time of this thread; 2.5 ms when measured

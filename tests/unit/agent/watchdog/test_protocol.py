@@ -1,4 +1,4 @@
-"""Messages: what goes over comes back the same, and nothing else is believed."""
+"""Tests of the watchdog's messages. Valid ones survive encoding and decoding, and all others are rejected."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ def test_a_message_with_a_wrong_field_is_refused_or_whole(kind: dict[str, object
 
 
 def test_addresses_may_be_left_out_and_must_be_addresses() -> None:
-    """An agent without any speaks as it did before there were any, and an older one is understood."""
+    """A request without addresses is encoded as in older versions, so older agents and watchdogs remain compatible."""
     plain = Register("g", "/data", 5, 0.5)
     assert "addresses" not in json.loads(encode(plain))
     assert decode_request(encode(plain)) == plain
@@ -161,7 +161,7 @@ def test_addresses_may_be_left_out_and_must_be_addresses() -> None:
 
 
 def test_a_service_without_a_folder_is_named_as_what_it_is() -> None:
-    """Of a Postgres nothing more is said than before there were others."""
+    """A request for Postgres is encoded as it was before other kinds existed."""
     plain = Register("g", "/data", 5, 0.5)
     assert "kind" not in json.loads(encode(plain))
     bare = Register("g", "", 5, 0.5, ("192.0.2.100/24",), "addresses")

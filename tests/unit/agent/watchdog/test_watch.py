@@ -1,4 +1,4 @@
-"""When a device that resets the machine is fed for a group, and when it is not."""
+"""Tests of when a group allows keepalives to the device that resets the host."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def reason(watch: GuardedGroup, now_s: float, timeout_s: float) -> str:
     [
         (100.0, 4, ""),
         (101.4, 4, ""),
-        (101.6, 4, UNRENEWED),  # fed now it would reset at 105.6; the lease is over at 105, and the fence at 105.5
+        (101.6, 4, UNRENEWED),  # a keepalive now would delay the reset to 105.6, but the lease ends at 105 and the fence at 105.5
         (104.4, 1, ""),
         (104.6, 1, UNRENEWED),
         (107.0, 1, UNRENEWED),
@@ -53,7 +53,7 @@ def test_nothing_handed_over_needs_no_reset() -> None:
 
 
 def test_one_late_renewal_does_not_make_a_fitting_device_a_last_resort() -> None:
-    watch = group(101.0)  # what was handed over last had a second left; in this epoch there were five
+    watch = group(101.0)  # the last deadline had a second left, but the longest in this epoch had five
     assert longest_lease_and_budget_ns(watch) == at(5.5).raw_ns
     assert reason(watch, 100.0, 4) == UNRENEWED
 
@@ -68,7 +68,7 @@ def test_a_fence_over_its_budget_is_a_reason_for_every_device(end_s: float | Non
 
 
 def test_a_fence_that_was_asked_for_early_still_has_to_end_before_the_lease() -> None:
-    """It takes the deadline away; what was handed over stands until the proof."""
+    """A requested fence clears the deadline, but the lease's end still applies until the fence has succeeded."""
     watch = group(103.0, budget_s=5.0)
     watch.fence = Fence(at(101.0), "the agent asked for it")
     assert reason(watch, 101.5, 6) == ""

@@ -1,4 +1,4 @@
-"""The process itself: how it is called, what it imports, what ends it and what does not."""
+"""Tests of the watchdog process: its arguments, its imports, and what does and does not make it exit."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
 
 @pytest.fixture
 def member(tmp_path: Path) -> Iterator[Path]:
-    """A data directory that a process works in, of a service that cannot be proven not writable."""
+    """Return a data directory in which a process works, so that its service cannot be proven not writable."""
     data = tmp_path / "data"
     data.mkdir()
     with subprocess.Popen(["/bin/sleep", "60"], cwd=data) as child:
@@ -146,7 +146,7 @@ def test_signals_that_end_others_do_not_end_it(start: Start) -> None:
 
 
 def fences_in_time(running: Running, data: Path, meanwhile: Callable[[], object]) -> None:
-    """Armed for a second, disturbed, and the service is dead within the budget after it."""
+    """Arm the watchdog for one second, call `disturb`, and assert that the service is killed after the deadline."""
     data.mkdir(exist_ok=True)
     running.ask(Register("g", str(data), UID, BUDGET_S))
     deadline = time.monotonic() + 1.0
@@ -165,7 +165,7 @@ def test_it_fences_in_time_after_any_signal(start: Start, tmp_path: Path, name: 
 
 
 def test_the_loss_of_its_terminal_does_not_end_it(start: Start, tmp_path: Path) -> None:
-    """Its controlling one: the kernel sends SIGHUP, and each line for people fails from then on."""
+    """The kernel sends SIGHUP, and every write to the log fails from then on."""
     controller, terminal = os.openpty()
 
     def take_terminal() -> None:
@@ -181,7 +181,7 @@ def test_the_loss_of_its_terminal_does_not_end_it(start: Start, tmp_path: Path) 
 
 @pytest.mark.parametrize("is_read", [True, False])
 def test_a_log_that_takes_no_more_holds_up_no_fence(start: Start, tmp_path: Path, is_read: bool) -> None:
-    """A pipe that is full, and one whose reader is gone."""
+    """The log is a pipe that is either full or has no reader."""
     reading, writing = os.pipe()
     running = start(stdout=writing, stderr=writing)
     if is_read:
@@ -189,7 +189,7 @@ def test_a_log_that_takes_no_more_holds_up_no_fence(start: Start, tmp_path: Path
         with contextlib.suppress(BlockingIOError):
             while True:
                 os.write(writing, b"x")
-        os.set_blocking(writing, True)  # one description, its one too: a write of its own would wait now
+        os.set_blocking(writing, True)  # the watchdog shares this file description, so its writes would now block
     else:
         os.close(reading)
     fences_in_time(running, tmp_path / "data", lambda: running.process.send_signal(signal.SIGTERM))
@@ -227,7 +227,7 @@ sys.exit(watchdog.main(["--state-dir", sys.argv[1]]))
 
 
 def test_whoever_can_reach_it_can_also_ask_it_to_end(tmp_path: Path) -> None:
-    """It was killed by the signal when that came right after the socket, whatever an earlier life had left it to hold."""
+    """Regression test: a signal right after the socket was created killed the watchdog, even with groups to guard from an earlier run."""
     done = subprocess.run([sys.executable, "-c", ASKED_AS_IT_LISTENS, tmp_path], check=False, capture_output=True, text=True, timeout=240)
     assert (done.returncode, "exiting on request" in done.stderr) == (0, True), done.stderr
 
@@ -244,10 +244,10 @@ def test_it_refuses_to_end_while_it_is_needed_and_then_does_its_duty(start: Star
         for _ in range(2):
             refusals = running.log.read_text().count("cannot exit yet")
             running.process.send_signal(signal.SIGTERM)
-            eventually(functools.partial(refused_again, running, refusals), what="it says so")
+            eventually(functools.partial(refused_again, running, refusals), what="it logs the refusal")
         assert service.poll() is None
         assert service.wait(10) == -signal.SIGKILL
-    assert running.process.wait(10) == 0  # the wish stands: a machine that shuts down asks once only
+    assert running.process.wait(10) == 0  # the request stays pending, because a shutdown sends the signal only once
     assert "the lease expired" in running.log.read_text()
 
 
@@ -324,14 +324,14 @@ def test_a_restarted_one_goes_on_with_a_pause(start: Start, member: Path) -> Non
         second.process.kill()
         second.process.wait()
         start()
-        assert service.wait(10) == -signal.SIGKILL  # armed when it died: a successor holds
+        assert service.wait(10) == -signal.SIGKILL  # it was armed when it died, so its successor fences the primary
 
 
 # ------------------------------------------------------------------ the device that resets the machine
 
 
 def taken(reading: int) -> bytes:
-    """What the device took since the last look."""
+    """Return what was written to the device since the last read."""
     with contextlib.suppress(BlockingIOError):
         return os.read(reading, 1000)
     return b""
@@ -351,10 +351,11 @@ def test_the_device_is_fed_until_a_lease_runs_out_and_again_after_its_fence(star
     running.ask(Register("g", str(data), UID, BUDGET_S))
     began = time.monotonic()
     assert isinstance(running.arm(1.2), protocol.Acknowledged)
-    end = began + 1.2  # the lease ends then or later; its fence, and the food after it, take a few milliseconds
+    end = began + 1.2  # the lease ends then or later; the fence and the next keepalive take a few milliseconds
     last_fed = 0.0
     while (now := time.monotonic()) < end:
-        if select.select([reading], [], [], min(0.02, end - now))[0] and set(taken(reading)) == {0} and time.monotonic() < end:
+        is_readable = select.select([reading], [], [], min(0.02, end - now))[0]
+        if is_readable and set(taken(reading)) == {0} and time.monotonic() < end:
             last_fed = time.monotonic()
     assert began < last_fed <= end + BUDGET_S - 1.0 + 0.2  # so it would reset before the budget is over
     eventually(lambda: taken(reading), what="the fence succeeded, so it is fed again")

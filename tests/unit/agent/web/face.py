@@ -1,4 +1,4 @@
-"""A StatusSource that is a value: what the agent would say, as a test wants it said. And a client that tells all of an answer."""
+"""A fake agent whose API responses a test can set, the real server around it, and a small HTTP client."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ LOSSY_PLAN = replace(PLAN, order=Order(REQUEST, 3, DataLoss("the member lacks 1 
 
 @dataclass
 class Face:
-    """What the agent would say."""
+    """A stand-in for the agent behind the HTTP API. It returns the values in its fields, and records the requests that it gets."""
 
     document: StatusDocument = field(default_factory=document)
     ready: tuple[bool, str] = (True, "it heard the coordinator 0.1 s ago")
@@ -67,7 +67,7 @@ class Face:
     events: EventLog = field(default_factory=lambda: EventLog(StillClock(), structlog.get_logger()))
     planned: OrderPlan = PLAN
     submitted: list[tuple[OrderRequest, str, bool]] = field(default_factory=list)
-    """Each order's request and token, and whether it accepts a loss."""
+    """The request and token of each order, and whether it accepts data loss."""
     stored: Order | None = None
     on_submit: Callable[[], None] | None = None
     withdrawn_as: tuple[str, str] | None = None
@@ -193,7 +193,7 @@ class Face:
 
 @asynccontextmanager
 async def serving(face: Face, access: Access | None = None, tls: ApiTls | None = None) -> AsyncIterator[int]:
-    """The real server on a loopback port, as the agent starts it; its port."""
+    """Serve the fake agent with the real server on a loopback port, as the agent does, and yield the port."""
     metrics = Metrics()
     metrics.set_subjects([CheckKey("pg-alive", "postgres", "liveness")], ["pg-main"])
     running = await serve(make_app(face.sources, metrics, access or Access()), "127.0.0.1", 0, tls)
@@ -205,7 +205,7 @@ async def serving(face: Face, access: Access | None = None, tls: ApiTls | None =
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """An answer."""
+    """An HTTP response."""
 
     status: int
     body: bytes
@@ -213,7 +213,7 @@ class Said:
 
 
 async def ask(port: int, path: str, method: str = "GET", **options: object) -> Said:
-    """One request; `options` are aiohttp's."""
+    """Send one request. `options` are passed to aiohttp."""
     timeout = aiohttp.ClientTimeout(total=PATIENCE_S)
     async with (
         aiohttp.ClientSession(timeout=timeout, trust_env=False) as session,

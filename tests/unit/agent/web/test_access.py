@@ -20,7 +20,7 @@ REBOUND = {"Host": "evil.example"}
 
 
 def tokens() -> Tokens:
-    import hashlib  # noqa: PLC0415 - beside its one use
+    import hashlib  # noqa: PLC0415 - only used here
 
     def known(token: str, name: str, role: Role) -> tuple[bytes, Bearer]:
         return hashlib.sha256(token.encode()).digest(), Bearer(name, frozenset({role}))
@@ -129,7 +129,8 @@ async def test_another_user_of_this_host_may_not(uid: int | None, sentence: str,
     async def says(*_: object) -> int | None:
         return uid
 
-    monkeypatch.setattr(access, "uid_of_peer", says)  # a second user is not to be had everywhere; local_peer's own test asks the kernel
+    # A second user is not available everywhere; test_local_peer.py queries the real kernel.
+    monkeypatch.setattr(access, "uid_of_peer", says)
     said, face = await write(OPEN, {})
     assert said.status == 403
     assert sentence in json.loads(said.body)["error"]

@@ -50,7 +50,7 @@ async def test_metrics_are_for_prometheus() -> None:
     assert other.body.endswith(b"# EOF\n")
 
 
-# ------------------------------------------------------------------ intents
+# ------------------------------------------------------------------ operator requests
 
 
 async def post(face: Face, body: object, content_type: str = "application/json") -> Said:
@@ -129,7 +129,7 @@ async def test_what_the_coordinator_says_is_passed_on(error: CoordinationError, 
     said = await post(Face(error=error), {"kind": "pause", "group": "pg-main"})
     sentence = json.loads(said.body)["error"]
     assert (said.status, sentence.partition(".")[0]) == (status, str(error))
-    assert ("may still have been recorded" in sentence) is (status == 503), "a repetition would be a second order"
+    assert ("may still have been recorded" in sentence) is (status == 503), "a retry would submit a second request"
 
 
 async def test_a_coordinator_that_hangs_is_waited_for_so_long_only(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -143,7 +143,7 @@ async def test_a_coordinator_that_hangs_is_waited_for_so_long_only(monkeypatch: 
 
 
 async def read_events(answer: aiohttp.ClientResponse, count: int) -> list[dict[str, str]]:
-    """The next events of a stream, each as its fields."""
+    """Read the next events of a stream, and return the fields of each."""
     events: list[dict[str, str]] = []
     async with asyncio.timeout(60):
         while len(events) < count:
@@ -169,7 +169,7 @@ async def test_events_as_they_happen_and_again_after_a_break() -> None:
         async with session.get(f"http://127.0.0.1:{port}/api/v1/events", headers=headers) as stream:
             assert (await read_events(stream, 1))[0]["id"] == now["id"]
         async with session.get(f"http://127.0.0.1:{port}/api/v1/events", headers={"Last-Event-ID": "another-life:2"}) as stream:
-            assert len(await read_events(stream, 3)) == 3, "numbers of another life mean nothing: all that is kept"
+            assert len(await read_events(stream, 3)) == 3, "an ID from another agent process replays all stored events"
 
 
 async def test_a_listener_that_goes_makes_room(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -181,14 +181,14 @@ async def test_a_listener_that_goes_makes_room(monkeypatch: pytest.MonkeyPatch) 
         assert (refused.status, json.loads(refused.body)["error"]) == (503, "too many event listeners (the limit is 16)")
         for stream in streams:
             stream.close()
-        await eventually_async(lambda: not face.events.listeners, 10, "the listeners are still there")
+        await eventually_async(lambda: not face.events.listeners, 10, "the listeners are removed")
 
 
 async def test_a_slow_listener_is_told_what_it_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("agent.reporting.events.MAX_QUEUED", 3)
     face = Face()
     async with serving(face) as port, aiohttp.ClientSession() as session, session.get(f"http://127.0.0.1:{port}/api/v1/events") as stream:
-        await eventually_async(lambda: bool(face.events.listeners), 5, "nobody listens")
+        await eventually_async(lambda: bool(face.events.listeners), 5, "the listener is registered")
         (listener,) = face.events.listeners
         for number in range(10):
             face.events.note(EventKind.LEASE_TAKEN, "pg-main", 3, str(number))
@@ -206,7 +206,7 @@ async def test_streams_end_when_the_agent_stops() -> None:
             await stream.content.read()
 
 
-# ------------------------------------------------------------------ what a Sentinel's scripts say
+# ------------------------------------------------------------------ events from Sentinel's scripts
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,7 @@ async def test_whoever_has_few_connections_is_served_however_many_others_hold(mo
         assert await is_served("127.0.0.4")
         assert not await is_served("127.0.0.5")
         held.pop(0).close()
-        await eventually_async(lambda: is_served("127.0.0.5"), 5, "a place that was given back is taken")
+        await eventually_async(lambda: is_served("127.0.0.5"), 5, "the freed connection slot is reused")
         for writer in held:
             writer.close()
 

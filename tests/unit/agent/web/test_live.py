@@ -50,7 +50,7 @@ async def test_only_so_many_pages_listen_and_one_that_goes_makes_room(monkeypatc
             async with session.get(url) as again:
                 return again.status == 200
 
-        await eventually_async(has_room, 10, "there is room again")
+        await eventually_async(has_room, 10, "a new stream is accepted")
         pages[1].close()
 
 
@@ -58,4 +58,6 @@ async def test_while_nobody_listens_nobody_looks(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(live, "KEEPALIVE_INTERVAL_S", 0.05)
     async with serving(Face()) as port, aiohttp.ClientSession() as session:
         (await session.get(f"http://127.0.0.1:{port}/api/v1/live")).close()
-        await eventually_async(lambda: not [t for t in asyncio.all_tasks() if t.get_name() == "look for pages"], 10, "it looks no more")
+        await eventually_async(
+            lambda: not [t for t in asyncio.all_tasks() if t.get_name() == "look for pages"], 10, "the polling task ends"
+        )

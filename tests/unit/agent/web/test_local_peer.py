@@ -34,7 +34,7 @@ def test_a_coat_of_ipv6_is_taken_off() -> None:
 
 
 def test_a_connection_that_its_owner_closed_is_nobodys() -> None:
-    """The kernel shows it as user 0: whoever closes at once must not become root."""
+    """The kernel reports it as UID 0, and a client that closes at once must not be treated as root."""
     client, server = connected(socket.AF_INET, "127.0.0.1")
     with server:
         peer = server.getpeername()

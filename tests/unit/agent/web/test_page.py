@@ -29,5 +29,5 @@ async def test_no_other_file_is_given(name: str) -> None:
 async def test_it_needs_no_internet_and_makes_no_html_of_data(name: str) -> None:
     async with serving(Face()) as port:
         text = (await ask(port, f"/static/{name}")).body.decode()
-    text = text.replace('xmlns="http://www.w3.org/2000/svg"', "")  # a name, and no address
+    text = text.replace('xmlns="http://www.w3.org/2000/svg"', "")  # an XML namespace, which is never fetched
     assert not re.search(r"https?://|innerHTML|insertAdjacentHTML|document\.write|eval\(|style=", text)

@@ -1,4 +1,4 @@
-"""The peers' endpoint on a real server, asked by hand: what comes in, and what does not."""
+"""Tests which hand-built requests the failsafe peer endpoint of a real server accepts."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Desk:
 
 @dataclass
 class Peer:
-    """Another agent, by hand."""
+    """A hand-written client that acts as another agent."""
 
     serving: RunningServer
     desk: Desk

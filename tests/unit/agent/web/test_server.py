@@ -63,7 +63,7 @@ async def test_a_port_that_is_taken_is_one_line() -> None:
 
 
 async def test_a_name_that_means_this_host_alone_is_told() -> None:
-    """As `pg1` does where /etc/hosts has `127.0.1.1 pg1`: the agent listened for itself, and nobody knew why the others do not hear it."""
+    """With `127.0.1.1 pg1` in /etc/hosts, the agent would listen only on loopback, with no hint why other nodes cannot reach it."""
     for host, told in (("127.1", 1), ("127.0.0.1", 0)):
         with capture_logs() as lines:
             listening = await serve(web.Application(), host, 0)
@@ -76,7 +76,7 @@ async def test_an_address_that_is_not_ours_is_one_line() -> None:
         await serve(make_app(Face().sources, Metrics(), Access()), "203.0.113.1", 0)
 
 
-# ------------------------------------------------------------------ clients that are slow
+# ------------------------------------------------------------------ slow clients
 
 
 async def ends_within(reader: asyncio.StreamReader, seconds: float) -> None:
@@ -109,7 +109,7 @@ async def test_who_sends_no_whole_body_is_cut_off(monkeypatch: pytest.MonkeyPatc
 async def test_who_does_not_read_its_answer_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "REQUEST_TIMEOUT_S", 0.3)
     face = Face()
-    face.entries *= 100_000  # some ten megabytes: more than the kernel keeps for whoever does not read
+    face.entries *= 100_000  # about 10 MB, more than the kernel buffers for a client that does not read
     async with serving(face) as port:
         with socket.create_connection(("127.0.0.1", port), timeout=10) as client:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -119,14 +119,14 @@ async def test_who_does_not_read_its_answer_is_cut_off(monkeypatch: pytest.Monke
 
 
 def read_slowly(client: socket.socket) -> int:
-    """Wait until the server has cut us off, then count what is left."""
-    import time  # noqa: PLC0415 - beside its one use
+    """Read one byte at a time until the server disconnects, and return the number of bytes received."""
+    import time  # noqa: PLC0415 - only used here
 
     deadline_s = time.monotonic() + 5
     total = 0
     while time.monotonic() < deadline_s:
         try:
-            client.send(b"x")  # a connection that was aborted refuses this
+            client.send(b"x")  # fails once the connection has been aborted
             received = client.recv(1)
         except OSError:
             return total
@@ -196,7 +196,7 @@ def test_bad_tls_files_are_one_line(tls: tuple[ApiTls, trustme.CA], tmp_path: Pa
 
 @pytest.mark.parametrize("turns", range(6))
 async def test_whoever_connects_while_it_closes_is_closed_too(turns: int) -> None:
-    """However far the loop has come with the connection."""
+    """This holds however far the event loop has got with accepting the connection."""
     listening = await serve(web.Application(), "127.0.0.1", 0)
     with socket.create_connection(("127.0.0.1", listening.port)) as client:
         client.settimeout(0)

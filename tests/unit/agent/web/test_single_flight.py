@@ -16,7 +16,7 @@ from tests.unit.agent.web.face import Face, ask, serving
 
 
 class Counting(Face):
-    """Counts how often the whole document was made."""
+    """Counts how often the status document is built."""
 
     made = 0
 
@@ -51,7 +51,7 @@ async def test_metrics_are_written_once_a_second_and_then_anew(monkeypatch: pyte
         async def is_new() -> bool:
             return b'version="another"' in (await ask(port, "/metrics")).body
 
-        await eventually_async(is_new, 5, "the kept answer is forgotten")
+        await eventually_async(is_new, 5, "the cached response expires")
 
 
 async def test_a_status_is_as_of_now() -> None:
@@ -74,7 +74,7 @@ async def test_a_long_answer_is_packed_for_those_who_understand_it_and_whole_for
             assert answer.headers["Cache-Control"] == "no-store"
         async with session.head(url, headers={"Accept-Encoding": "identity"}) as answer:
             assert (answer.status, int(answer.headers["Content-Length"])) == (200, len(plain))
-        async with session.get(f"http://127.0.0.1:{port}/livez") as answer:  # the connection is whole after all that
+        async with session.get(f"http://127.0.0.1:{port}/livez") as answer:  # the connection is still usable
             assert answer.status == 200
     assert len(plain) > CHUNK_BYTES
     assert encoding == "gzip"

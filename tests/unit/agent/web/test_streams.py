@@ -10,7 +10,7 @@ from agent.web.streams import Send, Streams
 
 
 async def fetched(send: Send, stays_s: float | None = None) -> bytes | None:
-    """All that a listener got; None: it was cut off."""
+    """Return everything that a client receives from the stream, or None if the connection was aborted."""
     app = web.Application()
     streams = Streams()
 

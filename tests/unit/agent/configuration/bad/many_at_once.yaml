@@ -1,4 +1,4 @@
-# one of each, all told in one go
+# one error of each kind, all reported together
 coordination:
   local: {paht: /var/lib/quorate/coordination.sqlite}
 nodes:

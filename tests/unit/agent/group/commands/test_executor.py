@@ -33,7 +33,7 @@ from tests.unit.agent.stage import Stage, first_record
 
 
 class Ran:
-    """An executor and what it said of every end."""
+    """An executor, with the results that it has reported."""
 
     def __init__(self, stage: Stage) -> None:
         self.stage = stage
@@ -44,7 +44,7 @@ class Ran:
         return [self.executor.start(order) for order in orders]
 
     def hold(self, name: str) -> asyncio.Event:
-        """The service does not do this before the event is set."""
+        """Block the service's method `name` until the returned event is set."""
         self.stage.service.wait[name] = asyncio.Event()
         return self.stage.service.wait[name]
 
@@ -151,7 +151,7 @@ async def test_a_fence_cancels_what_runs_and_waits_until_it_is_over(ran: Ran) ->
 
 
 async def test_what_is_cancelled_is_over_before_the_fence_begins(ran: Ran) -> None:
-    """It may still have a hand on the service while it cleans up."""
+    """The cancelled command may still act on the service while it cleans up."""
     cleaned = asyncio.Event()
     cleaning = asyncio.Event()
 
@@ -174,7 +174,7 @@ async def test_what_is_cancelled_is_over_before_the_fence_begins(ran: Ran) -> No
 
 
 async def test_a_fence_does_not_wait_for_facts_of_the_service(ran: Ran) -> None:
-    """A service that hangs answers no question; whoever was cancelled must not ask one before the fence."""
+    """A hung service does not respond, so the cancelled command must not poll it before the fence."""
     ran.hold("follow pg2")
     ran.begin(FollowLeader(0, "pg2"))
     await ran.until_called("follow pg2")
@@ -196,7 +196,7 @@ async def test_a_fence_goes_before_what_waits_for_an_earlier_fence(ran: Ran) -> 
 
 
 async def test_whoever_waits_for_a_leader_that_is_no_more_gives_way(ran: Ran) -> None:
-    """It finishes what it changes, leaves off waiting, and is no failure that would hold up following the next one."""
+    """It does not count as a failure, which would delay following the next leader."""
     changed = asyncio.Event()
     steps = list[str]()
 
@@ -253,7 +253,7 @@ async def test_a_fence_is_never_stale_and_a_vote_is_judged_by_the_coordinator(ra
 
 @pytest.fixture
 def vip(ran: Ran) -> StandInFollower:
-    """One address follows the leader, which this node is in epoch 4."""
+    """Make this node the leader of epoch 4, and return its only VIP."""
     now = ran.stage.clock.now()
     runtime_state = ran.stage.runtime_state
     runtime_state.highest_seen = max(runtime_state.highest_seen, HighWaterMark(4, 1))

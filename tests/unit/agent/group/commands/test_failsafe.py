@@ -18,7 +18,10 @@ COMMAND = RequestPromises(1)
 
 @dataclass
 class StandInPeers:
-    """The other voters. `says`: what each answers; an Event is waited for first; None: it does not answer."""
+    """The other voters, each of which behaves as its entry in `replies` says.
+
+    An empty string acknowledges, any other string refuses with that reason, an Event acknowledges once it is set, and None fails.
+    """
 
     says: dict[str, str | asyncio.Event | None] = field(default_factory=dict)
     asked: list[tuple[str, PromiseRequest]] = field(default_factory=list)
@@ -39,7 +42,7 @@ class StandInPeers:
 
 @pytest.fixture
 def peers(stage: Stage) -> StandInPeers:
-    """This node holds epoch 1; its last renewal was sent half a second ago."""
+    """Make this node the leader of epoch 1, with a last renewal half a second ago, and return the other voters."""
     stage.runtime_state.held_lease = HeldLease(
         first_record(nonce="r1", sequence=5), 7, "s", confirmed_sent_at=stage.clock.now().after(-0.5)
     )
@@ -57,14 +60,14 @@ def handed_boot_ns(stage: Stage) -> list[int]:
 
 
 async def test_who_has_forgotten_what_it_sent_asks_nobody_until_a_renewal_has_committed(stage: Stage, peers: StandInPeers) -> None:
-    """Other voters may have been sent, and may yet commit."""
+    """A record with other voters may have been sent before the loss, and may still commit."""
     renewed = held_lease(stage)
     stage.tools.persistent_state.state = replace(stage.tools.persistent_state.state, lost=True)
     stage.runtime_state.held_lease = replace(renewed, confirmed_sent_at=None, adopted_deadline=stage.clock.now().after(3.0))
     with pytest.raises(CoordinationRefused, match="state directory was lost"):
         await request_promises(stage.tools, COMMAND)
     assert not peers.asked
-    assert held_lease(stage).last_round_at is not None, "the next try waits for its turn"
+    assert held_lease(stage).last_round_at is not None, "the next attempt waits for the next period"
     stage.runtime_state.held_lease = renewed
     await request_promises(stage.tools, COMMAND)
 
@@ -94,7 +97,7 @@ async def test_all_voters_but_itself_are_asked_the_same(stage: Stage, peers: Sta
 async def test_the_deadline_moves_before_a_silent_voter_has_run_out_of_time(stage: Stage, peers: StandInPeers) -> None:
     peers.says["edge1"] = never = asyncio.Event()
     asking = asyncio.create_task(request_promises(stage.tools, COMMAND))
-    await eventually_async(lambda: stage.watchdog.handed, 5.0, "the deadline is handed over")
+    await eventually_async(lambda: stage.watchdog.handed, 5.0, "the watchdog is armed")
     assert not asking.done()
     never.set()
     await asking

@@ -25,12 +25,12 @@ from tests.unit.agent.looped import looped
 from tests.unit.agent.stage import SPEC, Stage, first_record
 
 ALONE = replace(SPEC, members={"pg1": Candidacy()}, witnesses=(), durability=Durability.ASYNC)
-"""A group of one: it forms itself and leads."""
+"""A group with one member, which bootstraps by itself and becomes the leader."""
 
 
 @pytest.fixture
 def vip(stage: Stage) -> StandInFollower:
-    """The stage leads epoch 1 for two seconds more, and one address follows it."""
+    """Make this node the leader of epoch 1 for two more seconds, and return its only VIP."""
     now = stage.clock.now()
     stage.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
     stage.runtime_state.fences = replace(stage.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5))
@@ -85,7 +85,7 @@ async def test_the_executor_refuses_a_raise_of_an_older_epoch_and_never_a_drop(s
     assert not vip.here
 
 
-# ------------------------------------------------------------------ at each moved deadline
+# ------------------------------------------------------------------ when the deadline is extended
 
 
 async def test_a_moved_deadline_renews_what_stands(stage: Stage, vip: StandInFollower) -> None:
@@ -109,7 +109,7 @@ async def test_in_a_pause_it_stands_for_good(stage: Stage, vip: StandInFollower)
     assert held_lease is not None
     paused = replace(held_lease.record, paused=True)
     stage.runtime_state.held_lease = replace(held_lease, record=paused)
-    assert route_runner.vip_lifetime_s(stage.tools) is not None  # the watchdog's clock still runs
+    assert route_runner.vip_lifetime_s(stage.tools) is not None  # the watchdog is not suspended yet
     stage.runtime_state.fences = replace(stage.runtime_state.fences, suspended=True)
     assert route_runner.vip_lifetime_s(stage.tools) is None
     running = Attempt(replace(paused, paused=False), stage.clock.now())
@@ -139,7 +139,7 @@ async def test_elected_it_is_asked_about_then_raised_and_dropped_before_the_give
         beat = await eventually_async(one.heartbeat)
         assert beat is not None
         await eventually_async(lambda: [route.state for route in one.loop.fresh_view().vips] == [VipState.PRESENT])
-        follower.here = False  # a hand took it off: it is mended
+        follower.here = False  # removed manually, so the agent assigns it again
         await one.stage.clock.advance_until(lambda: follower.here)
         one.stage.service.seen = replace(one.stage.service.seen, state=ServiceState.DOWN)
         await one.loop.refresh_service()
@@ -162,7 +162,7 @@ async def test_elected_its_signposts_are_turned_and_told_and_left_alone_when_it_
             beat = await one.heartbeat()
             return beat is not None and beat.signposts == (EndpointView("dns db", 1, here=True),)
 
-        await eventually_async(told, what="the others hear of it")
+        await eventually_async(told, what="the heartbeat lists the endpoint")
         one.stage.service.seen = replace(one.stage.service.seen, state=ServiceState.DOWN)
         await one.loop.refresh_service()
         await one.until("RestSignposts")

@@ -43,7 +43,7 @@ async def put(stage: Stage, key: str, value: bytes) -> int:
 
 
 async def form(stage: Stage) -> LeaseRecord:
-    """This node holds epoch 1."""
+    """Make this node the leader of epoch 1, and return its record."""
     index = await put(stage, bootstrap_key(SPEC.name, NODE), encode(ConsentValue("life-1", None, None)))
     await lease_writer.bootstrap_group(stage.tools, BootstrapGroup(0, first_record(), (CountedVote(NODE, index),)))
     assert stage.runtime_state.held_lease is not None
@@ -69,7 +69,7 @@ async def lease_entry(stage: Stage) -> Entry:
 
 
 async def held_by_pg2(stage: Stage, state: LeaseState = LeaseState.HELD) -> Entry:
-    """The other member's lease, as its own agent wrote it."""
+    """Write a lease of pg2 as its agent would, and return the entry."""
     session = await stage.wires.real.open_session("pg2")
     record = first_record(holder="pg2", incarnation="life-2", nonce="theirs", state=state)
     lock = Operation(Verb.LOCK, KEY, session=session, value=encode_record(record))
@@ -78,7 +78,7 @@ async def held_by_pg2(stage: Stage, state: LeaseState = LeaseState.HELD) -> Entr
 
 
 def on_send(stage: Stage, look: Callable[[], None]) -> list[Transaction]:
-    """Look at the node at the moment when a transaction leaves."""
+    """Call `callback` just before each transaction is sent. Return the list in which the transactions are collected."""
     seen: list[Transaction] = []
 
     async def before(transaction: Transaction) -> None:
@@ -89,7 +89,7 @@ def on_send(stage: Stage, look: Callable[[], None]) -> list[Transaction]:
     return seen
 
 
-# ---------------------------------------------------------------------------------------------------- formation
+# ---------------------------------------------------------------------------------------------------- bootstrap
 
 
 async def test_the_first_record_makes_this_node_the_holder(stage: Stage) -> None:
@@ -124,7 +124,7 @@ async def test_a_renewal_is_remembered_before_it_leaves_and_dated_by_its_sending
     def look() -> None:
         assert stage.runtime_state.held_lease is not None
         persistent_state.append(stage.runtime_state.held_lease.attempts)
-        stage.clock.shift_s += 1.0  # the answer takes its time
+        stage.clock.shift_s += 1.0  # the response is slow
 
     on_send(stage, look)
     before = stage.clock.now()
@@ -159,7 +159,7 @@ async def test_a_refused_renewal_is_forgotten_and_read_back(stage: Stage) -> Non
     with pytest.raises(CoordinationRefused, match=r"at operation 1 .* has index "):
         await lease_writer.renew_lease(stage.tools, renewal(stage))
     assert before is not None
-    assert stage.runtime_state.held_lease is None, "the reading after it shows a record that this node never wrote"
+    assert stage.runtime_state.held_lease is None, "the next read shows a record that this node never wrote"
 
 
 async def test_a_refusal_leaves_the_confirmed_lease_as_it_is(stage: Stage) -> None:
@@ -204,7 +204,7 @@ async def test_an_attempt_that_never_arrived_stays_undecided_after_a_reading(sta
 
 
 async def full_of_attempts(stage: Stage, **changes: object) -> Attempt:
-    """After a minute without a coordinator: as many attempts are undecided as a tenure remembers; the newest."""
+    """Add the maximum number of pending attempts, as after a minute without a coordinator. Return the newest."""
     await form(stage)
     for number in range(MAX_ATTEMPTS):
         assert stage.runtime_state.held_lease is not None
@@ -214,7 +214,7 @@ async def full_of_attempts(stage: Stage, **changes: object) -> Attempt:
 
 
 async def test_when_too_much_is_undecided_the_newest_is_sent_once_more(stage: Stage) -> None:
-    """Else a minute without a coordinator would be the end: it comes back, none of the attempts has committed, and nothing more is sent."""
+    """Otherwise, if none of the attempts has committed when the coordinator returns, no renewal would ever be sent again."""
     newest = await full_of_attempts(stage)
     stage.clock.shift_s += 1.0
     await lease_writer.renew_lease(stage.tools, renewal(stage))
@@ -224,7 +224,7 @@ async def test_when_too_much_is_undecided_the_newest_is_sent_once_more(stage: St
 
 
 async def test_one_that_is_refused_because_it_was_done_before_is_not_forgotten(stage: Stage) -> None:
-    """Its answer was lost; sent once more it is refused, for the index has moved: by itself."""
+    """Its response was lost. The second copy is refused, because the first has changed the index."""
     newest = await full_of_attempts(stage)
     held_lease = stage.runtime_state.held_lease
     assert held_lease is not None
@@ -290,7 +290,7 @@ async def test_an_entry_that_is_not_the_last_own_write_is_not_locked_over(stage:
 
 
 async def test_an_answer_that_comes_after_the_next_epoch_brings_nothing_back(stage: Stage) -> None:
-    """The agent stood still between its renewal and the answer; the reading that came first has shown another holder."""
+    """The agent stalled between its renewal and the response. A read in the meantime has shown another leader."""
     await form(stage)
 
     async def meanwhile() -> None:
@@ -307,10 +307,10 @@ async def test_an_answer_that_comes_after_the_next_epoch_brings_nothing_back(sta
         await lease_writer.renew_lease(stage.tools, renewal(stage))
     assert stage.runtime_state.held_lease is None
     assert (stage.runtime_state.highest_seen.epoch, stage.folder.load(SPEC.name).highest.epoch) == (2, 1)
-    assert len(stage.watchdog.handed) == 1, "nothing was handed over for the old epoch"
+    assert len(stage.watchdog.handed) == 1, "the watchdog was not armed again for the old epoch"
 
 
-# ---------------------------------------------------------------------------------------------------- giving up
+# ---------------------------------------------------------------------------------------------------- release
 
 
 async def test_giving_up_ends_the_tenure_and_outdates_older_readings(stage: Stage) -> None:
@@ -345,7 +345,7 @@ async def test_a_refused_give_up_did_not_happen(stage: Stage) -> None:
     assert (await lease_entry(stage)).session is not None
 
 
-# ---------------------------------------------------------------------------------------------------- taking over
+# ---------------------------------------------------------------------------------------------------- takeover
 
 
 async def test_a_takeover_is_on_the_disk_before_it_is_sent(stage: Stage) -> None:
@@ -396,7 +396,7 @@ async def test_a_takeover_whose_answer_is_lost_is_undecided_until_its_index_is_g
     assert (stage.runtime_state.held_lease, stage.runtime_state.undecided_takeover_index) == (None, entry.index)
     stage.wires.away = None
     await stage.read()
-    assert stage.runtime_state.undecided_takeover_index == entry.index, "it may still be on its way"
+    assert stage.runtime_state.undecided_takeover_index == entry.index, "it may still be in flight"
     await put(stage, KEY, encode_record(first_record(holder="pg2", sequence=2)))
     await stage.read()
     assert stage.runtime_state.undecided_takeover_index is None
@@ -482,7 +482,7 @@ async def test_a_write_that_takes_too_long_is_given_up(stage: Stage) -> None:
 
 
 async def test_a_full_disk_keeps_changes_back_and_not_the_lease(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    """(An operator asked for a pause; the disk took no line, no renewal left any more, and a healthy primary was fenced.)"""
+    """Regression test: a pause could not be written to disk, so no renewal was sent, and a healthy primary was fenced."""
     before = await form(stage)
 
     async def full(_record: LeaseRecord) -> None:

@@ -1,4 +1,4 @@
-"""The first record around a service that runs already: what the watchdog holds of it, whatever becomes of the record."""
+"""Tests of the bootstrap with a primary that is already running: how the watchdog guards it, whatever the outcome of the write."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_a_record_of_which_nobody_heard_counts_once_it_is_read(running: St
 
 
 async def test_one_that_never_arrived_leaves_it_guarded(running: Stage) -> None:
-    """It may be written yet."""
+    """The record may still be written."""
     running.wires.away = CoordinationError("nobody answers")
     with pytest.raises(CoordinationError):
         await lease_writer.bootstrap_group(running.tools, BootstrapGroup(0, first_record(), (CountedVote("pg2", 7),)))

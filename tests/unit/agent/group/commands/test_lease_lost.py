@@ -1,4 +1,4 @@
-"""What was lost: a key that is gone, an answer that came too late."""
+"""Tests of lease writes after a loss: a missing key, a lost state directory, or a request that was delivered twice."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ async def test_a_lost_key_is_made_anew_under_the_live_deadline(stage: Stage) -> 
     assert decode_record((await lease_entry(stage)).value).sequence == 2 == stage.runtime_state.held_lease.record.sequence
 
 
-@pytest.mark.parametrize("index", [0, 7], ids=["by its disk alone", "by a reading"])
+@pytest.mark.parametrize("index", [0, 7], ids=["restored from disk", "restored from a read"])
 async def test_who_was_restarted_numbers_what_it_makes_anew_above_all_that_its_earlier_life_sent(stage: Stage, index: int) -> None:
-    """(Simulator: of several renewals that were on their way in a storm, the last one committed after the agent had died.)"""
+    """Found by the simulator: of several renewals in flight, the last one committed after the agent had died."""
     await form(stage)
     await lose_key(stage)
     held_lease = stage.runtime_state.held_lease
@@ -60,7 +60,7 @@ async def test_a_lost_key_is_not_made_anew_after_the_deadline(stage: Stage) -> N
 
 
 async def test_who_forms_a_group_has_lost_nothing_that_could_still_count(stage: Stage) -> None:
-    """(Simulator: the first leader of a group never votes, so its new state folder counted as lost for as long as it led.)"""
+    """Found by the simulator: the first leader never votes, so its new state directory counted as lost for as long as it was the leader."""
     stage.runtime_state.lost_since = stage.clock.now()
     await form(stage)
     assert stage.runtime_state.lost_since is None
@@ -76,7 +76,7 @@ async def test_a_key_that_is_made_anew_proves_nothing_of_what_was_forgotten(stag
 
 
 async def test_a_refusal_is_believed_only_after_a_reading(stage: Stage) -> None:
-    """(Simulator: a request that the network delivered twice was done, then refused; the holder forgot its own lease.)"""
+    """Found by the simulator: a request that was delivered twice committed and was then refused, so the leader dropped its own lease."""
     await form(stage)
 
     async def sent_twice(transaction: Transaction) -> None:

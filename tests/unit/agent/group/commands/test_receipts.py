@@ -1,4 +1,7 @@
-"""The `fenced` receipt: written only while the service is proven over, and never by a life that could take the old lease up again."""
+"""Tests of the fencing confirmation (receipt).
+
+It is written only while the service is proven to be fenced, and never by an agent that could resume the old lease.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ async def test_it_says_which_epoch_is_over_and_who_says_so(fenced: Stage) -> Non
     assert said.endswith("fenced for epoch 6")
     _, receipt = await stored(fenced)
     assert receipt == Receipt(6, fenced.runtime_state.incarnation, ("n39",))
-    assert fenced.tools.persistent_state.state.highest.epoch == 7, "no later life takes epoch 6 up again"
+    assert fenced.tools.persistent_state.state.highest.epoch == 7, "a restarted agent cannot resume epoch 6"
 
 
 async def test_it_is_read_back_as_it_was(fenced: Stage) -> None:
@@ -48,7 +51,7 @@ async def test_it_is_read_back_as_it_was(fenced: Stage) -> None:
 
 
 async def test_an_older_one_never_replaces_a_newer_one(fenced: Stage) -> None:
-    """It arrives late: the key has moved since the decision."""
+    """The older one arrives late, when the key's index has changed since the decision."""
     await write_receipt(fenced.tools, ORDER)
     with pytest.raises(CoordinationRefused):
         await write_receipt(fenced.tools, replace(ORDER, debts=(replace(DEBT, epoch=5, nonce="n12"),)))

@@ -1,4 +1,4 @@
-"""The fence from afar: who is ended, and that a failure is one."""
+"""Tests of the remote fence command: which node it fences, and how it reports a failure."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ORDER = FenceRemotely(7, "pg2", 6)
 
 @dataclass
 class Means:
-    """Notes whom it was to end; `error`: what it fails with."""
+    """Records the nodes that it fences, or raises `error` if that is set."""
 
     ended: list[tuple[str, int]] = field(default_factory=list)
     error: ActionError | None = None

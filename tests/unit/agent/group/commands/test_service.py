@@ -47,7 +47,7 @@ def journal_text(stage: Stage) -> str:
 
 @pytest.fixture
 def full_disk(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> Stage:
-    """A journal that takes no line."""
+    """Make every write to the journal fail, as on a full disk."""
 
     def refuse(_fd: int, _content: bytes) -> None:
         raise OSError(28, "No space left on device")
@@ -147,7 +147,7 @@ async def test_a_fence_closes_the_port_after_the_kill_whether_it_killed_or_not(l
 
 
 async def test_a_full_disk_does_not_undo_a_fence(full_disk: Stage) -> None:
-    """Postgres may have died of the very same full disk: the proof that it is dead lets another member lead."""
+    """Postgres may have crashed because of the same full disk. Only a successful fence lets another member take over."""
     said = await service_runner.fence(full_disk.tools, FenceService(1, "it crashed"))
     assert said.startswith("fenced")
     assert "it crashed" in said
@@ -155,7 +155,7 @@ async def test_a_full_disk_does_not_undo_a_fence(full_disk: Stage) -> None:
 
 
 async def test_a_full_disk_keeps_no_commit_waiting_and_no_choice(full_disk: Stage) -> None:
-    """A dead standby is let go of, and a position is found, without a line about it."""
+    """A dead standby is dropped, and the final position is read, even without a journal entry."""
     now = full_disk.clock.now()
     full_disk.runtime_state.held_lease = HeldLease(first_record(), 3, "s1", confirmed_sent_at=now)
     full_disk.runtime_state.fences = replace(full_disk.runtime_state.fences, armed_epoch=1, armed_deadline=now.after(1.5), suspended=True)
@@ -203,7 +203,7 @@ async def test_who_took_writes_before_the_first_lease_remembers_it_before_it_is_
     assert leading.runtime_state.took_writes
 
 
-# ---------------------------------------------------------------------------------------------------- receiving
+# ---------------------------------------------------------------------------------------------------- replication
 
 
 async def test_a_final_position_counts_for_its_epoch_until_it_receives_again(leading: Stage) -> None:
@@ -252,7 +252,7 @@ async def test_a_promotion_is_on_the_disk_before_it_is_done(leading: Stage) -> N
     noted: list[tuple[OwnPromotion, ...]] = []
     leading.service.at_step = lambda: noted.append(leading.folder.load(SPEC.name).own_promotions)
     assert await service_runner.promote(leading.tools, PROMOTE) == "promoted in epoch 1 to timeline 2"
-    assert noted == [(OwnPromotion(1, 5),)], "above all that is known"
+    assert noted == [(OwnPromotion(1, 5),)], "higher than every known timeline"
     assert leading.service.calls == ["promote ('pg2',) 1"]
     assert leading.runtime_state.service.state is ServiceState.PRIMARY
 

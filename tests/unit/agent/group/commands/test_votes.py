@@ -103,7 +103,7 @@ async def test_a_withdrawal_needs_no_fresh_look(stage: Stage) -> None:
 
 
 async def test_a_vote_stands_only_against_the_lease_that_it_was_cast_for(stage: Stage) -> None:
-    """The lease moves between the fresh look and the write, or the write comes when it has long moved on."""
+    """The lease changes between the fresh read and the write, or the write arrives much later."""
     await led_by_pg2(stage)
     await stage.read()
 
@@ -125,7 +125,7 @@ async def test_a_vote_over_an_older_index_is_refused_and_read_back(stage: Stage)
     assert await stored_vote(stage) == VoteValue(1, down=False)
     assert stage.runtime_state.reading is not None
     assert stage.runtime_state.reading.votes[NODE].index == index
-    assert stage.tools.persistent_state.state.lost, "a refused vote makes nothing good"
+    assert stage.tools.persistent_state.state.lost, "a refused vote does not clear the lost-state mark"
 
 
 async def test_a_vote_whose_answer_is_lost_is_unknown(stage: Stage) -> None:
@@ -138,7 +138,7 @@ async def test_a_vote_whose_answer_is_lost_is_unknown(stage: Stage) -> None:
     assert stage.folder.load(SPEC.name).vote == SentVote(1, down=True, over_index=0)
 
 
-# ---------------------------------------------------------------------------------------------------- words
+# ---------------------------------------------------------------------------------------------------- bootstrap confirmations
 
 
 async def test_a_word_tells_what_a_founder_is_chosen_by(stage: Stage) -> None:

@@ -25,7 +25,7 @@ from tests.polling import eventually_async
 COMMANDS = sorted(
     (c for c in vars(command).values() if isinstance(c, type) and issubclass(c, Command) and c is not Command), key=lambda c: c.__name__
 )
-"""Every command there is: a new one is tried without a change here."""
+"""Every command class, so that a new one is tested without a change here."""
 SPEC = GroupSpec(
     name="pg",
     engine="postgres",
@@ -135,7 +135,7 @@ async def test_without_a_pause_records_wait_until_many_are_pending(tmp_path: Pat
     ring = RecordRing.open(tmp_path)
     ring.add(RECORD)
     ring.add(RECORD)
-    await asyncio.sleep(0)  # the writer begins, and would have taken a record by now
+    await asyncio.sleep(0)  # the writer starts, and would have dequeued a record by now
     assert len(ring._pending) == 2
     ring.add(RECORD)
     await eventually_async((tmp_path / "records" / "00000003-pg.json").exists, 5, "all three are written")

@@ -17,7 +17,7 @@ from tests.unit.agent.reporting.samples import NOW, StillClock, leading_view, re
 
 
 class Kept:
-    """A recorder and the files it wrote."""
+    """A recorder and the files that it has written."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder / "records"

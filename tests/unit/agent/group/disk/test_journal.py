@@ -21,7 +21,7 @@ CLOCK = SystemClock()
 
 @pytest.fixture
 async def reopen(tmp_path: Path) -> AsyncIterator[Reopen]:
-    """Opens the journal as a later life of the agent: the earlier one is closed first."""
+    """Return a function that opens the journal as a restarted agent would. It closes the earlier instance first."""
     opened: list[Journal] = []
 
     async def make(incarnation: str = "life-1") -> Journal:
@@ -150,7 +150,7 @@ async def test_a_full_disk_is_one_sentence_and_changes_nothing(reopen: Reopen, t
     def write(fd: int, content: memoryview) -> int:
         calls.append(fd)
         if len(calls) == 1:
-            return real(fd, content[:10])  # the disk takes a part, then no more
+            return real(fd, content[:10])  # a partial write, after which the disk is full
         raise OSError(28, "No space left on device")
 
     size = (tmp_path / "journal.jsonl").stat().st_size

@@ -32,7 +32,10 @@ def on_disk(stage: Stage) -> GroupState:
 
 @pytest.fixture
 def writes(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
-    """Whether each write to the disk was durable. The first epoch that a node sees is also written to a file of its own, once."""
+    """Return a list that records whether each disk write was durable.
+
+    The first epoch that a node sees is also written to a separate file, once.
+    """
     seen: list[bool] = []
     real = replace_file
 
@@ -110,7 +113,7 @@ async def test_a_loss_is_over_once(persistent_state: PersistentGroupState, stage
 async def test_promises_like_the_one_on_the_disk_cost_no_fsync(
     persistent_state: PersistentGroupState, stage: Stage, writes: list[bool]
 ) -> None:
-    """It counts anew from each start of the agent, so that it outlasts every answer that was given in its name."""
+    """A stored promise is binding in full after each agent start, so it outlasts every reply that was given under it."""
     for _ in range(3):
         await persistent_state.note_promise(StoredPromise(4, "pg2", 3.0))
     assert writes == [True, True]
@@ -122,7 +125,7 @@ async def test_promises_like_the_one_on_the_disk_cost_no_fsync(
 async def test_a_promise_that_is_over_leaves_the_disk_with_what_it_forbade(persistent_state: PersistentGroupState, stage: Stage) -> None:
     await persistent_state.note_promise(StoredPromise(3, "pg2", 3.0))
     await persistent_state.note_vote(replace(DOWN, down=False))
-    assert on_disk(stage).promise is not None, "to take a vote back is no breach"
+    assert on_disk(stage).promise is not None, "withdrawing a vote does not conflict with a promise"
     await persistent_state.note_vote(DOWN)
     assert on_disk(stage).promise is None
     await persistent_state.note_promise(StoredPromise(3, "pg2", 3.0))
@@ -149,7 +152,7 @@ async def test_the_records_that_promises_rest_on_are_kept(persistent_state: Pers
 
 
 async def test_which_boot_it_is_of(persistent_state: PersistentGroupState, stage: Stage) -> None:
-    assert not persistent_state.is_from_this_boot, "nothing is known of any boot"
+    assert not persistent_state.is_from_this_boot, "no boot is recorded yet"
     await persistent_state.clear_lost_mark()
     stage.folder.close()
     for boot, is_it in ((WRITER.boot, True), ("boot-2", False)):
@@ -181,7 +184,7 @@ async def test_own_promotions_are_kept_with_the_timeline_that_they_came_to(persi
 async def test_what_the_disk_refused_is_not_remembered(
     persistent_state: PersistentGroupState, stage: Stage, monkeypatch: pytest.MonkeyPatch, write: Write
 ) -> None:
-    """It is asked again, and must not pass the second time because memory says that it is there."""
+    """Otherwise a retry would succeed without a write, because the state in memory already has the change."""
 
     def refuse(*_: object, **__: object) -> None:
         raise StorageError("the disk is full")
@@ -201,7 +204,7 @@ async def test_what_the_disk_refused_is_not_remembered(
 async def test_after_a_write_that_may_have_landed_the_next_one_is_made(
     persistent_state: PersistentGroupState, stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The vote took the promise off the disk. In memory it stood still, so the next promise was never written."""
+    """Regression test: a timed-out vote removed the promise from disk but not from memory, so the next promise was never written."""
     promise = StoredPromise(3, "pg2", 1.0)
     save = stage.folder.save
     await persistent_state.note_promise(promise)

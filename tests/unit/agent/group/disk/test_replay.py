@@ -16,12 +16,12 @@ from agent.toolkit.errors import UsageError
 from tests.unit.agent.reporting.samples import NOW, leading_view
 
 LATER = NOW.after(1.5)
-"""The leader's renewal is due."""
+"""A time at which the leader's renewal is due."""
 
 
 @pytest.fixture
 def record() -> DecisionRecord:
-    """As an agent keeps it, read back from its text."""
+    """Return a decision record as an agent stores it, after encoding and decoding."""
     view = leading_view()
     decision = decide(Memory(), view, LATER)
     assert [type(command) for command in decision.commands] == [RenewLease, SetSyncNames]

@@ -41,7 +41,7 @@ def path(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def open_folder(path: Path) -> Iterator[OpenFolder]:
-    """Opens the folder as a later life of the agent: the earlier one is closed first."""
+    """Return a function that opens the state directory as a restarted agent would. It closes the earlier instance first."""
     opened: list[StateDirectory] = []
 
     def reopen(writer: Writer = WRITER) -> StateDirectory:
@@ -55,7 +55,7 @@ def open_folder(path: Path) -> Iterator[OpenFolder]:
         folder.close()
 
 
-# ---------------------------------------------------------------------------------------------------- one agent
+# ---------------------------------------------------------------------------------------------------- one agent per directory
 
 
 def test_the_folder_is_for_this_user_only(open_folder: OpenFolder) -> None:
@@ -114,7 +114,7 @@ def test_a_lock_on_a_full_disk_is_one_sentence(path: Path) -> None:
         StateDirectory.open(path, WRITER)
 
 
-# ---------------------------------------------------------------------------------------------------- what is remembered
+# ---------------------------------------------------------------------------------------------------- saving and loading
 
 
 async def test_what_was_saved_comes_back_with_who_wrote_it(open_folder: OpenFolder) -> None:
@@ -155,7 +155,8 @@ async def test_lost_stays_until_the_caller_clears_it(open_folder: OpenFolder) ->
     folder = open_folder()
     await folder.save("pg", replace(folder.load("pg"), session="s"), durable=True)
     assert open_folder().load("pg").lost
-    await (folder := open_folder()).save("pg", replace(folder.load("pg"), lost=False), durable=True)
+    folder = open_folder()
+    await folder.save("pg", replace(folder.load("pg"), lost=False), durable=True)
     assert not open_folder().load("pg").lost
 
 
@@ -186,8 +187,9 @@ async def test_a_noted_height_is_not_durable_and_touches_nothing_else(
     assert synced == []
     assert (path / "groups" / "pg.json").read_bytes() == before
     assert open_folder().load("pg") == replace(FULL, highest=HighWaterMark(3, 701), writer=WRITER)
-    await (folder := open_folder()).save("pg", replace(FULL, highest=HighWaterMark(4, 0)), durable=True)
-    assert open_folder().load("pg").highest == HighWaterMark(4, 0), "an old note won over what is newer"
+    folder = open_folder()
+    await folder.save("pg", replace(FULL, highest=HighWaterMark(4, 0)), durable=True)
+    assert open_folder().load("pg").highest == HighWaterMark(4, 0), "an old high-water mark must not override a newer state"
 
 
 async def test_a_torn_height_is_forgotten(path: Path, open_folder: OpenFolder) -> None:
@@ -216,8 +218,8 @@ async def test_a_full_disk_raises_for_what_must_be_durable_and_is_told_for_the_r
         assert folder.problems == ("cannot write to the state directory (No space left on device)",)
         with pytest.raises(StorageError, match=r"cannot write .*pg\.json: No space left on device"):
             await folder.save("pg", replace(FULL, vote=None), durable=True)
-    assert [line["reason"] for line in logged] == list(folder.problems), "said once"
-    assert await folder.save("pg", replace(FULL, highest=HighWaterMark(3, 703)), durable=False), "there is room again"
+    assert [line["reason"] for line in logged] == list(folder.problems), "logged once"
+    assert await folder.save("pg", replace(FULL, highest=HighWaterMark(3, 703)), durable=False), "there is free space again"
     assert folder.problems == ()
     assert open_folder().load("pg") == replace(FULL, highest=HighWaterMark(3, 703), writer=WRITER)
 
@@ -239,7 +241,7 @@ async def test_a_hung_disk_raises_and_the_late_write_never_happens(
 
 
 async def test_a_hung_disk_holds_up_no_renewal(open_folder: OpenFolder) -> None:
-    """Each renewal notes its height before its deadline goes to the watchdog: a healthy primary would be killed for a folder of ours."""
+    """Each renewal saves its high-water mark before it arms the watchdog. A hung state directory must not get a healthy primary killed."""
     folder = open_folder()
     mended = threading.Event()
     folder._worker.post(lambda: mended.wait(10))

@@ -1,4 +1,4 @@
-"""On the real door, in a network of the test's own."""
+"""Tests of the kernel fence against the real packet filter, in a separate network namespace."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ PORT = 5432
 
 @dataclass
 class Stand:
-    """A lease on a door, with a clock that a test may set on."""
+    """A kernel lease on a port, with a clock that the test advances."""
 
     clock: ShiftedClock
     port: Port
@@ -71,7 +71,7 @@ async def stand() -> AsyncIterator[Stand]:
 
 @pytest.fixture
 async def strict() -> AsyncIterator[Stand]:
-    """The layer must stand."""
+    """A kernel fence that the configuration requires."""
     async for one in standing(required=True):
         yield one
         one.port.disconnect()
@@ -178,7 +178,7 @@ async def test_while_it_is_renewed_the_lease_of_before_counts(stand: Stand, monk
 
 
 async def test_a_freeze_between_clock_and_door_leaves_nothing_open(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As if the process stood still for a minute after it had read the clock, each time."""
+    """The process stalls for 29 s each time after it has read the clock."""
     real = Port.open_for
 
     def frozen(port: Port, left_ms: int) -> None:
@@ -249,7 +249,7 @@ async def test_one_late_answer_is_no_broken_fence_two_are(stand: Stand, monkeypa
         held.set()
 
 
-# ---------------------------------------------------------------------------------------------------- from the file
+# ---------------------------------------------------------------------------------------------------- configuration
 
 FILE = """
 coordination: {{local: {{path: /var/lib/quorate/c.sqlite}}}}
@@ -265,7 +265,7 @@ groups:
 
 
 def written(fence: str, *, local: bool = True, peer: str = "192.0.2.2") -> Configuration:
-    """`local`: all on one host; else on several."""
+    """Return a configuration with the given `fence` setting. It is for a single host if `local` is set, and for Consul otherwise."""
     configuration = parse(FILE.format(fence=fence, peer=peer), "f", {})
     return configuration if local else configuration.model_copy(update={"coordination": Coordination(consul=Consul())})
 
@@ -308,18 +308,18 @@ def test_a_door_that_nobody_wants_any_more_is_taken_away() -> None:
         assert door.read() == PortFilter(PortFilterState.CLOSED)
         os.seteuid(65534)
         try:
-            assert remove_stale_rules(configuration, spec, "pg2") == "quorate_main", "who may not is told what is left"
+            assert remove_stale_rules(configuration, spec, "pg2") == "quorate_main", "without privileges, the remaining table is returned"
         finally:
             os.seteuid(0)
         assert remove_stale_rules(configuration, spec, "pg2") == ""
         assert door.read() == PortFilter(PortFilterState.MISSING)
 
 
-# ---------------------------------------------------------------------------------------------------- who arms it: lease_writer.hand_over
+# ---------------------------------------------------------------------------------------------------- arming by the lease writer
 
 
 def hold(stage: Stage, **changes: object) -> HeldLease:
-    """This node holds epoch 1, dated now."""
+    """Make this node the leader of epoch 1, with a renewal that was sent just now."""
     held_lease = HeldLease(first_record(**changes), 3, "s1", confirmed_sent_at=stage.clock.now())
     stage.runtime_state.held_lease = held_lease
     return held_lease

@@ -1,4 +1,4 @@
-"""Which action each way becomes, with the placeholders filled in."""
+"""Tests of the action that each remote fencing method runs, with its placeholders filled in."""
 
 from __future__ import annotations
 

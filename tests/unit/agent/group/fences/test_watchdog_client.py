@@ -1,4 +1,4 @@
-"""The agent's side: against a real watchdog, and against one that lies, is silent, or dies."""
+"""Tests of the agent's watchdog client, against a real watchdog and against fakes that reply wrongly, hang or disconnect."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ ROOT = Path(__file__).parents[5]
 
 @pytest.fixture
 def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A state folder whose watchdog, if one was started, ends after the test."""
-    monkeypatch.setattr(watchdog_client, "START_TIMEOUT_S", PATIENCE_S)  # an agent tries again; a test does not
+    """Return a state directory. A watchdog that was started in it is killed after the test."""
+    monkeypatch.setattr(watchdog_client, "START_TIMEOUT_S", PATIENCE_S)  # an agent retries, but a test does not
     folder = tmp_path / ("s" * 110)
     folder.mkdir()
     yield folder
@@ -46,7 +46,7 @@ def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 @pytest.fixture
 async def client(state: Path) -> AsyncIterator[WatchdogClient]:
-    """Connected to a real watchdog, which it started."""
+    """Return a client that has started a real watchdog and is connected to it."""
     connection = WatchdogClient(state, CLOCK)
     await connection.connect(spawn=True)
     yield connection
@@ -163,17 +163,17 @@ async def test_a_frozen_one_is_unknown_and_then_given_up(client: WatchdogClient,
     try:
         with pytest.raises(WatchdogError, match="outcome of the request is unknown"):
             await client.hand_over("g", 1, CLOCK.now().after(5), "n", 0.1)
-        assert client.alive, "it may only have been held up"
+        assert client.alive, "it may only have been delayed"
         await eventually_async(lambda: not client.alive)
         assert died == [1]
     finally:
         os.kill(pid, signal.SIGCONT)
     await client.connect(spawn=False)
-    assert (await client.adopt("g")) is not None  # it had been taken after all
+    assert (await client.adopt("g")) is not None  # it accepted the deadline after all
 
 
 async def test_one_that_is_only_late_lives_on_with_all_that_it_holds(client: WatchdogClient, tmp_path: Path) -> None:
-    """(A busy disk held it up for 0.7 s, and a healthy primary was stopped.)"""
+    """Regression test: a busy disk delayed the watchdog for 0.7 s, and a healthy primary was stopped."""
     died: list[int] = []
     client.on_death = lambda: died.append(1)
     await client.register("g", tmp_path, UID, 0.5)
@@ -189,7 +189,7 @@ async def test_one_that_is_only_late_lives_on_with_all_that_it_holds(client: Wat
 
 
 class LateClock(SystemClock):
-    """Of a process that gets to run a second later each time."""
+    """The clock of a process that is scheduled a second later each time."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -288,7 +288,7 @@ async def test_a_log_that_grew_is_put_aside(state: Path) -> None:
     await client.close()
 
 
-# ------------------------------------------------------------------ one that cannot be relied on
+# ------------------------------------------------------------------ a watchdog that misbehaves
 
 GREETING = Greeting(protocol.VERSION, 1, 2, boot_id(), watchdog_client._time_namespace(), "yes", "yes", "yes")
 Script = Callable[[protocol.Request], Reply | bytes | None]
@@ -296,7 +296,7 @@ Script = Callable[[protocol.Request], Reply | bytes | None]
 
 @contextlib.asynccontextmanager
 async def pretender(state: Path, script: Script) -> AsyncIterator[WatchdogClient]:
-    """A client of something that answers as the script says; None: silence, b"": it hangs up."""
+    """Yield a client of a fake watchdog that replies with what `script` returns. None means no reply, and b"" disconnects."""
     handle = os.open(state, os.O_PATH)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
     listener.bind(f"/proc/self/fd/{handle}/{protocol.SOCKET_FILE}")

@@ -38,7 +38,7 @@ def test_a_drill_passes_only_if_both_objectives_are_met_and_the_group_has_recove
     ("changes", "goes_on"),
     [
         ({}, False),
-        ({"elapsed_s": 0.0}, True),  # the fault has not shown yet
+        ({"elapsed_s": 0.0}, True),  # the fault has had no effect yet
         ({"is_steady": False}, True),
         ({"is_steady": False, "elapsed_s": 59, "silent_s": 59}, True),
         ({"is_steady": False, "elapsed_s": 60, "silent_s": 60}, False),

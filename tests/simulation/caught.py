@@ -1,6 +1,7 @@
-"""`python -m tests.simulation.caught [--most 2000] [NAME ...]`: hunt mutants over all cores and write down in which seed each was caught.
+"""`python -m tests.simulation.caught [--most 2000] [NAME ...]`: record in caught.json a seed that catches each mutant.
 
-Exit 1: one survived. The file is only where the tests look first; a seed that does not do any more costs time and nothing else.
+It uses all cores, and exits with 1 if a mutant survives. The tests only try the recorded seed first, so an outdated seed slows them down
+but does not fail them.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ FILE = Path(__file__).with_name("caught.json")
 
 
 def main() -> int:
-    """Hunt; the exit code."""
+    """Search for a seed that catches each mutant, update the file, and return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.caught", description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("names", nargs="*", metavar="NAME", help="some of them; all if none is given")
-    parser.add_argument("--most", type=int, default=mutants.MAX_RUNS, help="runs for each")
+    parser.add_argument("names", nargs="*", metavar="NAME", help="mutants to check (default: all)")
+    parser.add_argument("--most", type=int, default=mutants.MAX_RUNS, help="maximum number of runs for each mutant")
     arguments = parser.parse_args()
     known: dict[str, int] = json.loads(FILE.read_text(encoding="utf-8")) if FILE.exists() else {}
     survived = []

@@ -1,4 +1,4 @@
-"""What a failing run says of itself: the plan made smaller, the last lines of its trace, and how to see it again."""
+"""Reports a failing run: its shrunk plan, the end of its trace, and how to reproduce it."""
 
 from __future__ import annotations
 
@@ -13,12 +13,15 @@ LAST_LINES = 40
 
 
 def complaint(plan: Plan, *, tries: int = shrink.MAX_TRIES) -> str | None:
-    """Why this plan's run is a failure; None: nothing broke. `tries`: to make it smaller. Inside `run.quiet`."""
+    """Run the plan and return a report of the violation, or None if there is no violation.
+
+    `tries` limits the attempts to shrink the plan. Call this inside `run.quiet`.
+    """
     ending = run.run(plan)
     if ending.violation is None:
         return None
     plan = shrink.shrink(plan, ending, tries=tries).plan
     world, ending = run.run_traced(plan)
     how = f"seed {plan.seed} breaks {ending.violation} at {ending.at_s:.3f} s: {ending.sentence}"
-    again = f"To see it again: this in a file, and quorate simulate --trace --plan FILE\n{codec.dumps(plan).decode()}"
+    again = f"To reproduce it, save the plan below and run quorate simulate --trace --plan FILE\n{codec.dumps(plan).decode()}"
     return f"{how}\n\n{trace.format_failure(world, LAST_LINES)}\n\n{again}"

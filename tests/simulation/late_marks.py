@@ -1,4 +1,4 @@
-"""Rules that keep a vote and a promise apart between two steps of one agent, taken away: only the order of single steps can show them."""
+"""Mutants that let an agent both vote against the leader and acknowledge it. Only exploring the order of single steps catches them."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def promise_marked_after_its_disk() -> AbstractContextManager[None]:
 
 def promise_not_on_disk() -> AbstractContextManager[None]:
     async def note_promise(persistent_state: PersistentGroupState, promise: object) -> None:
-        """It is in memory alone."""
+        """Skip the write, so that the acknowledgement is only in memory."""
 
     return patch_member(PersistentGroupState, "note_promise", note_promise)
 

@@ -1,9 +1,9 @@
-"""`make sim`: many seeds and every mutant, before a release; what was clean is noted in docs/measurements.md.
+"""`make sim`: run many seeds and every mutant before a release, and record the clean runs in docs/measurements.md.
 
     python -m tests.simulation.tally [--runs 50000] [--seed 0] [--jobs J]
 
-It goes in portions, and each clean one makes the row longer: an interrupted night keeps what it has, and a run that begins at
-the seed after the row's last goes on with it. Exit code: as `quorate simulate`.
+Seeds run in batches, and each clean batch extends the row of this version. An interrupted run therefore keeps its results, and a run that
+starts at the row's next seed continues the row. The exit code is that of `quorate simulate`.
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ LINE = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One line of the table. `healed`: seconds after which 50 %, 99 % and all runs were well; of several portions the worst."""
+    """One row of the table.
+
+    `healing_times_s` holds the times within which 50 %, 99 % and all of the runs healed. For several batches it holds the maximum of each.
+    """
 
     version: str
     first: int
@@ -48,7 +51,7 @@ class Row:
 
     @property
     def end(self) -> int:
-        """The first seed that it is not about."""
+        """Return the first seed after those that the row covers."""
         return self.first + self.runs
 
     def __str__(self) -> str:
@@ -59,7 +62,10 @@ class Row:
         )
 
     def joined(self, later: Row) -> Row:
-        """One row about the seeds of both. A quantile of all runs is never above the worst one of their portions."""
+        """Return a row that covers the seeds of both rows.
+
+        It takes the maximum of each quantile, which is an upper bound of the quantile of all runs.
+        """
         pairs = zip(self.healed or later.healed, later.healed or self.healed, strict=True)
         return replace(
             self,
@@ -72,7 +78,7 @@ class Row:
 
 
 def main() -> int:
-    """Run them all, and note each portion that is whole and clean; the exit code."""
+    """Run all batches, record each complete and clean one, and return the exit code."""
     arguments = _arguments()
     first = arguments.seed
     end = arguments.seed + arguments.runs
@@ -89,12 +95,12 @@ def main() -> int:
         row = portion if row is None else row.joined(portion)
         first = row.end
         PAGE.write_text(with_row(PAGE.read_text(encoding="utf-8"), row), encoding="utf-8")
-    sys.stdout.write(f"{row}\n{PAGE.relative_to(ROOT)} holds it\n")
+    sys.stdout.write(f"{row}\n{PAGE.relative_to(ROOT)} has been updated\n")
     return 0
 
 
 def _run(first: int, runs: int, jobs: int | None, *, with_mutants: bool) -> tuple[int, Mapping[str, object] | None]:
-    """One portion: the exit code, and what it said; None: nothing that could be read."""
+    """Run one batch, and return its exit code and its JSON report, or None for the report if the output is not JSON."""
     command = [sys.executable, "-m", "agent", "simulate", "--output", "json", "--runs", str(runs), "--seed", str(first)]
     command += [*(("--mutants",) if with_mutants else ()), *(("--jobs", str(jobs)) if jobs else ())]
     done = subprocess.run(command, cwd=ROOT, check=False, stdout=subprocess.PIPE, text=True)
@@ -108,8 +114,8 @@ def _run(first: int, runs: int, jobs: int | None, *, with_mutants: bool) -> tupl
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.tally", description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--runs", type=int, default=RUNS, help=f"how many seeds (default {RUNS})")
-    parser.add_argument("--seed", type=int, default=0, help="the first of them")
-    parser.add_argument("--jobs", type=int, help="processes (default: one a core)")
+    parser.add_argument("--seed", type=int, default=0, help="the first seed")
+    parser.add_argument("--jobs", type=int, help="processes (default: one per core)")
     try:
         return parser.parse_args()
     except SystemExit as error:
@@ -117,7 +123,7 @@ def _arguments() -> argparse.Namespace:
 
 
 def row_of(answer: Mapping[str, object], version: str) -> Row:
-    """What `quorate simulate --mutants --output json` said, as a line of the table."""
+    """Convert the output of `quorate simulate --mutants --output json` to a row of the table."""
     healing = answer["healing"]
     mutants = answer["mutants"]
     assert isinstance(healing, dict)
@@ -132,7 +138,7 @@ def row_of(answer: Mapping[str, object], version: str) -> Row:
 
 
 def told(answer: Mapping[str, object]) -> str:
-    """What a person wants to know at the end: what broke, who survived, how fast it was."""
+    """Return a summary of the violations, the surviving mutants and the speed."""
     failed = answer["failed"]
     mutants = answer["mutants"]
     shrunk = answer["shrunk"]
@@ -141,13 +147,13 @@ def told(answer: Mapping[str, object]) -> str:
     lines = [f"seed {each['seed']} after {each['at_s']} s: {each['invariant']}: {each['sentence']}" for each in failed]
     lines += [f"mutant {each['name']} SURVIVED {each['runs']} runs" for each in mutants if not each["caught"]]
     if isinstance(shrunk, dict):
-        lines.append(f"made smaller; quorate simulate --trace --plan FILE, with this in FILE:\n{json.dumps(shrunk['plan'])}")
-    lines.append(f"{answer['runs_per_second']} runs a second, {answer['runs_per_core_second']} a second and core")
+        lines.append(f"shrunk plan: quorate simulate --trace --plan FILE, with this in FILE:\n{json.dumps(shrunk['plan'])}")
+    lines.append(f"{answer['runs_per_second']} runs per second, {answer['runs_per_core_second']} per second and core")
     return "\n".join(lines)
 
 
 def rows(text: str | None = None) -> tuple[Row, ...]:
-    """The table as it is noted."""
+    """Return the rows of the table in `text`, by default those of the measurements page."""
     found = LINE.finditer(PAGE.read_text(encoding="utf-8") if text is None else text)
     return tuple(_row(match) for match in found)
 
@@ -159,7 +165,7 @@ def _row(match: re.Match[str]) -> Row:
 
 
 def with_row(text: str, row: Row) -> str:
-    """The page with this row: in the place of that version's, else at the end of the table."""
+    """Return the page with `row` in place of the row of the same version, or appended to the table if there is none."""
     found = re.search(f"{BEGIN}\n(.*?){END}", text, re.DOTALL)
     if found is None:
         raise ValueError(f"{PAGE}: there is no table between {BEGIN} and {END}")

@@ -1,4 +1,4 @@
-"""Worlds of the other engines: a Redis that forgets, a service without data. No invariant breaks in them either."""
+"""Random runs with the other engines: Redis, which can lose data, and a stateless service. No invariant may be violated."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_no_seed_breaks_anything(engine: EngineName, seeds: range) -> None:
 
 @pytest.mark.parametrize("engine", OTHERS)
 def test_leaders_change_in_them(engine: EngineName) -> None:
-    """Else nothing would have been tried."""
+    """Without changes of leader the other tests would prove nothing."""
     with run.quiet():
         endings = [run.run(run.draw(seed, engine=engine)) for seed in range(4)]
     assert sum(ending.takeovers for ending in endings) > 4

@@ -1,4 +1,7 @@
-"""Every order of the steps of two members, of two and a witness: nothing breaks; and with a rule taken away it does, within a few steps."""
+"""Explores every order of the steps of two members, with and without a witness.
+
+No order violates an invariant, and removing a safety rule causes a violation within a few steps.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from agent.simulation.stepped.interleavings import CONFIGURATIONS, Configuration
 from tests.simulation import late_marks
 
 STATES = 12_000
-"""A configuration in the tests; `quorate simulate --interleavings` goes farther."""
+"""The limit for each configuration in these tests. `quorate simulate --interleavings` can explore more."""
 STEPS_OF_A_MEMBER = 8
 
 CAUGHT = (

@@ -1,7 +1,7 @@
-"""Every safety rule, taken away, breaks the invariant that its mutant names; the whole agent passes the same directed schedules.
+"""Removing a safety rule violates the invariant that its mutant names, and the unmodified agent passes the same directed schedules.
 
-caught.json says in which seed each was caught last (`python -m tests.simulation.caught` renews it): that one is tried first, so that a hunt
-is mostly one run. When rules or faults changed, a mutant may need another seed: then it is hunted as far as is promised.
+caught.json records the seed that last caught each mutant (`python -m tests.simulation.caught` updates it). That seed is tried first, so one
+run is usually enough. If it no longer works after a change of rules or faults, the test searches up to the documented number of runs.
 """
 
 from __future__ import annotations

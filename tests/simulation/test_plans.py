@@ -1,4 +1,4 @@
-"""Every schedule that once broke something, made smaller and kept: it breaks nothing any more. The file's name says what it broke."""
+"""Replays the shrunk plans that once violated an invariant. Each file is named after the bug that it found."""
 
 from __future__ import annotations
 

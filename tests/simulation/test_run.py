@@ -1,4 +1,4 @@
-"""One seed is one run: in any process, under any hash seed, in any company, over any number of processes."""
+"""A seed always produces the same run, regardless of the process, the hash seed, earlier runs and the number of processes."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ with run.quiet():
 
 
 def digest_of(seed: int) -> str:
-    """Of the whole trace and of how it ended."""
+    """Return a digest of the seed's whole trace and of its result."""
     _, ending = run.run_traced(run.draw(seed))
     told = "\n".join(map(str, ending.trace))
     return f"{seed} {hashlib.sha256(told.encode()).hexdigest()} {len(ending.trace)} {ending.events} {ending.at_s!r} {ending.healed_s!r}"
 
 
 def digests_elsewhere(hash_seed: str, seeds: Sequence[int]) -> list[str]:
-    """In another interpreter, where sets of strings have another order."""
+    """Return the digests from a new interpreter, whose hash seed changes the order of sets of strings."""
     done = subprocess.run(
         [sys.executable, "-c", DIGESTS, *map(str, seeds)],
         env=os.environ | {"PYTHONHASHSEED": hash_seed},

@@ -1,6 +1,6 @@
-"""Two hundred worlds with Postgres, each of its own seed: no invariant breaks. With those of test_engines.py they are three hundred.
+"""Runs 200 seeds with Postgres, none of which may violate an invariant. test_engines.py adds 100 with the other engines.
 
-A failure comes with its plan made smaller and the end of its trace.
+A failure is reported with its shrunk plan and the end of its trace.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ RUNS = 200
 SMOKE = 20
 PART = 30
 PARTS = tuple(range(first, min(first + PART, RUNS)) for first in range(SMOKE, RUNS, PART))
-"""Each part is a test, so that all cores have something to do."""
+"""Each batch is a separate test, so that the batches can run in parallel."""
 
 
 def keep_all(seeds: range) -> None:

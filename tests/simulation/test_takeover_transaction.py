@@ -1,4 +1,4 @@
-"""Whoever breaks the takeover transaction by one operation gets a failing run, with a trace that a person can read."""
+"""Removing any one operation from the takeover transaction causes a failing run with a readable trace."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ RECORD = LeaseRecord(
 )
 
 WITHIN_S = 60.0
-"""What took longer is told."""
+"""A search that takes longer than this is reported."""
 
 
 @pytest.mark.slow
@@ -37,12 +37,12 @@ def test_an_operation_less_is_noticed(operation: str) -> None:
     command = [sys.executable, "-m", "tests.simulation.without_operation", operation]
     done = subprocess.run(command, check=False, capture_output=True, text=True)
     took_s = time.monotonic() - began_s
-    assert done.returncode == 1, f"nobody noticed within {took_s:.0f} s: {done.stdout}{done.stderr}"
+    assert done.returncode == 1, f"no violation within {took_s:.0f} s: {done.stdout}{done.stderr}"
     assert done.stderr == ""
     for word in (" breaks ", "Each line is an event", "Consul (led by", "h1: service"):
         assert word in done.stdout, done.stdout
     if took_s > WITHIN_S:
-        sys.stdout.write(f"without {operation}: noticed after {took_s:.0f} s\n")
+        sys.stdout.write(f"without {operation}: detected after {took_s:.0f} s\n")
 
 
 def test_one_operation_is_left_out_and_the_others_stay() -> None:

@@ -1,7 +1,7 @@
-"""`python -m tests.simulation.without_operation NAME`: the agent with one operation less in the transaction that takes a lease over.
+"""`python -m tests.simulation.without_operation NAME`: simulate an agent that omits one operation of the takeover transaction.
 
-What somebody would see who broke it: directed schedules and seeds, over all cores, until something breaks; then the plan made smaller and
-the end of its trace, and exit 1. Exit 0: nobody noticed.
+It runs directed schedules and random seeds on all cores until an invariant is violated. It then prints the shrunk plan and the end of its
+trace, and exits with 1. Exit code 0 means that the omission was not detected.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from agent.simulation.pool import cpu_count, parallel_map
 from tests.simulation.failing import LAST_LINES, complaint
 
 VARIANTS = 3
-"""Of each directed schedule."""
 SEEDS = 400
 
 OPERATIONS: dict[str, Callable[[Operation, str], bool]] = {
@@ -30,7 +29,7 @@ OPERATIONS: dict[str, Callable[[Operation, str], bool]] = {
     "unlock": lambda operation, _: operation.verb is Verb.UNLOCK,
     "lock": lambda operation, _: operation.verb is Verb.LOCK,
 }
-"""Each operation that a takeover may have, by what it is."""
+"""A predicate that recognises each type of operation in a takeover transaction."""
 
 CAUGHT_BY = {
     "check-of-a-vote": "taker-restarts",
@@ -38,14 +37,14 @@ CAUGHT_BY = {
     "unlock": "witness-on-the-way",
     "lock": "edge-of-the-clocks",
 }
-"""The schedule that notices it. It is tried first; the others say the same later."""
+"""The directed schedule that detects each omission. It is tried first, because the others take longer to find the same violation."""
 
 Try = tuple[str | None, int]
-"""A directed schedule's name (None: the seed's own plan) and a seed."""
+"""The name of a directed schedule, or None for the seed's random plan, and a seed."""
 
 
 def main(name: str) -> int:
-    """Hunt; the exit code."""
+    """Search for a violation, and return the exit code."""
     tries: list[Try] = [(CAUGHT_BY[name], 0)]
     tries += [(schedule.name, seed) for seed in range(VARIANTS) for schedule in directed.SCHEDULES]
     tries += [(None, seed) for seed in range(SEEDS)]
@@ -63,7 +62,7 @@ def main(name: str) -> int:
 
 
 def without(name: str) -> Callable[..., Transaction]:
-    """`lease.takeover` with the first operation of this kind left out."""
+    """Return a version of `lease.takeover_transaction` that omits the first operation of the named type."""
     real = lease.takeover_transaction
     is_left_out = OPERATIONS[name]
 
@@ -77,17 +76,17 @@ def without(name: str) -> Callable[..., Transaction]:
 
 
 def broken_in(attempt: Try) -> Try | None:
-    """The same, if something broke in it."""
+    """Run the attempt, and return it if it violates an invariant, or else None."""
     schedule, seed = attempt
     ending = run.run(run.draw(seed)) if schedule is None else directed.run_schedule(directed.BY_NAME[schedule], seed)
     return None if ending.violation is None else attempt
 
 
 def told(attempt: Try) -> str:
-    """For the person who broke it."""
+    """Run the failing attempt again, and return a report with its trace."""
     schedule, seed = attempt
     if schedule is None:
-        return complaint(run.draw(seed)) or "it does not break again"
+        return complaint(run.draw(seed)) or "the violation could not be reproduced"
     world = directed.build_world(directed.BY_NAME[schedule], seed, keeps_trace=True)
     ending = run.run_world(world)
     story = directed.BY_NAME[schedule].sentence

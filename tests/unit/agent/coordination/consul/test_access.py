@@ -14,9 +14,9 @@ HTTPS = ("https://127.0.0.1:8501",)
 
 
 def write(file: Path, text: str) -> Path:
-    """As a tool does it: a new file in the old one's place."""
+    """Replace the file atomically, as a tool that rotates secrets does."""
     (file.parent / "new").write_text(text, encoding="utf-8")
-    os.replace(file.parent / "new", file)  # noqa: PTH105 - shorter than it says
+    os.replace(file.parent / "new", file)  # noqa: PTH105 - clearer than Path.replace here
     return file
 
 

@@ -1,4 +1,4 @@
-"""How questions reach Consul when its addresses misbehave. What Consul itself does: tests/contract and test_consul.py."""
+"""Tests how the client handles faulty Consul addresses. tests/contract and test_coordinator.py test against a real Consul."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def client_of() -> AsyncIterator[MakeClient]:
 
 
 def nobody() -> str:
-    """An address where nobody listens."""
+    """Return the URL of a loopback port on which nothing listens."""
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         return f"http://127.0.0.1:{unused.getsockname()[1]}"
@@ -59,7 +59,7 @@ async def took_s(question: asyncio.Future[object] | object) -> float:
     return loop.time() - began
 
 
-# ---------------------------------------------------------------------------------------------------- what may be asked again
+# ---------------------------------------------------------------------------------------------------- retries
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ async def test_an_address_that_hangs_costs_one_share_of_one_deadline_only(client
 
 
 async def test_nobody_waits_for_a_silent_address_while_another_one_answers(client_of: MakeClient) -> None:
-    """A host died that had a server of Consul: each third reading waited for it, and saw the new leader so much later."""
+    """Regression test: after a Consul server's host died, every third read waited for it, which delayed noticing the new leader."""
     async with rude(HANG) as dead, rude(NO_LEADER) as follower:
         client = client_of(dead, follower)
         with pytest.raises(CoordinationError, match="No cluster leader"):
@@ -114,7 +114,7 @@ async def test_a_question_that_closing_cuts_off_leaves_nobody_knocking(client_of
         await client.close()
         with pytest.raises(CoordinationError):
             await question
-        await asyncio.sleep(0)  # a task that it had begun would run now, and fail
+        await asyncio.sleep(0)  # a task that the client had started would run now, and fail
     gc.collect()
     assert not troubles
 
@@ -155,7 +155,7 @@ async def test_a_transaction_is_not_sent_again_over_a_connection_that_was_kept(c
 
 
 async def test_writes_need_no_new_connection_each(client_of: MakeClient) -> None:
-    """Others on this host may use up all that Consul takes from it, and a name server may be away."""
+    """Other clients on this host may exhaust Consul's connection limit, and DNS may be unavailable."""
     async with rude(DONE) as server:
         client = client_of(server)
         for _ in range(3):
@@ -209,7 +209,7 @@ async def test_a_transaction_goes_on_at_once_where_nobody_listens(client_of: Mak
 
 
 async def test_a_transaction_goes_on_when_no_connection_comes_about(client_of: MakeClient) -> None:
-    """A listener whose queue is full: the kernel lets the caller wait, as a host that is gone does."""
+    """A listener with a full backlog makes the connection attempt hang, as a dead host does."""
     with socket.socket() as full:
         full.bind(("127.0.0.1", 0))
         full.listen(0)
@@ -246,7 +246,7 @@ async def test_a_deadline_is_kept(client_of: MakeClient) -> None:
         assert 0.25 < loop.time() - began < PATIENCE_S
 
 
-# ---------------------------------------------------------------------------------------------------- what is an answer
+# ---------------------------------------------------------------------------------------------------- responses
 
 
 async def test_a_refused_token_is_told_with_address_and_reason_and_without_the_token(client_of: MakeClient) -> None:
@@ -259,7 +259,10 @@ async def test_a_refused_token_is_told_with_address_and_reason_and_without_the_t
 
 
 async def test_what_one_address_denies_another_may_do(client_of: MakeClient) -> None:
-    """A session belongs to the Consul node that is asked. The local one was restarted, and a server may not open one for this token."""
+    """A session belongs to the Consul node that receives the request.
+
+    After the local node restarts, requests go to a server, on which this token may not be allowed to open a session.
+    """
     async with rude(Said(403, "Permission denied")) as server, rude(DONE) as local:
         client = client_of(server, local)
         assert await client.send(WRITE, 1.0) == Committed(42)
@@ -267,7 +270,7 @@ async def test_what_one_address_denies_another_may_do(client_of: MakeClient) -> 
 
 
 async def test_what_one_address_denies_a_silent_one_may_do_as_well(client_of: MakeClient) -> None:
-    """A denial says nothing of Consul, unlike that it has no leader: whoever was slow a moment ago may be the one that may."""
+    """Unlike "no leader", a denial applies to one address only. The address that was slow a moment ago may be the one that allows it."""
     async with rude(HANG, DONE) as slow, rude(Said(), Said(403, "Permission denied")) as denying:
         client = client_of(slow, denying)
         await client.send(READ, 1.0)
@@ -312,7 +315,7 @@ async def test_an_answer_without_end_is_no_answer(client_of: MakeClient, monkeyp
             await client_of(server).send(READ, 1.0)
 
 
-# ---------------------------------------------------------------------------------------------------- what is sent
+# ---------------------------------------------------------------------------------------------------- requests
 
 
 async def test_the_configured_token_is_sent_with_everything_and_the_environment_counts_for_nothing(
@@ -347,7 +350,7 @@ async def test_a_wait_that_hangs_holds_up_no_other_question(client_of: MakeClien
 
 
 def test_whom_to_ask_next_is_known_only_when_the_last_one_failed() -> None:
-    """All three were silent when the question began; one of them has answered since."""
+    """All three addresses were unresponsive when the request started, and one has responded since."""
     addresses = Addresses(("dead", "held up", "asked"))
     addresses.unresponsive = {"dead", "held up", "asked"}
     assert addresses.next_after(["asked"]) == "dead"

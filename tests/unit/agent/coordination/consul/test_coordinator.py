@@ -1,4 +1,4 @@
-"""What the coordinator on Consul promises beyond the contract (tests/contract): identity, hidden folders, waits, what it says of itself."""
+"""Tests the Consul coordinator beyond the contract (tests/contract): identity, unreadable prefixes, blocking queries and description."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def cluster() -> Iterator[ConsulCluster]:
 
 @pytest.fixture
 def full(cluster: ConsulCluster) -> dict[str, str]:
-    """A token that may do everything."""
+    """Return the options for a token with all permissions."""
     assert cluster.acl is not None
     return {"token": cluster.acl.management_token}
 
@@ -74,7 +74,7 @@ async def test_the_identity_lies_beside_the_data(cluster: ConsulCluster, connect
     assert first.startswith("consul-")
     assert await other.identity() != first
     cluster.servers[0].ask("/v1/kv/quorate/?recurse", "DELETE")
-    assert await one.identity() != first, "whoever deleted all leases made another store"
+    assert await one.identity() != first, "deleting all keys creates a new store"
 
 
 async def test_a_restored_snapshot_is_the_same_store_gone_back(cluster: ConsulCluster, connect: Connect, full: dict[str, str]) -> None:
@@ -87,7 +87,7 @@ async def test_a_restored_snapshot_is_the_same_store_gone_back(cluster: ConsulCl
     await asyncio.to_thread(_restore, cluster.servers[0], snapshot)
     await asyncio.to_thread(cluster.wait_leader)
     assert await one.identity() == identity
-    assert await one.read("pg/", TIMEOUT_S) == before, "the index goes back with the data: whoever wrote later sees it"
+    assert await one.read("pg/", TIMEOUT_S) == before, "the index reverts too, so a later writer can detect the restore"
 
 
 def _restore(server: ConsulServer, snapshot: bytes) -> None:
@@ -106,7 +106,7 @@ async def test_a_rebuilt_datacentre_is_another_store(connect: Connect) -> None:
     assert identities[0] != identities[1]
 
 
-# ---------------------------------------------------------------------------------------------------- rights
+# ---------------------------------------------------------------------------------------------------- permissions
 
 
 async def test_a_folder_that_may_not_be_read_is_never_empty(cluster: ConsulCluster, connect: Connect, full: dict[str, str]) -> None:
@@ -137,11 +137,11 @@ async def test_an_unknown_token_is_refused_by_everything(cluster: ConsulCluster,
         assert secret not in str(error.value)
 
 
-# ---------------------------------------------------------------------------------------------------- waits
+# ---------------------------------------------------------------------------------------------------- blocking queries
 
 
 async def test_a_wait_that_ends_by_its_time_reads_anew(connect: Connect) -> None:
-    """Consul then answers what it knew when it was asked; a server that lost its majority meanwhile would pass that off as now."""
+    """On a timeout Consul returns its state as of the request, which is stale if the server has lost its majority since."""
     async with rude(FOUND) as server:
         assert (await connect(server.url).wait("pg/", 7, 0.2)).index == 7
         assert [("index=7" in line) for line in server.asked] == [True, False]
@@ -195,7 +195,7 @@ async def test_of_three_servers_two_are_enough_whichever_is_asked(connect: Conne
         survivors = [server for server in three.servers if server is not leader]
         await asyncio.to_thread(three.wait_leader, 20, survivors)
         assert isinstance(await coordinator.transact((SET,), TIMEOUT_S), Committed)
-        survivors[0].freeze()  # now there is no majority, and one that accepts and never answers
+        survivors[0].freeze()  # now there is no majority, and one server accepts connections but never responds
         for _ in range(2):
             with pytest.raises(CoordinationError):
                 await coordinator.transact((SET,), 0.5)
@@ -204,7 +204,7 @@ async def test_of_three_servers_two_are_enough_whichever_is_asked(connect: Conne
         await asyncio.to_thread(three.wait_leader)
 
         async def reads_on() -> bool:
-            """A server that has just been thawed may not know for a moment where the leader is."""
+            """Return whether a read succeeds with a newer index. A server that was just resumed may not know the leader yet."""
             try:
                 return (await coordinator.read("pg/", TIMEOUT_S)).index > first.index
             except CoordinationError:
@@ -245,7 +245,7 @@ async def test_a_token_with_the_written_policy_learns_of_them_from_consul_itself
 
 
 def certificates_of_consul(binary: Path, folder: Path) -> Tls:
-    """As its own documentation has them made."""
+    """Create certificates as Consul's documentation describes."""
     for words in (("ca", "create"), ("cert", "create", "-server", "-dc", "dc1")):
         subprocess.run((binary, "tls", *words), cwd=folder, check=True, capture_output=True, timeout=240)
     return Tls(*(folder / name for name in ("consul-agent-ca.pem", "dc1-server-consul-0.pem", "dc1-server-consul-0-key.pem")))

@@ -1,4 +1,4 @@
-"""Questions as values: path, parameters and body, and what becomes of an answer."""
+"""Tests the path, parameters and body of each Consul request, and the parsing of its response."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_folder() -> None:
 
 def test_waiting_for_a_folder() -> None:
     assert list_keys("q", "pg/", 12, 0.9).path == "/v1/kv/q/pg/?index=12&wait=900ms&recurse=1&consistent=1"
-    assert "wait=1ms" in list_keys("q", "pg/", 12, 0.0).path, "without a time Consul would wait for 5 minutes"
+    assert "wait=1ms" in list_keys("q", "pg/", 12, 0.0).path, "without a wait time Consul would wait for 5 minutes"
 
 
 def test_a_key_with_odd_characters_is_asked_for_as_it_is() -> None:

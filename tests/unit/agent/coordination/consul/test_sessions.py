@@ -1,4 +1,4 @@
-"""Sessions on a real Consul: how they are made, kept alive, and which of those left behind are swept."""
+"""Tests on a real Consul how sessions are created and renewed, and which orphaned sessions are destroyed."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def full_name(name: str = NAME, machine: str | None = None, nonce: str = "n1", l
 
 
 DEAD = replace(current_process(), started=current_process().started - 1)
-"""Our pid, at another time."""
+"""A process with our PID but another start time."""
 
 
 async def test_a_session_has_no_lock_delay_and_depends_on_no_check(cluster: ConsulCluster, connect: Connect) -> None:
@@ -75,11 +75,11 @@ async def test_a_session_has_no_lock_delay_and_depends_on_no_check(cluster: Cons
 @pytest.mark.parametrize(
     ("left_behind", "swept"),
     [
-        (full_name(), True),  # of this very client, which does not know it: its answer was lost
+        (full_name(), True),  # created by this client, but the response was lost
         (full_name(life=DEAD), True),
         (full_name(life=replace(current_process(), boot="another boot")), True),
-        (full_name(nonce="n2"), False),  # of another client of this process
-        (full_name(life=replace(current_process(), namespace="another")), False),  # nobody can tell
+        (full_name(nonce="n2"), False),  # belongs to another client in this process
+        (full_name(life=replace(current_process(), namespace="another")), False),  # its liveness cannot be determined
         (full_name(machine="another machine", life=DEAD), False),
         (full_name(machine="", life=DEAD), False),
         (full_name("quorate-pg-pg2", life=DEAD), False),
@@ -108,7 +108,7 @@ async def test_a_machine_without_a_name_sweeps_nothing(cluster: ConsulCluster, c
 
 
 async def test_sessions_of_another_prefix_are_somebody_elses(cluster: ConsulCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two installations with the same names on machines cloned from one image: each would end the other's session, for ever."""
+    """Otherwise two installations with the same names, on machines cloned from one image, would keep destroying each other's sessions."""
 
     def coordinator(prefix: str) -> ConsulCoordinator:
         place = ConsulConfig((cluster.urls[0],), prefix)
@@ -174,7 +174,7 @@ async def test_a_session_is_renewed_until_the_client_is_closed(connect: Connect)
     async with rude(CREATED, NONE, Said(500, "No cluster leader"), HANG, NONE) as server:
         _, sessions = await connect(server.url)
         await sessions.open(NAME, TIMEOUT_S)
-        await eventually_async(lambda: renewals(server.asked) > 5, 10)  # through a failure and a question that hung
+        await eventually_async(lambda: renewals(server.asked) > 5, 10)  # despite one failed and one hanging request
         await sessions.close()
         count = renewals(server.asked)
         await holds_async(lambda: renewals(server.asked) == count, 0.3)

@@ -1,4 +1,4 @@
-"""What is the local coordinator's own: deadlines, the watching thread, a file that is taken away."""
+"""Tests what is specific to the local coordinator: deadlines, the watcher thread, and a deleted or replaced file."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ pytestmark = pytest.mark.slow
 
 
 async def begin_wait(coordinator: LocalCoordinator) -> asyncio.Task[Snapshot]:
-    """A wait that is under way: the one reader did its first look before it did this reading."""
+    """Start a wait and return its task once it is blocked.
+
+    There is only one reader thread, so the wait's first read has finished when the later reads return.
+    """
     task = asyncio.create_task(coordinator.wait("pg/", (await coordinator.read("pg/", 5)).index, 60))
     await coordinator.read("pg/", 5)
     await coordinator.read("pg/", 5)
@@ -79,7 +82,7 @@ async def test_a_deadline_that_passes_before_the_turn_comes_means_nothing_is_eve
         assert all(isinstance(result, CoordinationError) for result in results)
         assert all("nothing was changed" in str(result) for result in results)
         other.execute("COMMIT")
-    # the writer does one job after the other: when this one is answered, those before it are over
+    # The writer runs transactions in order, so the earlier ones have finished when this one returns.
     assert isinstance(await coordinator.transact((Operation(Verb.SET, "pg/else", value=b"1"),), 5), Committed)
     assert set((await coordinator.read("", 5)).entries) == {"pg/else"}
 
@@ -98,7 +101,7 @@ async def test_a_hung_store_does_not_stop_the_loop(coordinator: LocalCoordinator
         await eventually_async(note_turn)
         with pytest.raises(CoordinationError):
             await task
-    assert turns > 3, "it stood still while the store did"
+    assert turns > 3, "the event loop was blocked while the store was locked"
 
 
 @pytest.mark.parametrize("ticks", range(5))
@@ -120,7 +123,7 @@ async def test_a_wait_on_a_cancelled_task_leaves_no_bell(coordinator: LocalCoord
     with pytest.raises(asyncio.CancelledError):
         await task
     assert not coordinator._watcher._waiters
-    assert not coordinator._watcher._has_waiters.is_set(), "it looks though nobody waits"
+    assert not coordinator._watcher._has_waiters.is_set(), "the watcher polls although there are no waiters"
 
 
 async def test_a_change_right_after_a_look_is_not_missed(
@@ -146,7 +149,7 @@ async def test_a_change_right_after_a_look_is_not_missed(
 @pytest.mark.parametrize("how", ["deleted", "replaced"])
 async def test_a_file_that_is_taken_away_is_an_error_for_every_call(coordinator: LocalCoordinator, path: Path, how: str) -> None:
     session = await coordinator.open_session("one")
-    await coordinator.wait("pg/", (await coordinator.read("pg/", 5)).index, 0.1)  # the watching thread has seen all changes of before
+    await coordinator.wait("pg/", (await coordinator.read("pg/", 5)).index, 0.1)  # lets the watcher see all earlier changes
     waiting = await begin_wait(coordinator)
     if how == "deleted":
         path.unlink()
@@ -174,7 +177,7 @@ async def test_a_wait_notices_a_session_whose_process_is_gone(coordinator: Local
     await coordinator.transact((Operation(Verb.LOCK, "pg/key", session=session, value=b"1"),), 5)
     waiting = await begin_wait(coordinator)
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
-        other.execute("UPDATE sessions SET started = 1")  # its pid is somebody else's by now
+        other.execute("UPDATE sessions SET started = 1")  # as if another process had reused the PID
     async with asyncio.timeout(60):
         assert (await waiting).entries["pg/key"].session is None
 
@@ -229,4 +232,4 @@ async def test_closing_gives_all_descriptors_back(path: Path) -> None:
     await coordinator.transact(PUT, 5)
     await coordinator.wait("pg/", 0, 5)
     await coordinator.close()
-    await eventually_async(lambda: len(list(DESCRIPTORS.iterdir())) <= before, 5, "the watching thread closes its own")
+    await eventually_async(lambda: len(list(DESCRIPTORS.iterdir())) <= before, 5, "the watcher thread closes its descriptors")

@@ -1,4 +1,4 @@
-"""A server that answers as it is told, or hangs, cuts, talks nonsense: for faults that a real Consul does not make on demand."""
+"""An HTTP server with scripted replies, for faults that a real Consul cannot produce on demand: hangs, disconnects and garbage."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ NONSENSE = "nonsense"
 
 @dataclass(frozen=True)
 class Said:
-    """One answer."""
+    """One HTTP response."""
 
     status: int = 200
     body: str = "[]"
@@ -30,15 +30,15 @@ class Said:
 
 @dataclass
 class RudeServer:
-    """`answers`: what happens to each question in turn; the last one goes on for ever."""
+    """Handles each request with the next item of `replies`. The last item repeats indefinitely."""
 
     answers: list[Said | str]
     asked: list[str] = field(default_factory=list)
-    """Each question's first line."""
+    """The request line of each request."""
     to_knocks: Said | str = HANG
-    """What happens when it is only asked whether it answers."""
+    """The reply to the client's liveness probes."""
     heads: list[str] = field(default_factory=list)
-    """Each question's headers."""
+    """The request line and headers of each request."""
     url: str = ""
     connections: int = 0
 
@@ -57,7 +57,7 @@ class RudeServer:
                 await reader.readexactly(length)
                 answer = self._answer_to(head)
                 if answer == HANG:
-                    await reader.read()  # until the other side gives up
+                    await reader.read()  # until the client disconnects
                     break
                 if answer == CUT:
                     break

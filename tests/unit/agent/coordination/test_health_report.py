@@ -36,7 +36,7 @@ def test_a_bulletin_is_read_as_it_was_written() -> None:
 
 def test_only_who_speaks_while_it_is_listened_to_is_heard() -> None:
     first = merge_reports(None, snapshot(n1=bulletin(3)), at(1))
-    assert first == {"n1": ReceivedHealthReport(bulletin(3), None)}, "it may lie there since yesterday"
+    assert first == {"n1": ReceivedHealthReport(bulletin(3), None)}, "a report found by the first read may be arbitrarily old"
     assert merge_reports(first, snapshot(n1=bulletin(3)), at(2)) == first
     later = merge_reports(first, snapshot(n1=bulletin(4), n2=bulletin(1)), at(3))
     assert later == {"n1": ReceivedHealthReport(bulletin(4), at(3)), "n2": ReceivedHealthReport(bulletin(1), at(3))}
@@ -45,6 +45,6 @@ def test_only_who_speaks_while_it_is_listened_to_is_heard() -> None:
 
 def test_what_comes_late_says_nothing() -> None:
     before = merge_reports({}, snapshot(n1=bulletin(4)), at(3))
-    assert merge_reports(before, snapshot(n1=bulletin(2)), at(9)) == before, "the store went back"
-    assert merge_reports(before, snapshot(n1=bulletin(1, "life-2")), at(9))["n1"].received_at == at(9), "its agent began anew"
-    assert merge_reports(before, snapshot(n1=b"{}"), at(9)) == {}, "of a version that cannot be read"
+    assert merge_reports(before, snapshot(n1=bulletin(2)), at(9)) == before, "the store was restored to an earlier state"
+    assert merge_reports(before, snapshot(n1=bulletin(1, "life-2")), at(9))["n1"].received_at == at(9), "the agent restarted"
+    assert merge_reports(before, snapshot(n1=b"{}"), at(9)) == {}, "the format is unreadable"

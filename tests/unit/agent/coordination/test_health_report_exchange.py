@@ -19,7 +19,7 @@ from tests.unit.agent.stage import ShiftedClock, Wires
 
 
 class Speaker:
-    """A node that says whether its one check is well."""
+    """A node that publishes the status of a single check."""
 
     def __init__(self, node: str, coordinator: Coordinator) -> None:
         self.status = Status.HEALTHY
@@ -68,7 +68,7 @@ async def test_who_stops_forgets_what_it_heard(two: tuple[Speaker, Speaker]) -> 
     await one.exchange.stop()
     assert one.hears() == {}
     one.exchange.start()
-    await eventually_async(one.hears, 20, "and listens again")
+    await eventually_async(one.hears, 20, "reports are received again after a restart")
 
 
 async def test_while_the_coordinator_is_away_nothing_fails(two: tuple[Speaker, Speaker], tmp_path: Path) -> None:

@@ -67,7 +67,7 @@ def test_forced_epochs_count_from_when_they_were_first_seen() -> None:
         return {lease_key(GROUP): Entry(encode_record(first_record(forced_epochs=epochs)), 9, "s1")}
 
     _, first = read(forced(6), ObservedTimes())
-    assert first.forced_epochs == ((6, NOW),), "said before this node began to read: as if it were now"
+    assert first.forced_epochs == ((6, NOW),), "an epoch forced before the first read is dated now"
     _, second = read(forced(6, 7), first, NOW.after(5))
     assert second.forced_epochs == ((6, NOW), (7, NOW.after(5)))
     _, unreadable = read({}, second, NOW.after(6))
@@ -146,14 +146,14 @@ def test_a_copy_of_an_old_heartbeat_is_no_sign_of_life() -> None:
     _, seen = read(beat(6, 4), seen, NOW.after(1))
     reading, seen = read(beat(5, 5), seen, NOW.after(2))
     assert reading.members["pg2"].heartbeat_at == NOW.after(1)
-    reading, _ = read(beat(6, 6), seen, NOW.after(3))  # nor is a second copy, of the newest
+    reading, _ = read(beat(6, 6), seen, NOW.after(3))  # a repeat of the newest heartbeat does not count either
     assert reading.members["pg2"].heartbeat_at == NOW.after(1)
     reading, _ = read(beat(7, 7), seen, NOW.after(4))
     assert reading.members["pg2"].heartbeat_at == NOW.after(4)
 
 
 def test_a_life_that_was_taken_for_ended_is_heard_again() -> None:
-    """A reader that starts anew does not know the life before, and takes its late heartbeat for a new one."""
+    """A new reader does not know the previous incarnation, so it mistakes a late heartbeat from it for a restart."""
 
     def said(life: str, number: int, index: int) -> dict[str, Entry]:
         return {member_key(GROUP, "pg2"): Entry(encode(replace(MEMBER, incarnation=life, beat=number)), index)}
@@ -167,7 +167,7 @@ def test_a_life_that_was_taken_for_ended_is_heard_again() -> None:
 
 
 def test_two_agents_that_have_one_name_are_told_with_where_they_are() -> None:
-    """Not so after a restart, whose last heartbeat of before may come late; and not for long after one of them has ended."""
+    """A late heartbeat from before a restart does not cause the warning, and the warning clears after one of the agents stops."""
 
     def said(life: str, number: int) -> dict[str, Entry]:
         value = replace(MEMBER, incarnation=life, beat=number, host=f"{life} (192.0.2.{len(life)})")
@@ -209,7 +209,7 @@ def test_members_say_what_they_published() -> None:
     assert (member.name, member.system_identifier) == ("pg2", "7")
 
 
-# ---------------------------------------------------------------------------------------------------- votes, words, intents
+# ---------------------------------------------------------------------------------------------------- votes, bootstrap confirmations, intents
 
 
 def test_votes_and_words_carry_the_index_that_a_transaction_checks() -> None:

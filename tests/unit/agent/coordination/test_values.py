@@ -54,7 +54,7 @@ def test_what_cannot_be_read_is_as_if_it_were_not_there(stored: bytes) -> None:
 
 
 def test_what_a_newer_agent_says_besides_is_left_out() -> None:
-    """While one host after the other is upgraded, the older ones have to hear the newer."""
+    """During a rolling upgrade, older agents must be able to read what newer ones write."""
     assert decode(VoteValue, b'{"epoch":3,"down":true,"more":1}') == VoteValue(3, down=True)
 
 
@@ -63,7 +63,7 @@ def test_a_value_of_another_kind_is_not_read() -> None:
 
 
 def test_what_was_read_before_is_not_read_again() -> None:
-    """A group's folder is read anew whenever one of its keys changes."""
+    """All keys of a group are read again whenever one of them changes."""
     stored = encode(MEMBER)
     assert decode(MemberValue, stored) is decode(MemberValue, bytes(bytearray(stored)))
-    assert decode(VoteValue, stored) is None, "the same bytes may be asked for as something else"
+    assert decode(VoteValue, stored) is None, "the cache must distinguish the requested type"

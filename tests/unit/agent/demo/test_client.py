@@ -18,7 +18,7 @@ from tests.unit.agent.web.face import Face, serving
 
 
 def group(*, leads: str = "pg1", **changes: object) -> GroupStatus:
-    """Two members, all well; the sample's witness does not run in the demo."""
+    """Return the status of a healthy group of two members. The sample's witness is omitted, because the demo has none."""
     plain = document().groups[0]
     members = tuple(
         replace(
@@ -42,7 +42,7 @@ def but(seen: GroupStatus, name: str, **changes: object) -> GroupStatus:
 
 @asynccontextmanager
 async def agents(*groups: GroupStatus | None) -> AsyncIterator[dict[str, str]]:
-    """One agent for each view of the group; None: one that does not answer."""
+    """Serve one agent for each group status, and yield their addresses. None represents an unreachable agent."""
     api: dict[str, str] = {}
     async with asyncio.TaskGroup() as running:
         ended = asyncio.Event()

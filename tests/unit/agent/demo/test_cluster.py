@@ -28,7 +28,7 @@ from tests.polling import eventually_async
 
 @dataclass
 class StandInServer:
-    """What the cluster asks of a Postgres when nothing is run."""
+    """The part of a PostgresServer that the cluster uses, without running Postgres."""
 
     directory: Path
     port: int
@@ -52,7 +52,7 @@ class StandInServer:
 
 
 class StandInSupervisor(Supervisor):
-    """Notes what it shall run."""
+    """Records programs instead of running them."""
 
     def start(self, program: Program) -> None:
         self.programs[program.name] = program
@@ -113,7 +113,7 @@ async def test_a_client_is_given_all_members(cluster: Cluster) -> None:
     )
 
 
-# ---------------------------------------------------------------------------------------------------- running it
+# ---------------------------------------------------------------------------------------------------- running
 
 
 async def test_each_member_gets_a_watchdog_and_an_agent(cluster: Cluster) -> None:
@@ -148,7 +148,7 @@ async def test_its_last_words_are_the_end_of_each_agents_log(cluster: Cluster) -
     assert len(words) == 4
 
 
-# ---------------------------------------------------------------------------------------------------- the end
+# ---------------------------------------------------------------------------------------------------- shutdown
 
 
 async def test_nothing_is_left_of_it(cluster: Cluster) -> None:
@@ -165,7 +165,7 @@ async def test_nothing_is_left_of_it(cluster: Cluster) -> None:
 
 
 async def test_a_watchdog_that_an_agent_started_is_found_and_no_other(cluster: Cluster) -> None:
-    mine = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)", str(cluster.directory)])  # noqa: ASYNC220  # it ends below
+    mine = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(60)", str(cluster.directory)])  # noqa: ASYNC220  # killed below
     other = subprocess.Popen(["/bin/sleep", "60"])  # noqa: ASYNC220
     try:
         for name, pid in (("pg1", str(mine.pid)), ("pg2", str(other.pid)), ("pg3", "none")):
@@ -183,7 +183,7 @@ async def test_a_watchdog_that_an_agent_started_is_found_and_no_other(cluster: C
 
 
 async def test_an_end_in_the_middle_of_the_making_waits_for_what_is_being_made(cluster: Cluster) -> None:
-    """A thread cannot be cancelled: what it starts after the end would stay."""
+    """A thread cannot be cancelled, so anything that it started after the close would be left running."""
     going = threading.Event()
     gone_on = threading.Event()
     made: list[str] = []

@@ -117,7 +117,7 @@ def test_each_error_of_sqlite_has_its_sentence(code: int, expected: str) -> None
     assert expected in describe_error(error, Path("/x"))
 
 
-# ---------------------------------------------------------------------------------------------------- network
+# ---------------------------------------------------------------------------------------------------- network file systems
 
 
 def test_a_disk_of_this_host_is_accepted(tmp_path: Path) -> None:
@@ -141,7 +141,7 @@ def test_a_file_system_is_told_by_the_kernel(monkeypatch: pytest.MonkeyPatch) ->
         require_local_disk(Path("/proc"))
 
 
-# ---------------------------------------------------------------------------------------------------- the guard
+# ---------------------------------------------------------------------------------------------------- FileGuard
 
 
 def test_the_guard_is_quiet_while_the_files_are_the_same(path: Path) -> None:

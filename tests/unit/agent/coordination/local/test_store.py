@@ -1,4 +1,4 @@
-"""What the contract suite cannot see from outside: bounds, errors of the disk, and the moment before COMMIT."""
+"""Tests what the contract suite cannot observe: size limits, disk errors, and cancellation just before COMMIT."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def store(path: Path) -> Iterator[Store]:
 
 
 def claim() -> None:
-    """Somebody waits."""
+    """Allow the commit, as if the caller were still waiting."""
 
 
 def put(store: Store, key: str, value: bytes = b"v") -> int:
@@ -161,7 +161,7 @@ def test_sessions_are_bounded(store: Store, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def kill(store: Store, session: str) -> None:
-    """The session's process is gone: another life had that pid."""
+    """Make the session's process appear dead by changing its start time, as if its PID had been reused."""
     store._db.execute("UPDATE sessions SET started = 1 WHERE id = ?", (session,))
 
 

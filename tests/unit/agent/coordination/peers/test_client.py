@@ -1,4 +1,4 @@
-"""The line to other agents, against real servers on loopback: some are agents, some only pretend."""
+"""Tests the peer client against servers on loopback: real agent APIs, and servers that impersonate one."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Desk:
 
 @asynccontextmanager
 async def agent(desk: Desk, keys: AcceptedKeys = KEYS, node: str = "pg2", tls: ApiTls | None = None) -> AsyncIterator[str]:
-    """A real agent's edge; its HOST:PORT."""
+    """Serve a real agent API, and yield its HOST:PORT."""
     app = make_app(Face().sources, Metrics(), Access(None), PeerHandlers(PeerVerifier(node, keys, ShiftedClock()), {"pg": desk}))
     serving = await serve(app, "127.0.0.1", 0, tls)
     try:
@@ -57,7 +57,7 @@ async def agent(desk: Desk, keys: AcceptedKeys = KEYS, node: str = "pg2", tls: A
 
 @asynccontextmanager
 async def pretender(handle: Callable[[web.Request], Awaitable[web.StreamResponse]]) -> AsyncIterator[str]:
-    """A server that is no agent."""
+    """Serve `handle` on a server that is not an agent, and yield its HOST:PORT."""
     app = web.Application()
     app.router.add_route("*", "/{path:.*}", handle)
     runner = web.AppRunner(app)
@@ -125,7 +125,7 @@ async def test_while_the_key_is_being_changed_both_sides_understand_each_other()
 
 @pytest.mark.parametrize("first", ["asked.key", "asking.key"])
 async def test_a_key_may_be_changed_on_one_host_after_the_other(tmp_path: Path, first: str) -> None:
-    """Nobody restarts an agent, and no question goes unanswered."""
+    """The rotation needs no restart, and no request fails during it."""
 
     def write(name: str, key: str) -> Path:
         (tmp_path / name).write_text(key * 32)
@@ -159,7 +159,7 @@ async def test_an_address_that_is_another_nodes_today_is_not_believed() -> None:
 
 
 async def test_who_only_repeats_a_signed_answer_is_not_believed() -> None:
-    """The answer to an earlier question, word by word."""
+    """The impostor returns an exact copy of the reply to an earlier request."""
     kept: list[tuple[int, bytes, dict[str, str]]] = []
     async with agent(Desk()) as address, aiohttp.ClientSession() as session:
 
@@ -175,7 +175,7 @@ async def test_who_only_repeats_a_signed_answer_is_not_believed() -> None:
         async with pretender(repeat) as middle, client(middle) as line:
             with pytest.raises(PeerError, match="not from the agent of pg2"):
                 await line.request_promise("pg2", QUESTION, 5.0)
-    assert kept[0][0] == 409, "the first one was believed: it was the answer to that question"
+    assert kept[0][0] == 409, "the first reply was accepted, because it matched its request"
 
 
 def _signed(headers: Mapping[str, str]) -> dict[str, str]:

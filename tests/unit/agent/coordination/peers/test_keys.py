@@ -66,8 +66,8 @@ def test_a_changed_file_counts_at_once_and_the_old_key_for_a_while(file: Path) -
     assert (keys.signing_key, keys.keys) == (B.encode(), (B.encode(), A.encode()))
     clock.shift_s = KEY_GRACE_S / 2
     file.write_text("half")
-    assert keys.keys == (B.encode(), A.encode()), "half a key changes nothing"
+    assert keys.keys == (B.encode(), A.encode()), "a partly written key is ignored"
     file.write_text(A)
-    assert keys.keys == (A.encode(), B.encode()), "back again"
+    assert keys.keys == (A.encode(), B.encode()), "the first key was restored"
     clock.shift_s = KEY_GRACE_S * 1.6
     assert keys.keys == (A.encode(),)

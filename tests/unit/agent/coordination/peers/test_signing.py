@@ -18,7 +18,7 @@ ANSWERED = SignedReply(200, "pg1", "pg2", "stamp", "n1", b"{}")
 
 
 class WallOff(ShiftedClock):
-    """Its wall clock is an hour off."""
+    """A clock whose wall time is an hour behind."""
 
     def wall_s(self) -> float:
         return super().wall_s() - 3600.0
@@ -46,7 +46,7 @@ def test_who_knows_the_key_comes_in_once(door: PeerVerifier) -> None:
     question = asked(door)
     assert judge(door, question) is Verdict.ADMITTED
     assert judge(door, question) is Verdict.STALE, "replayed"
-    assert judge(door, replace(question, nonce="n2")) is Verdict.ADMITTED, "a stamp is good for more than one question"
+    assert judge(door, replace(question, nonce="n2")) is Verdict.ADMITTED, "a stamp is valid for several requests"
 
 
 @pytest.mark.parametrize("name", [f.name for f in fields(SignedRequest)])
@@ -123,4 +123,4 @@ def test_what_is_remembered_is_bounded_and_forgotten_in_time(
     assert judge(door, asked(door, nonce="b")) is Verdict.ADMITTED
     assert judge(door, first[0]) is Verdict.STALE
     assert len(door._nonces) == 1
-    assert MAX_NONCES > STAMP_TTL_S * MAX_GROUPS / 0.2, "all groups of a node, each asking every 200 ms, for as long as Consul is away"
+    assert MAX_NONCES > STAMP_TTL_S * MAX_GROUPS / 0.2, "must suffice for a request from every group every 200 ms in a Consul outage"

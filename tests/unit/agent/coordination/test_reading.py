@@ -209,7 +209,7 @@ def test_members_say_what_they_published() -> None:
     assert (member.name, member.system_identifier) == ("pg2", "7")
 
 
-# ---------------------------------------------------------------------------------------------------- votes, bootstrap confirmations, intents
+# ---------------------------------------------------------------------------------------------------- votes, confirmations, intents
 
 
 def test_votes_and_words_carry_the_index_that_a_transaction_checks() -> None:

@@ -65,7 +65,7 @@ def test_the_command_line_says_it_in_one_line(tmp_path: Path) -> None:
     )
 
 
-# ---------------------------------------------------------------------------------------------------- what it says
+# ---------------------------------------------------------------------------------------------------- output
 
 
 def test_the_object_that_it_ends_with() -> None:
@@ -98,11 +98,11 @@ def test_a_step_is_a_line_with_its_time_after_the_kill() -> None:
     assert demo_module._format_step(timeline, fenced) == "      fenced     12.3 ms  pg1  no process is left"
 
 
-# ---------------------------------------------------------------------------------------------------- how it goes
+# ---------------------------------------------------------------------------------------------------- lifecycle
 
 
 class StandInCluster:
-    """A cluster in which everything happens as told, without a server."""
+    """A cluster without servers that records the calls that it receives."""
 
     def __init__(self, bin_dir: Path, progress: Callable[[str], None]) -> None:
         self.bin_dir = bin_dir
@@ -204,7 +204,7 @@ def test_only_a_whole_success_is_one(lost: int, rejoined: bool, code: int, monke
 
 
 class Rows:
-    """A writer whose ledger a test writes."""
+    """A writer whose acknowledged and missing rows are set by the test."""
 
     def __init__(self) -> None:
         self.writer = Writer((), 1.0, SystemClock())
@@ -267,9 +267,9 @@ async def test_what_happened_is_the_result(rows: Rows, rejoined: bool, missing: 
     rows.acknowledge(killed_s + 0.001, killed_s + 0.5, killed_s + 0.52)
     result = await running
     assert (result.acknowledged, result.lost, result.rejoined) == (4, len(missing), rejoined)
-    assert result.outage_ms == pytest.approx(1000, abs=100), "the longest silence that ended after the kill"
+    assert result.outage_ms == pytest.approx(1000, abs=100), "the longest gap between writes that ended after the kill"
     steps = dict(result.steps)
-    assert steps["first_write"] == pytest.approx(500), "not the row of the dying primary"
+    assert steps["first_write"] == pytest.approx(500), "a late row from the killed primary does not count"
     assert list(steps)[:3] == ["elected", "promoted", "first_write"]
     assert ("rejoined" in steps) is rejoined
 

@@ -29,7 +29,7 @@ def program(folder: Path, command: tuple[str, ...], name: str = "p", **environme
 
 
 def runs(pid: int) -> bool:
-    """Whether it still does anything: neither gone nor waiting to be reaped."""
+    """Return whether the process exists and is not a zombie."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] not in "ZX"
     except (FileNotFoundError, ProcessLookupError):
@@ -45,7 +45,7 @@ def lives(pid: int) -> bool:
 
 
 async def pid_of(one: Program, but: int | None = None) -> int:
-    pid = await eventually_async(lambda: one.pid if one.pid != but else None, 5, "it runs")
+    pid = await eventually_async(lambda: one.pid if one.pid != but else None, 5, "the program is running")
     assert pid is not None
     return pid
 
@@ -109,7 +109,7 @@ async def test_what_is_stopped_while_it_starts_does_not_stay(supervisor: Supervi
 
 
 async def test_all_end_at_once(supervisor: Supervisor, tmp_path: Path) -> None:
-    """Whoever is left for a moment would act on what is gone."""
+    """A program that survived the others even briefly would react to their exit."""
     programs = [program(tmp_path, STUBBORN, f"p{number}") for number in range(3)]
     for one in programs:
         supervisor.start(one)

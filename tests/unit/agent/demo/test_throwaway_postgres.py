@@ -40,7 +40,7 @@ PROGRAMS = {
 
 @contextmanager
 def fake_bin_dir(**programs: str) -> Iterator[Path]:
-    """A folder of programs that answer as a test wants Postgres' to answer."""
+    """Yield a directory of shell scripts that imitate the Postgres programs."""
     folder = server_folder("q-unit-")
     for name, text in {**PROGRAMS, **programs}.items():
         (folder / name).write_text(f"#!/bin/sh\n{text}\n")
@@ -78,11 +78,11 @@ def processes(folder: Path, count: int) -> Iterator[list[int]]:
             process.wait()
 
 
-# ---------------------------------------------------------------------------------------------------- finding it
+# ---------------------------------------------------------------------------------------------------- ports and binaries
 
 
 def test_a_free_port_is_named_once() -> None:
-    """Two members of a group were given the same one before either listened."""
+    """Regression test: two members of a group were given the same port before either was listening."""
     ports = [free_port() for _ in range(500)]
     assert len(set(ports)) == len(ports)
 
@@ -124,7 +124,7 @@ def test_a_folder_that_the_servers_user_may_not_enter_is_copied(tmp_path: Path) 
         return
     assert usable != install / "bin"
     assert (usable / "postgres").exists()
-    assert (usable.parent.parent.parent / "pg.libs" / "words").exists(), "the libraries beside the package came along"
+    assert (usable.parent.parent.parent / "pg.libs" / "words").exists(), "the package's libraries are copied too"
 
 
 def test_without_any_postgres_it_says_what_to_do(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,7 +133,7 @@ def test_without_any_postgres_it_says_what_to_do(monkeypatch: pytest.MonkeyPatch
         PostgresServer()
 
 
-# ---------------------------------------------------------------------------------------------------- what it runs
+# ---------------------------------------------------------------------------------------------------- running programs
 
 
 def test_a_program_runs_as_the_servers_user_without_the_callers_settings(server: PostgresServer, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -168,12 +168,12 @@ def test_waiting_ends(monkeypatch: pytest.MonkeyPatch) -> None:
         wait_until(lambda: False, "the sky falls", 0.05)
 
 
-# ---------------------------------------------------------------------------------------------------- its files
+# ---------------------------------------------------------------------------------------------------- files
 
 
 def test_it_stands_in_a_folder_of_its_own_that_goes_with_it(bin_dir: Path) -> None:
     with PostgresServer(bin_dir=bin_dir, settings={"work_mem": "8MB", "fsync": "on"}) as server:
-        assert OS_USER is None or server.directory.stat().st_mode & stat.S_IROTH, "the other user can reach it"
+        assert OS_USER is None or server.directory.stat().st_mode & stat.S_IROTH, "the server's OS user can access the directory"
         server.data_dir.mkdir()
         server.write_config()
         settings = dict(line.split(" = ") for line in server.config_file.read_text().splitlines())
@@ -208,7 +208,7 @@ def test_a_standby_follows_whom_it_is_told_and_nobody_else(server: PostgresServe
     assert (server.data_dir / "standby.signal").exists()
 
 
-# ---------------------------------------------------------------------------------------------------- its processes
+# ---------------------------------------------------------------------------------------------------- processes
 
 
 def test_its_processes_are_those_that_stand_in_its_folder(server: PostgresServer) -> None:
@@ -219,7 +219,7 @@ def test_its_processes_are_those_that_stand_in_its_folder(server: PostgresServer
         assert server.processes() == (pids[1], pids[0], pids[2])
         os.kill(pids[1], signal.SIGKILL)
         os.waitid(os.P_PID, pids[1], os.WEXITED | os.WNOWAIT)
-        assert server.pid() is None, "a dead one that nobody has reaped runs no more"
+        assert server.pid() is None, "a zombie does not count as running"
         assert server._zombie_pid() == pids[1]
         assert server.processes() == (pids[0], pids[2])
 
@@ -246,7 +246,7 @@ def test_killing_it_kills_all_of_it_and_nothing_else(server: PostgresServer) -> 
 
 @contextmanager
 def segment() -> Iterator[tuple[int, int]]:
-    """Key and id of a SysV segment, as a killed Postgres leaves one."""
+    """Yield the key and ID of a SysV shared memory segment like the one that a killed Postgres leaves behind."""
     libc = ctypes.CDLL(None)
     key = 0x51000000 | os.getpid() & 0xFFFF
     identity = libc.shmget(key, 4096, 0o1600)

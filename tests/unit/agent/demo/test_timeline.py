@@ -23,7 +23,7 @@ def test_each_step_counts_once_from_the_kill_on() -> None:
     told: list[StepEvent] = []
     timeline = Timeline(on_step=told.append)
     timeline.add(happened(Step.FENCED, 5))
-    assert timeline.steps == {}, "before the kill nothing counts"
+    assert timeline.steps == {}, "steps before the kill are ignored"
     timeline.killed_s = 100
     timeline.add(happened(Step.FENCED, 99.9))
     timeline.add(happened(Step.FENCED, 100.25))

@@ -1,4 +1,4 @@
-"""What counts as no room, with a file system of a given free space."""
+"""Tests when a file system counts as nearly full or full."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_a_folder_without_room_is_named_until_there_is_room_for_a_while(monkeypa
 
 
 def test_only_one_without_a_block_left_is_said_to_fail_writes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A leader that nobody can take over from goes on with its last 30 MB; who is woken then is woken for nothing."""
+    """A leader without a failover candidate keeps running on its last 30 MB, so paging an operator at that point would be a false alarm."""
     free = MIN_FREE_BYTES - 1
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=free, f_frsize=1))
     assert DiskSpace((Path("/data"),)).exhausted() == ""

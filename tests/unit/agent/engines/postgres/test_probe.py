@@ -31,7 +31,7 @@ groups:
 
 @pytest.fixture
 def silent() -> Iterator[socket.socket]:
-    """Takes connections and says nothing."""
+    """Yield a socket that accepts connections but never responds."""
     listener = socket.create_server(("127.0.0.1", 0))
     yield listener
     listener.close()
@@ -74,7 +74,7 @@ async def test_a_silent_one_ends_in_time(tmp_path: Path, silent: socket.socket) 
 
 
 async def test_of_a_member_that_this_file_does_not_name_nobody_can_tell(tmp_path: Path) -> None:
-    """The lease names its holder; this node's file may be older than the group."""
+    """The holder's name comes from the lease, and this node's configuration file may be out of date."""
     writable, sentence = await probe_of(tmp_path, 5433).probe_writable("pg9", 1.0)
     assert (writable, sentence) == (None, "pg9 is not a member of group pg-main in this node's configuration")
 

@@ -46,7 +46,7 @@ OFFLINE = OfflineStatus(Position(2, 480), (Branch(1, 90),), "7")
 
 @dataclass
 class Server:
-    """What the reader finds: a data directory, a postmaster's process, and what the server would say."""
+    """Fakes what the reader observes: a data directory, a postmaster process, and the server's replies."""
 
     data_dir: Path
     answer: PostgresFacts | Exception = FACTS
@@ -88,7 +88,7 @@ class Server:
         return self.offline
 
     def run(self) -> int:
-        """A process that stands in the data directory and is noted as the postmaster."""
+        """Start a process in the data directory, record it in postmaster.pid, and return its PID."""
         self.stop()
         self.process = subprocess.Popen(["/bin/sleep", "60"], cwd=self.data_dir)
         (self.data_dir / "postmaster.pid").write_text(f"{self.process.pid}\n{self.data_dir}\n")
@@ -120,7 +120,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
     one.stop()
 
 
-# ---------------------------------------------------------------------------------------------------- whether it runs
+# ---------------------------------------------------------------------------------------------------- finding the postmaster
 
 
 async def test_the_postmaster_is_who_the_lock_file_names_and_stands_there(server: Server, tmp_path: Path) -> None:
@@ -128,7 +128,7 @@ async def test_the_postmaster_is_who_the_lock_file_names_and_stands_there(server
     pid = server.run()
     assert server.reader.main_pid() == pid
     (tmp_path / "postmaster.pid").write_text(f"{os.getpid()}\n")
-    assert server.reader.main_pid() is None, "it stands elsewhere: the number is somebody else's by now"
+    assert server.reader.main_pid() is None, "a process in another directory has reused the PID"
 
 
 @pytest.mark.parametrize("content", ["", "\n", "none\n", "-7\n", "999999999\n", "\udcff"])
@@ -160,11 +160,11 @@ async def test_a_stopped_server_is_read_from_its_files_once(server: Server, tmp_
     await server.reader.read(1.0)
     server.stop()
     await server.reader.read(1.0)
-    assert server.offline_asked == 2, "it ran meanwhile"
+    assert server.offline_asked == 2, "the server ran in between"
 
 
 async def test_data_that_a_rewind_left_half_done_is_none(server: Server) -> None:
-    """(Lab: an agent that died at the end of a rewind left its member down for ever: nothing ordered the copy that alone mends it.)"""
+    """Regression test: after an agent died at the end of a rewind, its member stayed down, because nothing triggered a new base backup."""
     server.offline = OfflineStatus(None, (), None, initialised=False)
     seen = await server.reader.read(1.0)
     assert (seen.state, seen.initialised, seen.position) == (ServiceState.DOWN, False, None)
@@ -197,12 +197,12 @@ async def test_processes_without_a_postmaster_are_remains_unless_they_are_young(
     assert server.offline_asked == 0
 
 
-# ---------------------------------------------------------------------------------------------------- what nobody may see
+# ---------------------------------------------------------------------------------------------------- missing permissions
 
 
 @contextmanager
 def as_nobody() -> Iterator[None]:
-    """As root, for a moment as somebody else: root may see everything."""
+    """Switch temporarily to the user `nobody` if running as root, because root bypasses file permissions."""
     if os.geteuid() != 0:
         yield
         return
@@ -227,7 +227,7 @@ async def test_a_folder_that_may_not_be_read_is_unknown(tmp_path: Path) -> None:
 
 
 async def test_a_postmaster_that_may_not_be_looked_at_is_not_taken_for_none() -> None:
-    """`down` would be a proof that it takes no writes; here there is none."""
+    """`down` counts as proof that the server accepts no writes, and there is no such proof here."""
     with tempfile.TemporaryDirectory() as folder:
         Path(folder).chmod(0o755)
         (Path(folder) / "PG_VERSION").write_text("16\n")
@@ -263,7 +263,7 @@ async def test_a_standby_is_on_the_timeline_that_it_received_last(server: Server
     server.newest_timeline = newest
     assert (await server.reader.read(1.0)).position == Position(timeline, 500)
     server.answer = replace(FACTS, in_recovery=False, receiver=None)
-    assert (await server.reader.read(1.0)).position == Position(2, 500), "a primary knows its own"
+    assert (await server.reader.read(1.0)).position == Position(2, 500), "a primary reports its own timeline"
 
 
 @pytest.mark.parametrize(
@@ -325,7 +325,7 @@ async def test_a_primary_shows_its_standbys_and_whom_commits_wait_for(server: Se
     assert (await server.reader.read(1.0)).sync_effective_lsn == 77
     server.reader.effective_sync = (("pg3",), 77)
     assert (await server.reader.read(1.0)).sync_effective_lsn is None
-    assert seen.unknown_replicas == ("pg4 from this host", "walreceiver from this host"), "a copy of a member's data is no member"
+    assert seen.unknown_replicas == ("pg4 from this host", "walreceiver from this host"), "a copy of a member's data is not a member"
 
 
 async def test_a_member_whose_agent_is_of_an_older_version_streams_as_its_node(server: Server) -> None:
@@ -336,14 +336,14 @@ async def test_a_member_whose_agent_is_of_an_older_version_streams_as_its_node(s
     seen = await server.reader.read(1.0)
     assert ([r.name for r in seen.replicas], seen.sync_names) == (["pg2"], ("pg2", "?pg3"))
     server.answer = replace(FACTS, primary_conninfo="host=127.0.0.1 port=5433 application_name=pg1")
-    assert (await server.reader.read(1.0)).upstream == "pg2", "it would not know any other name"
+    assert (await server.reader.read(1.0)).upstream == "pg2", "the older agent knows only the plain name"
 
 
-# ---------------------------------------------------------------------------------------------------- what it cannot do
+# ---------------------------------------------------------------------------------------------------- health problems
 
 
 async def test_a_standby_whose_settings_are_too_low_has_to_be_started_anew(server: Server) -> None:
-    """It looked healthy, and died when it was promoted."""
+    """Regression test: such a standby appeared healthy, but crashed when it was promoted."""
     server.run()
     server.answer = replace(FACTS, is_replay_paused=True)
     server.settings["max_connections"] = 50
@@ -361,7 +361,7 @@ async def test_a_standby_that_somebody_else_started_has_no_name_that_counts(serv
     server.is_ours = is_ours
     assert bool((await server.reader.read(1.0)).restart_reason) is must
     server.answer = replace(FACTS, in_recovery=False, receiver=None)
-    assert not (await server.reader.read(1.0)).restart_reason, "a primary needs none"
+    assert not (await server.reader.read(1.0)).restart_reason, "a primary needs no restart"
 
 
 async def test_what_somebody_should_look_at_lets_nobody_else_lead(server: Server) -> None:
@@ -372,13 +372,13 @@ async def test_what_somebody_should_look_at_lets_nobody_else_lead(server: Server
 
 
 async def test_a_connection_that_somebody_ended_says_nothing_of_the_server(server: Server) -> None:
-    """idle_session_timeout, or an operator: the next answer counts."""
+    """idle_session_timeout or an operator may close the connection, so only the reply on a new connection counts."""
     server.run()
     server.ends_first = True
     assert (await server.reader.read(1.0)).state is ServiceState.STANDBY
 
 
-# ---------------------------------------------------------------------------------------------------- silent
+# ---------------------------------------------------------------------------------------------------- unresponsive servers
 
 
 @pytest.mark.parametrize(
@@ -397,7 +397,7 @@ async def test_a_connection_that_somebody_ended_says_nothing_of_the_server(serve
     ],
 )
 async def test_what_a_silence_means(server: Server, reason: Reason, before: ServiceState, after: ServiceState) -> None:
-    """Hung is only who answered before in this very life and then falls silent without a word."""
+    """A server counts as hung only if this same postmaster responded before, and then stops responding without giving a reason."""
     server.run()
     server.answer = ProbeFailed(reason, "it says so")
     seen = await server.reader.read(1.0)
@@ -407,7 +407,7 @@ async def test_what_a_silence_means(server: Server, reason: Reason, before: Serv
     server.answer = ProbeFailed(reason, "it says so")
     assert (await server.reader.read(1.0)).state is after
     server.run()
-    assert (await server.reader.read(1.0)).state is before, "a new life has not answered yet"
+    assert (await server.reader.read(1.0)).state is before, "the new postmaster has not responded yet"
 
 
 async def test_no_answer_in_time_is_told_with_the_time(server: Server) -> None:
@@ -422,7 +422,7 @@ WAITS = replace(FACTS, in_recovery=False, receiver=None, awaits_wal=True)
 
 
 async def stalls(server: Server, *looks: tuple[float, PostgresFacts]) -> list[bool]:
-    """Whether each look finds it unwell; before each so many seconds go by."""
+    """For each pair, advance the clock by its seconds and poll with its facts. Return whether each poll found the server unhealthy."""
     seen = []
     for seconds, answer in looks:
         server.clock.instant = server.clock.instant.after(seconds)
@@ -432,7 +432,10 @@ async def stalls(server: Server, *looks: tuple[float, PostgresFacts]) -> list[bo
 
 
 async def test_a_primary_whose_wal_disk_hangs_had_better_not_lead(server: Server) -> None:
-    """Its clients waited for ever, and nobody noticed. It is not hung: alone it goes on to serve reads, and the disk may come back."""
+    """Regression test: clients waited indefinitely, and nothing detected it.
+
+    The server does not count as hung, because without a failover candidate it should keep serving reads, and the disk may recover.
+    """
     server.run()
     assert await stalls(server, (0, WAITS), (5, WAITS), (4.9, WAITS), (0.1, WAITS), (1, WAITS)) == [False, False, False, True, True]
     seen = await server.reader.read(1.0)
@@ -440,20 +443,20 @@ async def test_a_primary_whose_wal_disk_hangs_had_better_not_lead(server: Server
         ServiceState.PRIMARY,
         "WAL writes have been stalled for 10 s while sessions are waiting for them",
     )
-    assert await stalls(server, (0, replace(WAITS, lsn=501)), (9, replace(WAITS, lsn=501))) == [False, False], "it goes on"
+    assert await stalls(server, (0, replace(WAITS, lsn=501)), (9, replace(WAITS, lsn=501))) == [False, False], "WAL advances again"
 
 
 @pytest.mark.parametrize(
     "between",
     [replace(WAITS, awaits_wal=False), replace(WAITS, lsn=501), replace(FACTS, awaits_wal=True)],
-    ids=["nobody waits", "it is written", "it was a standby"],
+    ids=["no session waits", "WAL advances", "was a standby"],
 )
 async def test_a_slow_or_idle_disk_does_not_hang(server: Server, between: PostgresFacts) -> None:
     server.run()
     assert not any(await stalls(server, (0, WAITS), (9, between), (9, WAITS), (9, WAITS)))
 
 
-# ---------------------------------------------------------------------------------------------------- names
+# ---------------------------------------------------------------------------------------------------- commits and positions
 
 
 @pytest.mark.parametrize(
@@ -488,7 +491,7 @@ def test_the_setting_may_be_of_the_users_own_making() -> None:
 async def test_a_crashed_primary_has_at_least_what_it_was_seen_to_have(
     server: Server, in_recovery: bool, offline: Position, shown: Position
 ) -> None:
-    """pg_control's word is up to a checkpoint old: 22 MB were measured, where a standby may lag 1 MB."""
+    """pg_control can be a whole checkpoint behind. A gap of 22 MB was measured, whereas a standby may lag by only 1 MB."""
     server.answer = replace(FACTS, in_recovery=in_recovery, timeline=2, lsn=500)
     server.run()
     await server.reader.read(1.0)

@@ -49,7 +49,7 @@ def test_how_a_member_becomes_the_leaders_standby(change: Mapping[str, Any], rej
 
 
 AHEAD = [8, "pg2", 4, 3, 0]
-"""Reserved after the newest promotion that is known to have happened."""
+"""A timeline that was reserved after the last promotion that is known to have completed."""
 LINE = [[3, "pg3", 2, 1, 1000], [7, "pg1", 3, 2, 3000]]
 
 
@@ -81,7 +81,7 @@ LINE = [[3, "pg3", 2, 1, 1000], [7, "pg1", 3, 2, 3000]]
         ({"position": [4, 9], "history": [[2, 3000], [3, 4000]]}, [*LINE, AHEAD], ""),
         ({"position": [4, 9], "history": [[2, 2900]]}, [*LINE, AHEAD], ""),
         ({"position": [4, 9], "history": [[2, 3001]]}, [*LINE, AHEAD], "its timeline 4 is not an ancestor of the group's timeline 3"),
-        # (Simulator: a holder that crashed after two promotions in a row, none of them recorded, left a group that nobody could lead.)
+        # Found by the simulator: a leader crashed after two consecutive unrecorded promotions, and no member was eligible afterwards.
         ({"position": [5, 9], "history": [[2, 3000], [3, 4000], [4, 4100]]}, [*LINE, AHEAD, [8, "pg2", 5, 4, 0]], ""),
         (
             {"position": [5, 9], "history": [[9, 3000], [4, 4100]]},

@@ -10,7 +10,7 @@ COPY = ReplicaFacts("quorate/pg2", "streaming", "async", 9, 7, 5, 4, 0.1, 100, "
 def test_a_name_is_a_members_or_a_strangers() -> None:
     names = ["quorate/PG2", "pg2", "quorate/pg3", "pg3", "walreceiver"]
     assert [STREAMS.member_of(name) for name in names] == ["pg2", "?pg2", "?quorate/pg3", "pg3", "?walreceiver"]
-    assert [STREAMS.name_of(member) for member in ("pg2", "pg3")] == ["quorate/pg2", "pg3"], "the agent of pg3 is of an older version"
+    assert [STREAMS.name_of(member) for member in ("pg2", "pg3")] == ["quorate/pg2", "pg3"], "pg3 runs an older agent"
     assert (STREAMS.uses_stream_name("pg2"), STREAMS.uses_stream_name("pg3")) == (True, False)
 
 
@@ -22,7 +22,7 @@ def test_two_that_stream_as_one_member_are_told() -> None:
 
 
 def test_stored_text_never_becomes_a_name_in_synchronous_standby_names() -> None:
-    """Postgres takes `*` for any standby, also in quotes."""
+    """Postgres treats `*` as any standby, even in quotes."""
     streams = Streams(("pg1", "pg2"), {"pg2": "*", "*": ""})
     assert [streams.name_of(member) for member in ("pg2", "*", "a'\n")] == ["quorate/pg2", "quorate/no standby", "quorate/no standby"]
     assert streams.name_of("removed") == "quorate/removed"

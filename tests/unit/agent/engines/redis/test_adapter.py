@@ -1,4 +1,4 @@
-"""Without a server; with three of them: tests/integration/test_redis_group.py."""
+"""Tests the adapter without a server. tests/integration/test_redis_group.py tests it with three."""
 
 from __future__ import annotations
 
@@ -60,6 +60,6 @@ def test_whose_data_a_replica_has_when_the_leader_died_right_after_the_copy() ->
     copied = SyncSource(life, "aa", Upstream("r2", "192.0.2.2", 6379), HistoryEntry("xx", 4, 3, 500))
     assert copied.entry_for("bb", link_to("192.0.2.2", 6379), life) == HistoryEntry("bb", 4, 3, 500)
     assert copied.entry_for("bb", link_to(*NO_UPSTREAM), life) == HistoryEntry("bb", 4, 3, 500)
-    assert copied.entry_for("bb", link_to("192.0.2.9", 6379), life) is None, "somebody sent it elsewhere"
-    assert copied.entry_for("aa", link_to("192.0.2.2", 6379), life) is None, "nothing came"
-    assert copied.entry_for("bb", link_to(*NO_UPSTREAM), (18, 4712)) is None, "it was started anew, perhaps empty"
+    assert copied.entry_for("bb", link_to("192.0.2.9", 6379), life) is None, "it was pointed at another upstream"
+    assert copied.entry_for("aa", link_to("192.0.2.2", 6379), life) is None, "no data was received"
+    assert copied.entry_for("bb", link_to(*NO_UPSTREAM), (18, 4712)) is None, "it was restarted, perhaps empty"

@@ -21,7 +21,7 @@ LIFE = (7, 70)
 
 @dataclass
 class Hand:
-    """A clock that a test moves, and a disk."""
+    """A clock that the test advances, and a position file whose writes block until the test allows them."""
 
     at: Instant = field(default_factory=lambda: Instant(0, 0))
     noted: list[tuple[int, int, int]] = field(default_factory=list)
@@ -49,11 +49,11 @@ async def test_one_note_at_a_time_and_once_a_second() -> None:
     dates.record_position(replace(FACTS, history_bytes=600), 3)
     await asyncio.sleep(0)
     hand.hangs.set()
-    await eventually_async(lambda: hand.noted == [(3, 500, 7)], 5, "the first is noted; for the second the disk was busy")
+    await eventually_async(lambda: hand.noted == [(3, 500, 7)], 5, "the first is recorded, and the second is skipped as the disk is busy")
     dates.record_position(replace(FACTS, role=Role.REPLICA, unappended_bytes=None, history_bytes=700), 3)
     dates.record_position(replace(FACTS, history_bytes=800), 3)
     dates.record_position(replace(FACTS, history_bytes=900), 3)
-    await eventually_async(lambda: len(hand.noted) == 2, 5, "the next is noted, unless a replica rewrites its file")
+    await eventually_async(lambda: len(hand.noted) == 2, 5, "the next is recorded, unless a replica is rewriting its AOF")
     assert hand.noted[1] == (3, 800, 7)
 
 
@@ -62,19 +62,19 @@ async def test_a_primary_is_noted_during_a_rewrite_and_when_it_has_exited() -> N
     hand.hangs.set()
     dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
     dates.record_position(FACTS, 3)
-    await eventually_async(lambda: len(asyncio.all_tasks()) == 1, 5, "the first is noted")
+    await eventually_async(lambda: len(asyncio.all_tasks()) == 1, 5, "the first is recorded")
     hand.at = hand.at.after(2 * RECORD_INTERVAL_S)
     dates.record_position(replace(FACTS, unappended_bytes=None, history_bytes=700), 3)
     dates.record_position(replace(FACTS, unappended_bytes=None, history_bytes=800), 3)
     dates.record_exit()
     dates.record_exit()
-    await eventually_async(lambda: hand.noted == [(3, 500, 7), (3, 700, 7), (3, 793, 0)], 5, "the last position is noted once")
+    await eventually_async(lambda: hand.noted == [(3, 500, 7), (3, 700, 7), (3, 793, 0)], 5, "the last position is recorded once")
 
 
 async def test_what_was_loaded_is_found_once() -> None:
     hand = Hand(date=AofPosition(1, 100, 3, 90))
     dates = AofTracker(hand.note, hand.last, hand)  # type: ignore[arg-type]
-    assert await dates.position(LIFE, parse_info(INFO)) is None, "it has no such file"
+    assert await dates.position(LIFE, parse_info(INFO)) is None, "the server has no AOF"
     assert await dates.position(LIFE, replace(FACTS, has_keys=False)) is None
     assert hand.reads == 0
     assert [await dates.position(LIFE, FACTS) for _ in range(2)] == [Position(3, 90)] * 2

@@ -1,4 +1,4 @@
-"""Without a server; on real ones: tests/integration/test_redis_loss.py."""
+"""Tests eligibility without a server. tests/integration/test_redis_loss.py uses real ones."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ UP = replace(DOWN, is_up=True)
 
 
 def after(*links: LinkFacts | None) -> str:
-    """What is said after these, one a second."""
+    """Return the problem that is reported after observing these links, one per second."""
     copies = FullSyncTracker()
     said = ""
     for at_s, link in enumerate(links):
@@ -30,7 +30,7 @@ def after(*links: LinkFacts | None) -> str:
 def test_one_copy_after_another_is_in_vain() -> None:
     assert "started 3 times" in after(*(COPYING, DOWN) * MAX_UNFINISHED_SYNCS)
     assert "started 3 times" in after(*(COPYING, UP) * MAX_UNFINISHED_SYNCS), "the link is up for a moment in between"
-    assert "started 3 times" in after(*(COPYING, None) * (MAX_UNFINISHED_SYNCS - 1), COPYING), "it was told again to follow"
+    assert "started 3 times" in after(*(COPYING, None) * (MAX_UNFINISHED_SYNCS - 1), COPYING), "REPLICAOF was sent again in between"
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_one_copy_after_another_is_in_vain() -> None:
         (*(COPYING, DOWN) * MAX_UNFINISHED_SYNCS, *(UP,) * (int(STABLE_LINK_S) + 1)),
         (*(COPYING, DOWN) * MAX_UNFINISHED_SYNCS, replace(COPYING, host="192.0.2.2")),
     ],
-    ids=["a long one", "few", "one ended", "of another leader"],
+    ids=["one long sync", "few syncs", "link became stable", "new leader"],
 )
 def test_no_copy_is_called_vain_too_early_or_for_too_long(links: tuple[LinkFacts, ...]) -> None:
     assert after(*links) == ""
@@ -66,5 +66,5 @@ async def test_a_server_is_asked_once_in_its_life_while_it_refuses_nothing() -> 
     answers["SHUTDOWN"] = Refused(Failure(Reason.LOGIN, "no"), "NOPERM", "no permissions to run the 'acl|dryrun' command")
     for life, more in (((1, 1), True), ((1, 1), False), ((2, 2), True)):
         before = len(asked)
-        assert await rights.denied_command(life, 1.0) == "", "who may not ask cannot tell"
+        assert await rights.denied_command(life, 1.0) == "", "nothing is reported if ACL DRYRUN itself is denied"
         assert (len(asked) > before) is more

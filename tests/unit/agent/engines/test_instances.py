@@ -15,4 +15,4 @@ def test_a_log_stands_beside_the_folder_or_in_it_where_nothing_else_may_be_writt
     monkeypatch.setattr(os, "access", lambda path, _: path != tmp_path)  # root may write anywhere
     assert log_of(folder) == folder / "redis.quorate.log"
     (tmp_path / "redis.quorate.log").touch()
-    assert log_of(folder) == tmp_path / "redis.quorate.log", "somebody made it for the service"
+    assert log_of(folder) == tmp_path / "redis.quorate.log", "an existing log file is used"

@@ -55,7 +55,7 @@ ROLE = pytest.mark.parametrize
 
 @dataclass
 class Server:
-    """What the reader finds."""
+    """Fakes what the reader observes: the server's process, its INFO output and its files."""
 
     answer: str | Exception = REPLICA
     life: tuple[int, int] | None = (7, 70)
@@ -104,9 +104,9 @@ async def test_only_a_master_that_could_not_save_is_asked_whether_it_takes_write
 
 
 async def test_a_master_that_dies_while_its_timeline_is_asked_is_none() -> None:
-    """Its replicas would throw away what they have, for a leader whose history is nobody's."""
+    """Otherwise its replicas would discard their data to follow a leader with an unknown history."""
     server = Server(MASTER)
-    assert (await server.reader.read(1.0)).state is ServiceState.PRIMARY, "it lives: somebody else made it master"
+    assert (await server.reader.read(1.0)).state is ServiceState.PRIMARY, "it is alive, and was promoted outside quorate"
 
     async def die(_: RedisFacts) -> HistoryEntry | None:
         server.answer = ProbeFailed(Reason.REFUSED, "it refuses connections")
@@ -123,7 +123,7 @@ async def test_a_replica() -> None:
     assert (seen.state, seen.position, seen.history) == (ServiceState.STANDBY, Position(3, 500), (Branch(2, 90),))
     assert (seen.upstream, seen.receiving, seen.sealed) == ("r1", True, True)
     await server.reader.read(1.0)
-    assert server.learnt == ["aa"], "an id that is known is not asked for again"
+    assert server.learnt == ["aa"], "a known replication ID is not looked up again"
 
 
 async def test_a_master_and_its_replicas() -> None:
@@ -131,7 +131,7 @@ async def test_a_master_and_its_replicas() -> None:
     seen = await server.reader.read(1.0)
     assert (seen.state, seen.position, seen.sentence) == (ServiceState.PRIMARY, Position(0, 0), "accepts writes")
     assert [(r.name, r.streaming, r.flushed_lsn) for r in seen.replicas] == [("r1", True, 490)]
-    assert seen.unknown_replicas == ("[::1]:1",), "no member: it is told, and never counted"
+    assert seen.unknown_replicas == ("[::1]:1",), "a non-member is reported but never counted"
     server.known["bb"] = HistoryEntry("bb", 4, 3, 400)
     assert (await server.reader.read(1.0)).position == Position(4, 500)
 
@@ -148,7 +148,7 @@ async def test_a_master_and_its_replicas() -> None:
 async def test_data_without_a_known_history_counts_more_than_none(change: tuple[str, str], position: Position) -> None:
     seen = await Server(REPLICA.replace(*change)).reader.read(1.0)
     assert seen.position == position
-    assert bool(seen.replication_id) is (position != Position(0, 0)), "an empty one has no data that could be compared"
+    assert bool(seen.replication_id) is (position != Position(0, 0)), "an empty server has no data to compare"
 
 
 async def test_what_it_loads_from_its_append_only_file_is_as_old_as_the_note_says() -> None:
@@ -156,7 +156,7 @@ async def test_what_it_loads_from_its_append_only_file_is_as_old_as_the_note_say
     server = Server(appends)
     seen = await server.reader.read(1.0)
     assert (seen.position, seen.is_reloaded) == (Position(3, 500), False)
-    await eventually_async(lambda: server.noted == [(3, 500, 0)], 5, "it is noted")
+    await eventually_async(lambda: server.noted == [(3, 500, 0)], 5, "the position is recorded")
     server.answer = appends.replace("replid:aa", "replid:zz")
     server.life = (8, 80)
     server.date = AofPosition(1, 100, 3, 490)
@@ -227,7 +227,7 @@ async def test_what_silence_means(error: Callable[[], Any], before: ServiceState
     server.answer = error()
     assert (await server.reader.read(1.0)).state is after
     server.life = (8, 80)
-    assert (await server.reader.read(1.0)).state is before, "another life has not answered yet"
+    assert (await server.reader.read(1.0)).state is before, "the new process has not responded yet"
 
 
 async def test_a_silent_server_is_busy_if_it_says_so_or_uses_the_cpu() -> None:

@@ -63,7 +63,7 @@ def test_whose_history_is_part_of_the_groups(position: object, promotions: list[
 
 
 ANEW = {"stopped_for_epoch": None, "history": [], "since": -9}
-"""Of a service that was started anew a while ago: it was not chosen by where it stands now."""
+"""A service that restarted a while ago, so that it was not elected on the basis of its current position."""
 EMPTY = {**ANEW, "position": [0, 0]}
 RELOADED = {**ANEW, "is_reloaded": True}
 MORE = "Redis restarted without data that pg3 still has"
@@ -80,22 +80,23 @@ DOUBT = EMPTY_DOUBT.replace("empty", "from its saved data")
         ({**ANEW, "position": [3, 4999], "stopped_for_epoch": 6}, {}, LINE, ""),
         ({**ANEW, "position": [3, 4999], "stopped_for_epoch": 7}, {}, LINE, MORE),
         ({**ANEW, "position": [3, 4999]}, {}, [], ""),
-        # (Three real agents: the first leader was killed before its record told of its promotion, came back empty and wiped its replicas.)
+        # Seen with three real agents: the first leader was killed before its promotion was recorded in the lease. It restarted empty and
+        # wiped its replicas.
         ({**ANEW, "position": [0, 0], "own_timelines": [[7, 1]]}, {"position": [1, 9]}, [], MORE),
         ({**ANEW, "position": [3, 4999]}, {"state": "down"}, LINE, ""),
-        # An append-only file keeps no replication id: nobody can say that such a member has less than an old snapshot.
+        # An append-only file has no replication ID, so such a member cannot be shown to have less data than an old snapshot.
         ({**ANEW, "position": [3, 4999]}, {"position": [0, 9000]}, LINE, DOUBT),
         ({**ANEW, "position": [0, 1]}, {"position": [0, 9000]}, LINE, DOUBT),
         ({**RELOADED, "position": [0, 1]}, {"position": [0, 9000]}, LINE, ""),
         ({**RELOADED, "position": [3, 4999]}, {}, LINE, MORE),
-        # What the others have who came back as it did, they received from it.
+        # Other members that also reloaded their files received that data from this one.
         ({**RELOADED, "position": [3, 4999]}, {"is_reloaded": True}, LINE, ""),
         ({**ANEW, "position": [3, 4999]}, {"is_reloaded": True}, LINE, MORE),
         ({**ANEW, "position": "none", "state": "down"}, {"is_reloaded": True}, LINE, EMPTY_DOUBT),
         ({**ANEW, "position": "none", "state": "down"}, {}, LINE, "Redis stopped, and pg3 has data that it may not have saved"),
-        # Who led last and takes its own lease again was not chosen by its position.
+        # A former leader that reacquires its own lease was not elected by its position.
         ({**ANEW, "position": [3, 4999], "stopped_for_epoch": 6, "own_timelines": [[7, 3]]}, {}, LINE, MORE),
-        # What a member that is not heard any more had when it was.
+        # An unreachable member counts with its last known position.
         ({**ANEW, "position": [3, 4999]}, {"state": "unknown"}, LINE, DOUBT),
         ({**ANEW, "position": [3, 5000]}, {"state": "unknown"}, LINE, ""),
         ({**ANEW, "position": [2, 3000]}, {"state": "unknown", "position": [2, 2000]}, LINE, DOUBT),

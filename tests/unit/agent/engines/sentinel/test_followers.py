@@ -26,7 +26,7 @@ HOLD_S = 5.0
 
 @dataclass
 class Posts:
-    """Signposts that note what they are told."""
+    """Endpoints that record the calls that they receive."""
 
     said: list[int | str] = field(default_factory=list)
     guard: Guard | None = None
@@ -43,7 +43,7 @@ class Posts:
 
 
 class Following:
-    """A follower that is settled by hand, with one route, signposts, and a hook that writes what it is told."""
+    """A SentinelFollower that the test reconciles manually, with one VIP, fake endpoints, and a hook that logs its role and epoch."""
 
     def __init__(self, folder: Path, *, broken: bool = False) -> None:
         self.clock = ShiftedClock()
@@ -68,7 +68,7 @@ class Following:
         self.it.vips, self.it.endpoints = Vips((self.route,), self.clock, lambda _: None), self.posts
 
     async def hears(self, leader: str | None, epoch: int = 1) -> float:
-        """The sentinels agree on this node now; one pass, and how long to the next."""
+        """Report that the Sentinels agree on `leader`, reconcile once, and return the delay until the next reconciliation."""
         choice = Choice(f"{leader}:1", epoch, self.clock.now(), self.clock.now())
         self.it.set_verdict(Verdict(SentinelSituation.AGREED, "", choice, leader))
         return await self.it._reconcile()
@@ -164,6 +164,6 @@ async def test_it_settles_at_once_when_the_choice_changes(tmp_path: Path) -> Non
         await asyncio.sleep(0)
         choice = Choice("r1:1", 1, one.clock.now(), one.clock.now())
         one.it.set_verdict(Verdict(SentinelSituation.AGREED, "", choice, "r1"))
-        await eventually_async(lambda: one.route.here, 0.9, "long before the next look")
+        await eventually_async(lambda: one.route.here, 0.9, "the VIP is assigned well before the next poll")
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)

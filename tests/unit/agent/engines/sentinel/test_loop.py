@@ -1,4 +1,4 @@
-"""A loop whose Sentinels are told what to say; tests/integration/test_sentinel.py plays it with real ones."""
+"""Tests the loop with scripted Sentinel replies. tests/integration/test_sentinel.py uses real Sentinels."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ R2 = "redis2.example.test:6380"
 
 
 class Played:
-    """The loop of node r1, not started: what its Sentinels say is set by hand."""
+    """The loop of node r1, not started. The test sets the Sentinels' replies."""
 
     def __init__(self, states: StateDirectory) -> None:
         self.clock = ShiftedClock()
@@ -47,7 +47,7 @@ class Played:
         self.loop = SentinelLoop(parse(FILE, "f", {}), "cache", "r1", self.clock, self.audit, PersistentGroupState(states, "cache"), ())
 
     def say(self, *masters: str | None, epoch: int = 1) -> None:
-        """What each of them names; None: it is silent."""
+        """Set the master that each Sentinel reports. None represents an unreachable Sentinel."""
         now = self.clock.now()
         for watch, master in zip(self.loop._watches, masters, strict=True):
             hearing = PollOutcome.UNREACHABLE if master is None else PollOutcome.RESPONDED

@@ -55,7 +55,7 @@ async def test_each_change_is_written_with_how_long_nobody_led(listening: Listen
     assert (second.previous_leader, second.duration_s) == ("r2", 0)
     assert contradictions((first, second)) == ()
     told = listening.metrics.exposition(document())[0].decode()
-    assert 'quorate_failovers_total{group="cache",outcome="done",reason="sentinel"} 1.0' in told, "only where the new master is"
+    assert 'quorate_failovers_total{group="cache",outcome="done",reason="sentinel"} 1.0' in told, "only the new master's node counts it"
 
 
 async def test_whoever_leads_at_first_is_no_change(listening: Listening) -> None:

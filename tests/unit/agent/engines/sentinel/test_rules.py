@@ -1,4 +1,4 @@
-"""Situations of a group that Sentinel fails over: what the Sentinels say, and what follows."""
+"""Tests how the state of a Sentinel group is derived from the Sentinels' reports."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ REPLICAS = tuple(
 
 
 def names(master: str, epoch: int = 1, **others: object) -> SentinelView:
-    """A Sentinel that answers, asked a tenth of a second ago."""
+    """Return the view of a Sentinel that reported `master` 0.1 s ago."""
     view = SentinelView("s", PollOutcome.RESPONDED, NOW.after(-0.1), NOW.after(-60), "", master, epoch, sentinels=3, instances=REPLICAS)
     return replace(view, **others)  # type: ignore[arg-type]
 
@@ -111,7 +111,7 @@ def test_without_a_majority_nobody_new_is_believed() -> None:
     ],
 )
 def test_the_old_choice_stands_while_nobody_can_have_agreed_on_another(views: tuple[SentinelView, ...], stands: bool) -> None:
-    """So many that may have agreed elsewhere as Sentinel needs for a failover: then it falls."""
+    """The choice is dropped once enough Sentinels for a failover may have agreed on another master."""
     assert (choose(views, BEFORE, NOW) is not None) is stands
 
 
@@ -160,12 +160,12 @@ def test_another_number_than_the_file_says(known: int, hint: bool) -> None:
     assert ("SENTINEL RESET" in verdict.sentence) is hint
 
 
-# ------------------------------------------------------------------ heirs
+# ------------------------------------------------------------------ failover candidates
 
 
 def test_heirs_in_sentinels_order() -> None:
     ready, rejected = rank_members((names(A),) * 3, BEFORE, MEMBERS)
-    assert (ready, rejected) == (("redis3", "redis2"), {})  # of equal priority the one that has more
+    assert (ready, rejected) == (("redis3", "redis2"), {})  # at equal priority, the higher offset comes first
 
 
 @pytest.mark.parametrize(

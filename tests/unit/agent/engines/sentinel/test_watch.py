@@ -1,4 +1,4 @@
-"""What it makes of answers and failures; tests/integration/test_sentinel.py listens to real Sentinels."""
+"""Tests how the watch interprets replies and failures. tests/integration/test_sentinel.py uses real Sentinels."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real programs in folders of their own."""
+"""Tests the service adapter with real programs, each in its own directory."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.polling import eventually
 
 
 async def _step(_: str) -> None:
-    """Nobody notes it."""
+    """Discard the progress message."""
 
 
 GUARD = Guard(lambda: None, _step)
@@ -33,7 +33,7 @@ GUARD = Guard(lambda: None, _step)
 
 @pytest.fixture
 def made() -> Iterator[list[ServiceAdapter]]:
-    """Services whose processes end with the test."""
+    """Yield a list of adapters whose processes are killed after the test."""
     services: list[ServiceAdapter] = []
     yield services
     for service in services:
@@ -68,7 +68,7 @@ async def test_alone_it_stands_by_without_a_process_and_a_crash_is_told(tmp_path
     assert pid is not None
     os.kill(pid, signal.SIGKILL)
     eventually(lambda: service.main_pid() is None)
-    assert (await read(service)).state is ServiceState.DOWN, "a crash is no standing by"
+    assert (await read(service)).state is ServiceState.DOWN, "a crashed service is not a standby"
 
 
 async def test_alone_it_is_stopped_cleanly_and_fenced(tmp_path: Path, made: list[ServiceAdapter]) -> None:
@@ -139,10 +139,14 @@ async def test_what_nobody_can_start_says_so(tmp_path: Path, made: list[ServiceA
 
 
 NAP = f"60.{os.getpid()}"
-"""Seconds that nobody else sleeps for: other tests run beside this one, and none of their processes is a stray of ours."""
+"""A sleep duration unique to this process, so that processes of tests that run in parallel are not mistaken for ours."""
 STRAYS = {
-    "a command's daemon": {"program": None, "start": ["/bin/sh", "-c", f"cd /; exec sleep {NAP} >/dev/null 2>&1 &"], "stop": ["/bin/true"]},
-    "a program that moves": {"program": ["/bin/sh", "-c", f"cd /; exec sleep {NAP}"]},
+    "daemon of a start command": {
+        "program": None,
+        "start": ["/bin/sh", "-c", f"cd /; exec sleep {NAP} >/dev/null 2>&1 &"],
+        "stop": ["/bin/true"],
+    },
+    "program that changes directory": {"program": ["/bin/sh", "-c", f"cd /; exec sleep {NAP}"]},
     "a program in the background": {"program": ["/bin/sh", "-c", f"cd /; exec sleep {NAP} & exit 0"]},
 }
 
@@ -153,12 +157,12 @@ async def test_what_no_fence_finds_is_never_called_over(
 ) -> None:
     service = service_of(tmp_path, made, "leader", **keys)
     await service.start(GUARD)
-    with contextlib.suppress(ActionError):  # a program may be seen in its folder before it leaves
+    with contextlib.suppress(ActionError):  # a program may be seen in its directory before it changes to another
         await service.promote(None, (), GUARD)
     eventually(lambda: service.main_pid() is None)
     seen = await read(service)
     assert (seen.state, "fencing cannot find it" in seen.unhealthy_reason) == (ServiceState.PRIMARY, True), (
-        "nobody else may begin another one"
+        "no other node may start a second instance"
     )
     with pytest.raises(ActionError, match="fencing cannot find it"):
         await service.fence(GUARD)
@@ -169,7 +173,7 @@ async def test_what_no_fence_finds_is_never_called_over(
 
 @pytest.fixture
 def strays() -> Iterator[Callable[[], list[int]]]:
-    """What works at the root and lives on; it ends with the test."""
+    """Yield a function that lists this test's processes that escaped to the root directory. They are killed after the test."""
 
     def living() -> list[int]:
         found = []
@@ -188,7 +192,7 @@ async def test_who_ends_right_after_the_start_rests(tmp_path: Path, made: list[S
     service = service_of(tmp_path, made, "leader", program=["/bin/false"])
     await service.start(GUARD)
     assert (await read(service)).unhealthy_reason == ""
-    with contextlib.suppress(ActionError):  # it may be seen to run before it ends
+    with contextlib.suppress(ActionError):  # it may be seen running before it exits
         await service.promote(None, (), GUARD)
     eventually(lambda: service.main_pid() is None)
     assert (await read(service)).unhealthy_reason.startswith("the service keeps failing to start")

@@ -1,6 +1,7 @@
-"""A start that systemd may still have to do. A stand-in keeps its job as a file; the unit's processes are found by their folder.
+"""Tests fencing while systemd may still have a start job pending.
 
-It says that a unit is started when its process is there, and that one is in its folder a moment later: as with Type=simple.
+A fake systemctl represents the job as a file, and the unit's processes are found by their working directory. As with Type=simple, it
+reports the unit as started once the process exists, a moment before the process enters that directory.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ esac
 
 @pytest.fixture
 def make(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[], ServiceAdapter]]:
-    """Each call is another life of the agent."""
+    """Yield a factory of adapters. Each call represents a restart of the agent."""
     systemctl = tmp_path / "systemctl"
     systemctl.write_text(SYSTEMCTL.format(here=tmp_path), encoding="ascii")
     systemctl.chmod(0o755)
@@ -47,7 +48,7 @@ def make(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[[
 
 
 async def cut_short(service: ServiceAdapter, folder: Path) -> None:
-    """A start that a fence goes before, while systemd keeps its job."""
+    """Cancel a promotion, as a fence does, while systemd's start job is still pending."""
     (folder / "busy").touch()
     promoting = asyncio.create_task(service.promote(None, (), GUARD))
     await eventually_async((folder / "job").exists)
@@ -61,7 +62,7 @@ async def test_a_start_that_did_not_end_well_is_over_only_when_systemd_has_calle
     service = make()
     await cut_short(service, tmp_path)
     for life in (service, make()):
-        assert (await life.read(1.0)).state is ServiceState.CRASHED, "no process, and no proof"
+        assert (await life.read(1.0)).state is ServiceState.CRASHED, "there is no process, but one may still start"
     (tmp_path / "denied").touch()
     with pytest.raises(ActionError, match="systemctl exited with code 1"):
         await service.fence(GUARD)
@@ -102,7 +103,7 @@ async def test_who_may_not_even_start_it_is_not_held_up_by_a_stop_that_is_denied
 
 
 async def test_a_systemd_that_cannot_be_reached_has_nothing_to_call_off(tmp_path: Path, make: Callable[[], ServiceAdapter]) -> None:
-    """Each fence waited for its word, in vain, and the lease could not be given up."""
+    """Regression test: every fence waited for a confirmation from systemd that never came, so the lease could not be released."""
     service = make()
     (tmp_path / "systemctl").write_text("#!/bin/sh\nexit 1\n", encoding="ascii")
     with pytest.raises(ActionError, match="systemd is not responding"):

@@ -1,4 +1,4 @@
-"""Where Docker keeps a container's processes, and an engine on another host. A real one: tests/integration/test_service_container.py."""
+"""Tests how a container's cgroup is found, and a remote Docker engine. tests/integration/test_service_container.py uses real Docker."""
 
 from __future__ import annotations
 
@@ -47,22 +47,25 @@ def test_a_number_alone_is_no_process_of_the_container(tmp_path: Path, said: str
 
 
 class Afar(DockerEngine):
-    """An engine on another host: the numbers of its processes mean nothing here."""
+    """A Docker engine on another host, whose PIDs have no meaning on this one."""
 
     def __init__(self) -> None:
         super().__init__("tcp://192.0.2.1:2375", 1.0)
         self.runs = False
 
     async def inspect(self, name: str) -> Container:  # noqa: ARG002 - it has one
+        """there is only one container"""
         return Container(RUNNING, "7f", os.getpid()) if self.runs else Container(CREATED, "7f")
 
     async def has_systemd_cgroups(self) -> bool:
         return False
 
     async def start(self, name: str, timeout_s: float) -> None:  # noqa: ARG002 - the same
+        """as above"""
         self.runs = True
 
     async def kill(self, name: str) -> str:  # noqa: ARG002 - the same
+        """as above"""
         self.runs = False
         return ""
 
@@ -76,17 +79,17 @@ async def test_what_no_watchdog_here_could_end_is_ended_and_refused(tmp_path: Pa
         assert not engine.runs
     engine.runs = True
     await container.poll()
-    assert container.is_running_invisibly, "a hand may start it: then it counts"
+    assert container.is_running_invisibly, "a container that was started manually counts as running"
     await container.complete_kill()
     assert not engine.runs
     anywhere = ServiceContainer("job", engine, tmp_path / "other", 0.5, is_leader_only=False)
     await anywhere.start(1.0)
-    assert anywhere.is_running_invisibly, "what runs everywhere is never killed"
+    assert anywhere.is_running_invisibly, "a service that runs everywhere is never killed"
     assert anywhere.start_error == ""
 
 
 async def test_what_leads_is_not_unwell_because_docker_says_nothing(tmp_path: Path) -> None:
-    """An agent that was restarted while Docker was away gave its healthy service up, and could not even prove that it had ended."""
+    """Regression test: an agent that restarted during a Docker outage demoted its healthy service, and could not prove it had stopped."""
     container = ServiceContainer("job", Afar(), tmp_path / "link", 0.5, is_leader_only=True)
     container._docker_error = "docker cannot be reached"
     assert (container.problem(is_active=True), container.problem(is_active=False)) == ("", "docker cannot be reached")

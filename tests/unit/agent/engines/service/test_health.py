@@ -42,7 +42,7 @@ def test_what_was_well_needs_no_time_and_then_rests() -> None:
     health = Health(("a",), only_active=True, settle_s=10, rest_s=60)
     assert health.problem(at(1), is_active=True) == ""
     health.on_check_result("a", Status.UNHEALTHY, "not yet up")
-    assert health.problem(at(1.5), is_active=True) == "", "nobody has said yet that it was well"
+    assert health.problem(at(1.5), is_active=True) == "", "no check has reported it healthy yet"
     health.on_check_result("a", Status.HEALTHY, "answers")
     assert health.problem(at(1.8), is_active=True) == ""
     health.on_check_result("a", Status.UNHEALTHY, "refuses")
@@ -62,11 +62,11 @@ def test_who_fails_to_start_rests_and_longer_each_time_after_the_first_few() -> 
     assert health.problem(at(220.0), is_active=False) == ""
     health.record_start_failure(at(300.0), "exit 1")
     assert [health.problem(at(moment), is_active=True) for moment in (301.0, 303.0)] == ["", ""]
-    assert health.problem(at(304.0), is_active=False) == "", "it led for a while: that is over"
+    assert health.problem(at(304.0), is_active=False) == "", "running for a while clears the start failures"
 
 
 def test_who_is_unwell_again_and_again_rests_longer_each_time() -> None:
-    """What it depends on is away for all: two members passed the lead to and fro all night, once a minute."""
+    """Regression test: when a shared dependency was down, two members failed over to each other once a minute all night."""
     health = Health(("a",), only_active=True, rest_s=60.0)
     began = 0.0
     for rest_s in (60.0, 120.0, 240.0):
@@ -80,7 +80,7 @@ def test_who_is_unwell_again_and_again_rests_longer_each_time() -> None:
         assert health.problem(at(moment), is_active=True) == ""
     health.on_check_result("a", Status.UNHEALTHY, "its upstream is away")
     assert health.problem(at(began + 62), is_active=True)
-    assert health.problem(at(began + 122), is_active=False) == "", "it was well for long enough in between"
+    assert health.problem(at(began + 122), is_active=False) == "", "a long healthy period resets the hold-down"
 
 
 def test_only_the_active_instance_is_given_time_to_recover() -> None:

@@ -1,4 +1,4 @@
-"""Where systemd keeps a unit, and which units are not run here. A stand-in answers for systemctl."""
+"""Tests how a systemd unit's cgroup is found, and which units are refused. A script replaces systemctl."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MOUNTS = """\
 
 
 async def _step(_: str) -> None:
-    """Nobody notes it."""
+    """Discard the progress message."""
 
 
 GUARD = Guard(lambda: None, _step)

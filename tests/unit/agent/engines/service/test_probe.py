@@ -1,4 +1,4 @@
-"""The look at another member's service, at real servers on loopback."""
+"""Tests probing another member's service, against real servers on loopback."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def test_a_port_that_answers_is_active() -> None:
 
 @asynccontextmanager
 async def agent_saying(status: int, asked: list[str] | None = None) -> AsyncIterator[int]:
-    """An agent's API that answers every question with this; gives its port."""
+    """Serve an agent API that responds to every leader request with `status`, and yield its port."""
 
     async def answer(request: web.Request) -> web.Response:
         if asked is not None:
@@ -75,7 +75,7 @@ async def test_of_what_runs_everywhere_its_agent_tells(status: int, active: bool
 
 
 async def test_an_agent_whose_certificate_is_not_trusted_may_lead(monkeypatch: pytest.MonkeyPatch) -> None:
-    """While certificates are changed node by node, or are too old, its service goes on: nobody is to be voted down for that."""
+    """The service keeps running while certificates are rotated or have expired, so a TLS error must not cause a vote against the leader."""
 
     def answer(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"no TLS here\r\n\r\n")
@@ -92,7 +92,7 @@ async def test_an_agent_whose_certificate_is_not_trusted_may_lead(monkeypatch: p
 
 @pytest.mark.parametrize("runs", ["leader", "everywhere"])
 async def test_whose_name_went_with_its_host_leads_nothing(monkeypatch: pytest.MonkeyPatch, runs: str) -> None:
-    """With Docker's own DNS the name goes with the container."""
+    """With Docker's built-in DNS, the name disappears together with the container."""
     names = NameService(monkeypatch)
     port = free_port()
     asker = probe(runs, host="a.example.test", api=port, port=port)
@@ -104,7 +104,10 @@ async def test_whose_name_went_with_its_host_leads_nothing(monkeypatch: pytest.M
 
 @pytest.mark.parametrize("runs", ["leader", "everywhere"])
 async def test_without_a_name_service_nobody_calls_a_leader_down(monkeypatch: pytest.MonkeyPatch, runs: str) -> None:
-    """All nodes may share one: their votes ended a healthy leader. Whoever answers where it was last may be a stranger, though."""
+    """All nodes may share one DNS server, and their votes once demoted a healthy leader.
+
+    A reply from the last known address proves nothing either, because another host may have that address now.
+    """
     names = NameService(monkeypatch)
     async with agent_saying(200) as api:
         known, never = (probe(runs, host=f"{name}.example.test", api=api, port=api) for name in ("known", "never"))

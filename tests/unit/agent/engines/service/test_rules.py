@@ -9,7 +9,7 @@ from tests.scenarios.building import context
 
 @pytest.mark.parametrize("position", [[2, 3001], [4, 3000], "none"])
 def test_nobody_has_another_history_and_everybody_may_follow(position: object) -> None:
-    """Postgres would rewind, copy or wait."""
+    """With these positions, Postgres would rewind, reinitialise or wait."""
     ctx = context({"service": {"position": position, "upstream": "none"}})
     assert ctx.record is not None
     assert ctx.leader is not None

@@ -48,7 +48,8 @@ def test_the_stored_size_does_not_depend_on_the_runs() -> None:
 
 
 def test_a_damaged_file_is_never_misread() -> None:
-    content, random = history_of((Status.HEALTHY, 0.1, 0)).encode(), Random(1)  # noqa: S311 - test data
+    content = history_of((Status.HEALTHY, 0.1, 0)).encode()
+    random = Random(1)  # noqa: S311 - test data
     assert decode(content)
     for _ in range(300):
         at = random.randrange(len(content))

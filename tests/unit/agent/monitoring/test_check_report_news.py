@@ -18,7 +18,7 @@ NEW = CheckState(scheduled("east", ScriptedCheck()), RiseFall(1, 1))
 
 
 class Listening:
-    """A service that is judged by one check."""
+    """A service whose health depends on one check. It records the results that it receives."""
 
     def __init__(self) -> None:
         self.heard: list[tuple[str, Status, str]] = []

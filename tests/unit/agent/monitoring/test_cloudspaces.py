@@ -11,14 +11,14 @@ from checks.http import HttpFacts
 
 @dataclass(frozen=True, slots=True)
 class PlainPool:
-    """One that does not."""
+    """A pool that has only a name."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class PlainCluster(Facts):
-    """The least that is needed."""
+    """Facts with only the fields that identify a cloudspace."""
 
     name: str
     region: str
@@ -34,7 +34,7 @@ TERMS = {"min_nodes": "0", "max_nodes": "25", "server class": "gp.vs1.large-dfw"
 def test_any_facts_of_this_shape_tell_of_a_cloudspace() -> None:
     pools = (ReportedPool("main", TERMS), ReportedPool("spare"))
     assert cloudspace_of(RUNNERS, is_fresh=True) == ReportedCloudspace("runners", "dfw-1", 4, pools)
-    assert cloudspace_of(RUNNERS, is_fresh=False) == ReportedCloudspace("runners", "dfw-1", None, pools), "it may have no node any more"
+    assert cloudspace_of(RUNNERS, is_fresh=False) == ReportedCloudspace("runners", "dfw-1", None, pools), "a stale node count is omitted"
 
 
 def test_what_facts_do_not_have_is_unknown() -> None:

@@ -14,7 +14,7 @@ def facts(*pools: Pool, cluster: Cluster | None = CLUSTER, ends_wall_s: float | 
 
 
 def test_what_is_missing_to_the_minimum_is_counted_pool_by_pool() -> None:
-    """Another pool's plenty replaces no node of this one."""
+    """A surplus in one pool does not make up for a shortage in another."""
     found = facts(SCALED, Pool("spare", wanted=9, ready=9, min=1), Pool("fixed", wanted=3, ready=2))
     assert cloudspace_status(found, found) == CloudspaceStatus(available_nodes=1, nodes_below_min=3)
 

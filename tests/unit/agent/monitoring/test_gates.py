@@ -37,7 +37,7 @@ OTHER = Pool("other", wanted=3, ready=3, min=3, max=25)
 
 
 def west(*pools: Pool) -> Result:
-    """A check that finds it well, with three nodes."""
+    """Return a healthy result for a cloudspace with three nodes."""
     nodes = tuple(Node(f"n{number}") for number in range(3))
     return Result(Status.HEALTHY, "it is ready", facts=CloudspaceFacts("runners-2", "ord-1", pools=pools, cluster=Cluster(0.0, nodes)))
 
@@ -47,7 +47,7 @@ WEST = west(FIRST, OTHER)
 
 @dataclass
 class Keeping:
-    """A node that runs checks and keeps the gates."""
+    """A node that runs checks and evaluates the gates."""
 
     clock: ShiftedClock
     wires: Wires
@@ -101,7 +101,7 @@ async def two(tmp_path: Path) -> AsyncIterator[tuple[Keeping, Keeping]]:
 
 async def all_well(*nodes: Keeping) -> None:
     for node in nodes:
-        await node.clock.advance_until(lambda node=node: node.gate().opens_in_s, "all that it needs is well")  # type: ignore[misc]
+        await node.clock.advance_until(lambda node=node: node.gate().opens_in_s, "all required checks are healthy")  # type: ignore[misc]
 
 
 async def test_every_node_judges_by_what_all_of_them_see(two: tuple[Keeping, Keeping]) -> None:
@@ -141,7 +141,7 @@ async def test_who_hears_nobody_does_not_know(two: tuple[Keeping, Keeping]) -> N
 
 
 async def test_who_has_just_begun_takes_nobody_for_silent(tmp_path: Path) -> None:
-    """Else it would give up a step that another node is taking."""
+    """Otherwise it would abandon a step that another node is running."""
     async with keeping("n1", tmp_path) as one:
         assert one.keeper.reachable_nodes() == {"n1", "n2"}
         one.clock.shift_s += 60
@@ -158,7 +158,7 @@ async def test_the_cloudspaces_are_known_on_every_node(two: tuple[Keeping, Keepi
         assert ha.differences == ("min_nodes is 0 in runners and 3 in runners-2",)
     other.checks["west"].result = Result(Status.UNHEALTHY, "nobody answers")
     await one.clock.advance_until(lambda: one.ha().effective_nodes_per_cloudspace is None)
-    assert one.ha().secondary == CloudspacePlace("runners-2", "ord-1", "other"), "where it is stays known"
+    assert one.ha().secondary == CloudspacePlace("runners-2", "ord-1", "other"), "its location is still known"
 
 
 ALONE = FILE.replace('n1: {}, n2: {api: "127.0.0.1:8481"}', "n1: {}").replace(", on: [n2]", "").replace("hold: 10m", "hold: 1ms")

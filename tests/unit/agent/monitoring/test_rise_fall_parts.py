@@ -10,7 +10,7 @@ from checks.base import Facts, Result, Status
 
 @dataclass(frozen=True, slots=True)
 class Pools(Facts):
-    """Facts with parts."""
+    """Facts that report a status for each component."""
 
     statuses: tuple[tuple[str, Status], ...]
 

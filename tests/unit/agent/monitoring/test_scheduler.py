@@ -21,7 +21,7 @@ class Options(CheckOptions):
 
 
 class ScriptedCheck(Check[Options]):
-    """Does what the test says."""
+    """A check that returns `result`, or awaits `answer` if one is given, and counts its runs."""
 
     kind: ClassVar[str] = "scripted"
     options_model: ClassVar[type[CheckOptions]] = Options
@@ -53,7 +53,7 @@ async def hang() -> Result:
 
 
 async def run_now(scheduler: Scheduler, name: str) -> Result:
-    """Run a check out of turn, and see it to its end."""
+    """Run a check immediately, outside its schedule, and return its result."""
     entry = scheduler._entries[name]
     scheduler._tick(entry)
     run = entry.run
@@ -137,7 +137,7 @@ async def test_a_check_that_ignores_its_cancellation_is_left_alone_and_counted(m
             released.set()
             await clock.advance_until(lambda: scheduler.states()["stuck"].status is Status.HEALTHY)
     finally:
-        released.set()  # else it would outlive the test
+        released.set()  # otherwise the task would outlive the test
 
 
 async def test_only_so_many_run_at_once() -> None:
@@ -155,7 +155,7 @@ async def test_only_so_many_run_at_once() -> None:
     names = [f"c{number}" for number in range(9)]
     async with running(clock := ShiftedClock(), *(scheduled(name, ScriptedCheck(count)) for name in names), parallel=3) as scheduler:
         await clock.advance_until(lambda: now == 3)
-        await clock.advance_until(lambda: all(entry.run is not None for entry in scheduler._entries.values()), what="all want to run")
+        await clock.advance_until(lambda: all(entry.run is not None for entry in scheduler._entries.values()), what="all checks are due")
         assert now == 3
         gate.set()
         await clock.advance_until(lambda: all(state.runs >= 3 for state in scheduler.states().values()))
@@ -253,7 +253,7 @@ async def test_a_reload_keeps_what_stays_the_same_and_closes_the_rest() -> None:
 
 
 async def test_what_a_changed_check_had_said_counts_no_more() -> None:
-    """(An operator told a check what it depends on; the service stayed unwell by the verdict of before.)"""
+    """Regression test: after an operator added a dependency to a check, its earlier result kept the service unhealthy."""
     scheduler = Scheduler(ShiftedClock())
     heard = list[tuple[str, Status]]()
     red = {name: ScriptedCheck() for name in ("changed", "removed")}

@@ -12,7 +12,7 @@ START = Instant(10**15, 10**15)
 
 
 def ticks(table: Timetable, for_s: float, fraction: float = 0.0, late_s: float = 0.0) -> list[float]:
-    """When "a" was due within `for_s`, each tick being taken `late_s` after it came."""
+    """Return the times within `for_s` at which a tick was popped, if each is popped `late_s` after it is due."""
     now = START
     taken = []
     while (now.boot_ns - START.boot_ns) / NANOSECONDS <= for_s:

@@ -43,7 +43,7 @@ def told(
     happenings: tuple[PendingEvent, ...] = (),
     living: tuple[str, ...] = ("pg1", "pg2"),
 ) -> DueNotices | None:
-    """What pg1 tells of things that have stood so for so long."""
+    """Return the notices that are due on pg1 when each condition has been in its state for the given time."""
     seen = {
         each.key: update_observations({}, (replace(each, is_failing=bool(each.is_failing)),), at(NOW_S - seconds))[each.key]
         for each, seconds in lasted_s.items()
@@ -130,12 +130,12 @@ def test_where_nobody_can_tell_it_stays_as_it_was() -> None:
     assert update_observations({}, (replace(WRITES, is_failing=None),), at(2)) == {}
 
 
-# ------------------------------------------------------------------ several nodes, one after the other
+# ------------------------------------------------------------------ several nodes that write in turn
 
 
 @dataclass
 class Node:
-    """One that sees the world `late_s` late, and what people know as it read that last."""
+    """A node that sees the condition `delay_s` late, with its last copy of the log of sent notifications."""
 
     name: str
     late_s: int
@@ -147,8 +147,11 @@ class Node:
 
 @pytest.mark.parametrize("seed", range(60))
 def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_dies(seed: int) -> None:
-    """Nodes see late or nothing, one may find all well, one may die. They write one after the other; who read too early is refused."""
-    random = Random(seed)  # noqa: S311 - a schedule, no secret
+    """Nodes see the condition late or not at all, one may always see it as healthy, and one may die.
+
+    They write in turn, and a write that is based on an outdated read is refused.
+    """
+    random = Random(seed)  # noqa: S311 - test data
     nodes = [Node(name, random.randrange(16)) for name in ("pg1", "pg2", "pg3")]
     optimist = random.choice(["pg1", "nobody"])
     stored: dict[str, NotifiedProblem] = {}
@@ -168,7 +171,7 @@ def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_
             now = at(second)
             knows = random.random() > 0.1
             standing = replace(WRITES, is_failing=world[max(0, second - node.late_s)] and node.name != optimist if knows else None)
-            if random.random() < 0.7:  # else it has not read the news yet
+            if random.random() < 0.7:  # otherwise it has not read the latest log yet
                 node.seen = restart_observations(node.seen, node.known, stored, now)
                 node.known = dict(stored)
                 node.version = version
@@ -184,9 +187,9 @@ def test_people_hear_each_trouble_begin_and_end_once_whatever_nodes_see_and_who_
                 node.known = dict(stored)
                 node.version = version
     assert heard == [Stage.BEGAN, Stage.OVER] * (len(heard) // 2) + [Stage.BEGAN] * (len(heard) % 2)
-    assert (heard[-1:] == [Stage.BEGAN]) is is_ill, "the last word is true"
+    assert (heard[-1:] == [Stage.BEGAN]) is is_ill, "the last notification matches the final state"
     outages = sum(after and not before for before, after in pairwise([False, *world]))
-    assert heard.count(Stage.BEGAN) <= outages + (death < 900), "who takes over from a dead one may see it differently, once"
+    assert heard.count(Stage.BEGAN) <= outages + (death < 900), "a node that takes over may notify once more"
 
 
 def test_a_degraded_check_is_notified_again_once_when_it_stays_unhealthy() -> None:

@@ -32,7 +32,7 @@ ALL = frozenset({"pg1", "pg2"})
 
 @dataclass
 class Put:
-    """An outbox that only keeps what it is given: what it does with that has tests of its own."""
+    """An outbox that only records its messages. test_outbox.py tests the real one."""
 
     is_others: Callable[[str], bool]
     settled: Callable[[frozenset[str]], None]
@@ -47,7 +47,7 @@ class Put:
 
 @dataclass
 class Node:
-    """One node's desk. It reads what people know when a test says so."""
+    """One node's dispatcher. It reads the shared log of sent notifications only when the test tells it to."""
 
     desk: ChannelDispatcher
     outbox: Put
@@ -69,7 +69,7 @@ class Both:
     nodes: tuple[Node, Node]
 
     async def look(self, standing: AlertCondition, after_s: float, living: frozenset[str] = ALL, *, reads: bool = True) -> None:
-        """After so long both look at the same moment."""
+        """Advance the clock by `after_s`, and poll on both nodes at the same time."""
         self.clock.shift_s += after_s
         await asyncio.gather(*(node.desk.poll((standing,), living, is_disconnected=not reads) for node in self.nodes))
         for node in self.nodes if reads else ():
@@ -115,7 +115,7 @@ async def test_without_the_coordinator_both_tell_and_afterwards_one(both: Both) 
     assert both.said == ["began", "began"]
     for node in both.nodes:
         node.wires.away = None
-    await both.look(DOWN, 1)  # now they write down what people know
+    await both.look(DOWN, 1)  # now they record what they have sent
     await both.look(DOWN, 1)
     await both.look(UP, 0)
     await both.look(UP, 11)
@@ -148,14 +148,14 @@ def event(audit: EventLog, kind: EventKind) -> Event:
 
 
 async def test_a_new_leader_is_told_once_and_not_at_all_after_an_outage_that_was(both: Both) -> None:
-    """Of a group of Sentinel's every node hears of it."""
+    """In a Sentinel group, every node logs the change of leader."""
     audit = EventLog(both.clock, structlog.get_logger())
     for node in both.nodes:
         node.desk.on_event(event(audit, EventKind.LEADER_CHANGED))
         node.desk.on_event(event(audit, EventKind.ROUTE_CHANGED))
     await both.look(UP, EVENT_BATCH_DELAY_S + 1)
     await both.look(UP, EVENT_BATCH_DELAY_S + 1)
-    assert both.said == ["happened"], "and nobody asked for news of routes"
+    assert both.said == ["happened"], "the channel is not subscribed to VIP changes"
     await both.look(DOWN, 0)
     await both.look(DOWN, 11)
     for node in both.nodes:

@@ -51,7 +51,7 @@ def test_what_waited_together_is_one_message_with_the_last_word_on_each() -> Non
     assert (both.identity, both.wall_s, both.more) == ("m2", WALL_S, 3)
     changed = replace(WEB, stage=Stage.HAPPENED)
     assert len(merge_messages((replace(first, notices=(changed,)), replace(second, notices=(changed,)))).notices) == 2, (
-        "each of them happened"
+        "repeated events are all kept"
     )
 
 
@@ -91,7 +91,7 @@ def test_the_worst_that_goes_on_is_its_level(notices: tuple[Notice, ...], level:
 
 
 def test_what_a_server_says_stays_text() -> None:
-    """It calls nobody, hides no link, and cannot pretend to be another line."""
+    """The text must not mention users, disguise a link, or pose as another line."""
     evil = replace(WEB, why="<!channel> @all see [the page](http://evil.example.test)\nmain takes writes again\x1b[2J")
     (notice,) = build_message("m1", "pg2", WALL_S, "", (evil,)).notices
     assert notice.why == "<!channel> @all see [the page](http://evil.example.test) main takes writes again [2J"

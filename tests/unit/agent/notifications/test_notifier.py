@@ -37,7 +37,7 @@ def file(people: Receiver, events: str = "check.changed", more: str = "") -> Con
 
 @dataclass
 class Looks:
-    """Whatever a test writes there."""
+    """Returns the status document that the test sets, after raising `failures_left` times."""
 
     status: StatusDocument
     breaks: int = 0
@@ -51,7 +51,7 @@ class Looks:
 
 @dataclass
 class Noting:
-    """A node whose status a test writes."""
+    """A notifier on a node whose status the test sets."""
 
     notifier: Notifier
     audit: EventLog

@@ -39,7 +39,8 @@ async def test_it_goes_on_whatever_the_other_side_says() -> None:
         beating = asyncio.create_task(pulse.run())
         await eventually_async(lambda: len(watch.bodies) > 2)
         refused = f"webhook at 127.0.0.1:{watch.port}: HTTP 500: ok"
-        await eventually_async(lambda: pulse.problem == refused, what=refused)  # an answer that is later than one period is none
+        # A response that takes longer than one period counts as a timeout instead.
+        await eventually_async(lambda: pulse.problem == refused, what=refused)
         watch.status = 200
         await eventually_async(lambda: watch.taken and not pulse.problem)
         beating.cancel()

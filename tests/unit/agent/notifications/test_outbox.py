@@ -38,7 +38,7 @@ async def people() -> AsyncIterator[Receiver]:
 async def sending(
     folder: Path, clock: ShiftedClock, people: Receiver, limit: RateLimit = MANY, is_others: Callable[[str], bool] = lambda _: False
 ) -> AsyncIterator[Outbox]:
-    """An outbox that runs. `metrics` are at hand as its attribute for whoever asks."""
+    """Yield a running outbox that delivers to `receiver`."""
     way = WebhookTransport(Webhook(url=SecretStr(people.url)), "pg1")
     outbox = Outbox("ops", way, limit, clock, Metrics(), folder, is_others)
     running = asyncio.create_task(outbox.run())
@@ -107,7 +107,7 @@ async def test_too_many_come_as_one_and_an_outage_comes_all_the_same(tmp_path: P
 
 
 class TwoPeople:
-    """Of whom one is away at first."""
+    """A transport with two addresses, one of which fails on the first attempt."""
 
     def __init__(self) -> None:
         self.asked: list[frozenset[str]] = []
@@ -131,8 +131,8 @@ async def test_whoever_has_a_message_does_not_get_it_again(tmp_path: Path) -> No
     running = asyncio.create_task(outbox.run())
     outbox.put(message(clock, "one"))
     await eventually_async(lambda: way.asked)
-    assert settled == [frozenset({"one"})], "somebody knows: no other node has to send it"
-    outbox.put(message(clock, "two"))  # what is new is a reason to try again at once
+    assert settled == [frozenset({"one"})], "one address has it, so no other node needs to send it"
+    outbox.put(message(clock, "two"))  # a new message triggers an immediate retry
     await eventually_async(lambda: len(way.asked) > 2)
     running.cancel()
     await outbox.close()

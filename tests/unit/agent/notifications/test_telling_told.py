@@ -23,7 +23,7 @@ def test_a_message_is_its_nodes_until_another_one_takes_it_over() -> None:
     passed = told.reassigned("m1", "pg2")
     assert [passed.is_taken_over("m1", node) for node in ("pg1", "pg2")] == [True, False]
     sent = passed.without(frozenset({"m1"}))
-    assert [sent.is_taken_over("m1", node) for node in ("pg1", "pg2")] == [True, False], "pg1 would send it once more"
+    assert [sent.is_taken_over("m1", node) for node in ("pg1", "pg2")] == [True, False], "otherwise pg1 would send it again"
     assert (sent.unsent, sent.known, sent.marks[0]) == ((), KNOWN, "leader.changed/main/3")
 
 

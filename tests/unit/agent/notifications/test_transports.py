@@ -30,7 +30,7 @@ def hook(url: str, **files: Path) -> WebhookTransport:
 
 
 async def say(way: WebhookTransport | AppriseTransport, message: Message = MESSAGE) -> DeliveryResult:
-    """What the one address said. Nothing that it says may have the secret of the address."""
+    """Send the message to the transport's only address, and return the result. Assert that the result does not reveal the secret."""
     (said,) = await way.send(message, WALL_S)
     assert "hunter2" not in repr(said)
     return said
@@ -113,7 +113,7 @@ def to(people: Receiver) -> str:
 
 
 async def test_each_address_of_a_file_says_for_itself_whether_it_took_it(tmp_path: Path) -> None:
-    """The file as an editor on Windows leaves it."""
+    """The file has a byte order mark and CRLF line endings, as written by an editor on Windows."""
     async with receiving() as people, receiving() as broken:
         broken.status = 500
         with refused() as port:

@@ -30,7 +30,7 @@ def test_a_group_without_writes_is_told_as_status_begins() -> None:
     began = seen.notice(Stage.BEGAN, WALL_S, 42.0)
     assert all(part in began.line for part in ("pg-main", "42 s", "pg1: its service is down", "pg2"))
     assert began.wall_s == WALL_S - 42
-    assert one(ConditionKind.AT_RISK, group(taken=False)).is_failing is None, "that is told already"
+    assert one(ConditionKind.AT_RISK, group(taken=False)).is_failing is None, "the outage is already notified"
     assert one(ConditionKind.NO_WRITES, group(taken=None)).is_failing is None
     over = one(ConditionKind.NO_WRITES, group(taken=True)).notice(Stage.OVER, WALL_S, 42.0)
     assert "again on pg1 after 42 s" in over.line
@@ -57,7 +57,7 @@ def test_a_check_is_one_trouble_however_many_nodes_find_it() -> None:
     assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=others)).sentence == "pg-alive is unhealthy as seen by pg2"
     silent = (replace(others[0], heard_s=60.0, silent_s=60.0), OtherNode("pg3"))
     assert one(ConditionKind.CHECK, replace(document(), checks=(well,), others=silent)).is_failing is False
-    assert one(ConditionKind.CHECK, replace(document(), checks=(), others=silent)).is_failing is None, "nobody can tell"
+    assert one(ConditionKind.CHECK, replace(document(), checks=(), others=silent)).is_failing is None, "no reachable node runs the check"
 
 
 def test_a_gate_that_only_waits_for_its_time_is_no_trouble() -> None:

@@ -1,4 +1,4 @@
-"""The loop that turns signposts, on virtual time: hours go by in a moment, and nothing sleeps."""
+"""Tests the loop that points endpoints at the leader. It runs on virtual time, so nothing sleeps."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.unit.agent.group.standing import StandInEndpoint as StandIn
 
 
 class World:
-    """Signposts on a loop and a clock that only `go_on` moves."""
+    """Endpoints on a virtual event loop, with a clock that only `advance` moves."""
 
     def __init__(self, *endpoints: StandIn) -> None:
         self.seconds = 0.0
@@ -58,7 +58,7 @@ class World:
         self.do(lambda: self.endpoints.point_here(epoch, guard))
 
     def go_on(self, for_s: float) -> None:
-        """Let so much time pass, stopping wherever something is due."""
+        """Advance the clock by `for_s`, and run each timer that becomes due."""
         end_s = self.seconds + for_s
         while (due_s := self.loop.next_timer_s()) is not None and due_s <= end_s:
             self.seconds = max(self.seconds, due_s)
@@ -121,7 +121,7 @@ def test_one_that_hangs_holds_up_nobody() -> None:
 
 
 def test_one_that_cannot_say_in_time_where_it_points_is_turned_all_the_same() -> None:
-    """(The first of two name servers was away: each look took too long, and the record went on naming the old leader.)"""
+    """Regression test: with the first of two name servers down, every read timed out, and the record kept pointing to the old leader."""
     one = StandIn(slow_looks=1)
     world = World(one)
     world.point()
@@ -135,11 +135,11 @@ def test_one_that_fails_again_and_again_is_left_alone_and_found_well_again() -> 
     world.point()
     world.go_on(10)
     assert world.views[0].circuit is CircuitState.OPEN
-    assert world.happened() == [EndpointEventKind.FAILED, EndpointEventKind.CIRCUIT], "the same trouble is told once"
+    assert world.happened() == [EndpointEventKind.FAILED, EndpointEventKind.CIRCUIT], "a repeated error is reported once"
     asked = one.looks
     world.news.clear()
     world.go_on(3600)
-    assert 280 <= one.looks - asked <= 360, "as often as one that is well"
+    assert 280 <= one.looks - asked <= 360, "it is polled as often as a healthy endpoint"
     assert not world.happened()
     one.errors.clear()
     world.go_on(13)
@@ -192,7 +192,7 @@ def test_without_permission_nothing_is_turned_and_nobody_is_blamed() -> None:
     assert world.views[0].circuit is CircuitState.CLOSED
     assert world.happened() == []
     world.go_on(2)
-    assert one.turned == 7, "the lease goes on after all"
+    assert one.turned == 7, "the update happens once the permission returns"
 
 
 def test_a_mistake_of_ours_ends_nothing() -> None:
@@ -217,7 +217,7 @@ def test_left_alone_it_is_not_looked_at_and_a_new_epoch_begins_anew() -> None:
     assert one.looks == looks
     one.errors.clear()
     world.point(epoch=9)
-    assert world.views == (EndpointView("dns db", epoch=9, here=True),), "what failed before does not hold it up"
+    assert world.views == (EndpointView("dns db", epoch=9, here=True),), "earlier failures do not delay the update"
 
 
 def test_at_the_end_connections_are_freed() -> None:
@@ -231,4 +231,4 @@ def test_at_the_end_connections_are_freed() -> None:
     world.go_on(CLOSE_TIMEOUT_S)
     assert ended.done()
     assert one.closed
-    assert one.turned == 7, "it stays as it is"
+    assert one.turned == 7, "closing does not change where it points"

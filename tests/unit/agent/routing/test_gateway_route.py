@@ -25,7 +25,7 @@ def network() -> Iterator[None]:
 
 
 def beside(vip: Vip, **more: object) -> tuple[NetlinkVip, GatewayRoute]:
-    """An address and a route that comes with it."""
+    """Return a VIP and a default route that uses it as its source address."""
     carrier = NetlinkVip(vip)
     return carrier, GatewayRoute(GatewayOptions.model_validate({"to": "default", "via": GATEWAYS[vip.address.version], **more}), carrier)
 
@@ -58,7 +58,7 @@ async def test_a_route_comes_and_goes_with_its_source(vip: Vip, table: str) -> N
     await gateway.assign(GUARD, lambda: 5.0)
     assert f"default via {GATEWAYS[vip.address.version]} dev near src {vip.text}" in shown(vip, table)
     await carrier.remove()
-    assert bool(shown(vip, table)) is (vip is SIX or table == "100")  # what the kernel leaves is why it has to be dropped
+    assert bool(shown(vip, table)) is (vip is SIX or table == "100")  # the kernel keeps some routes, so they must be removed explicitly
     await gateway.remove()
     assert not shown(vip, table)
     assert not await gateway.is_present()
@@ -117,4 +117,4 @@ async def test_who_has_the_source_has_the_route() -> None:
     await carrier.assign(GUARD, lambda: 1.0)
     assert await gateway.probe_conflict() is None
     await gateway.assign(GUARD, lambda: 1.0)
-    eventually(lambda: not shown(FOUR), 10, "with the address' lifetime the route ends, though nobody drops them")
+    eventually(lambda: not shown(FOUR), 10, "the route expires together with its source address")

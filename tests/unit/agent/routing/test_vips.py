@@ -19,7 +19,7 @@ from tests.unit.agent.stage import ShiftedClock
 
 
 class Kept:
-    """VIPs over two stand-ins, and all that they ever said."""
+    """Two fake VIPs in a `Vips`, and every view that it has published."""
 
     def __init__(self) -> None:
         self.clock = ShiftedClock()
@@ -160,7 +160,7 @@ async def test_a_question_to_the_link_does_not_hold_up_a_renewal(kept: Kept) -> 
 async def test_what_stands_is_announced_again_and_what_falls_is_not(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "ANNOUNCE_BURST_S", (0.0, 0.0))
     monkeypatch.setattr(module, "ANNOUNCE_INTERVAL_S", 0.0)
-    kept.one.here = True  # an earlier life put it there
+    kept.one.here = True  # assigned by an earlier run of the agent
     await kept.routes.poll()
     await eventually_async(lambda: kept.one.calls.count("announce") > 3)
     kept.one.errors["announce"] = ActionError("the link is down")
@@ -173,7 +173,7 @@ async def test_what_stands_is_announced_again_and_what_falls_is_not(kept: Kept, 
 
 
 async def test_what_was_taken_away_meanwhile_is_not_announced(kept: Kept, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A host that was frozen wakes up with an announcement due; the watchdog has taken the address off, and another leads."""
+    """A frozen host may resume with an announcement due, after its watchdog has removed the address and another node has become leader."""
     monkeypatch.setattr(module, "ANNOUNCE_BURST_S", (0.0,))
     monkeypatch.setattr(module, "ANNOUNCE_INTERVAL_S", 0.0)
     kept.one.here = True
@@ -185,7 +185,7 @@ async def test_what_was_taken_away_meanwhile_is_not_announced(kept: Kept, monkey
 
 
 def test_pyroute2_comes_only_with_a_vip() -> None:
-    """The agent stays small without one: nothing that is imported for every group imports it."""
+    """This keeps the agent's memory use low: none of the modules that every group needs may import it."""
     assert util.find_spec("pyroute2") is not None
     for path in ("agent/app.py", "agent/routing/vips.py", "agent/group/commands/followers.py", "agent/group/tools.py"):
         text = (Path(__file__).parents[4] / path).read_text(encoding="utf-8")

@@ -10,7 +10,7 @@ from agent.toolkit.errors import ConfigurationError
 
 
 def names(*vips: dict[str, object]) -> list[tuple[str, str]]:
-    """The kind and the name of each thing that follows the leader."""
+    """Return the class name and the name of each VIP and route that is built for these entries."""
     return [(type(route).__name__, route.name) for route in build_vips("pg-main", group(*vips), "pg1")]
 
 

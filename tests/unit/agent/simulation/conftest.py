@@ -1,4 +1,4 @@
-"""What surrounds every world. Once a file: to put the garbage collector to sleep takes a look at all that pytest has."""
+"""Runs all simulations inside `run.quiet`, once per module, because suspending the garbage collector scans all of pytest's objects."""
 
 from __future__ import annotations
 

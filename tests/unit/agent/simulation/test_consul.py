@@ -10,7 +10,7 @@ SET = (Operation(Verb.SET, "a", value=b"1"),)
 
 
 def asked(world: World, host: str = "h1") -> list[object]:
-    """What a write was answered, when it is."""
+    """Send a write, and return a list that receives its response."""
     answers: list[object] = []
     world.consul.send(world.hosts[host], lambda: world.consul.store.run(SET), answers.append, is_write=True)
     return answers
@@ -91,7 +91,7 @@ def test_a_blocking_read_is_answered_by_the_next_change() -> None:
 
 def test_an_old_image_brings_back_what_was() -> None:
     world = world_of()
-    assert not world.consul.restore(), "there is none yet"
+    assert not world.consul.restore(), "there is no backup yet"
     world.consul_backups.append(world.consul.store.take_backup())
     asked(world)
     world.run_until(1.0)

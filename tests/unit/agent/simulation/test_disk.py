@@ -23,7 +23,7 @@ def a_life() -> AgentProcess:
 
 
 def saved(life: AgentProcess, state: GroupState, *, durable: bool) -> bool:
-    """Save it on the life's loop, as long as that takes."""
+    """Save the state on the agent's loop, let the simulation run until it is done, and return whether it succeeded."""
     task = life.loop.create_task(SimulatedStateStorage(life, WRITER).save(GROUP, state, durable))
     life.run_due()
     life.world.run_until(life.world.now_s + 2.0)

@@ -48,7 +48,7 @@ def test_after_the_heal_nothing_is_wrong_any_more() -> None:
     faults.heal(world)
     host = world.hosts["h2"]
     assert not world.network.cuts
-    assert not world.action_failures, "a copy went on failing"
+    assert not world.action_failures, "actions must stop failing after the heal"
     assert not world.consul.stopped_servers
     assert host.is_running
     assert [host.disk.is_full, host.database.is_full, host.database.is_frozen] == [False] * 3

@@ -35,7 +35,7 @@ def other_than_the_leader(world: World) -> str:
 
 
 def with_record(world: World, change: Callable[[LeaseRecord], LeaseRecord]) -> tuple[Snapshot, Snapshot]:
-    """What stands in Consul, and what would stand there after this change."""
+    """Return Consul's current snapshot, and the snapshot that this change of the lease would produce."""
     before = world.consul.store.snapshot()
     entry = before.entries[KEY]
     value = encode_record(change(decode_record(entry.value)))
@@ -73,10 +73,10 @@ def test_a_takeover_without_votes_is_seen() -> None:
 
 
 def test_voters_have_to_live_when_a_takeover_is_sent_and_not_when_it_is_committed() -> None:
-    """A server of Consul without a majority keeps it, perhaps for long, and has it committed once there is one."""
+    """A Consul server without a majority may hold the request for a long time, and commit it once the majority is back."""
 
     def take(silent_s: float) -> None:
-        """Over the leader's head, with every vote there can be, sent so long after the last heartbeat and committed at once."""
+        """Commit a forced takeover with all possible votes, sent `silent_s` after the last heartbeat."""
         world = led_world()
         leader = world.primary()
         thief = other_than_the_leader(world)

@@ -39,7 +39,7 @@ def test_too_little_is_not_worth_an_opening() -> None:
     assert port.read().state is PortFilterState.PERMANENT
     port.uninstall()
     assert port.read().state is PortFilterState.MISSING
-    assert port.admits_clients, "no filter keeps nobody out"
+    assert port.admits_clients, "without a filter all clients are admitted"
 
 
 def test_an_address_lives_for_whole_seconds_rounded_up() -> None:

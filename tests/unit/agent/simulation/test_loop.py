@@ -9,7 +9,7 @@ from agent.simulation.loop import Livelock, VirtualLoop
 
 
 class Turned:
-    """A loop and the time that it believes."""
+    """A virtual loop whose time the test sets."""
 
     def __init__(self) -> None:
         self.now_s = 0.0

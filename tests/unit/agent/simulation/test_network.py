@@ -6,7 +6,7 @@ from tests.unit.agent.simulation.worlds import world_of
 
 
 def sent(world: World, messages: int = 1) -> list[float]:
-    """When each arrived."""
+    """Send messages from h1 to h2, and return a list that receives their arrival times."""
     arrived: list[float] = []
     for _ in range(messages):
         world.network.send("h1", "h2", lambda: arrived.append(world.now_s))
@@ -56,7 +56,7 @@ def test_losses_and_copies_are_shares() -> None:
     world.network.conditions = NetworkConditions(loss=0.5, copies=0.0, slow=0.0)
     lossy = sent(world, 400)
     world.run_until(30.0)
-    assert 250 < len(lossy) < 390  # of the half that was lost most is sent again
+    assert 250 < len(lossy) < 390  # most of the lost half is retransmitted
     world.network.conditions = NetworkConditions(loss=0.0, copies=0.5, slow=0.0)
     doubled = sent(world, 400)
     world.run_until(60.0)

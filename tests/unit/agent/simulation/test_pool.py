@@ -22,7 +22,7 @@ next(answers)
 
 
 def test_a_program_ends_though_nobody_closed_it() -> None:
-    """A Ctrl-C between the workers' start and the block that ends them: the program waited for their work, for ever."""
+    """Regression test: after a Ctrl-C between starting the workers and entering the block that stops them, the program hung."""
     assert subprocess.run([sys.executable, "-c", LEFT_OPEN], check=False, timeout=240).returncode == 0
 
 

@@ -52,7 +52,7 @@ def test_a_restart_loses_what_was_not_saved_and_with_nothing_saved_the_id() -> N
         replication_id = server.replication_id
         server.kill()
         server.start()
-        assert server.state is ServiceState.STANDBY, "its file says replica, whatever it was"
+        assert server.state is ServiceState.STANDBY, "its configuration file always starts it as a replica"
         assert (server.position == Position(0, 0)) is (saves_every_s is None)
         assert server.lsn < before
         assert (server.replication_id == replication_id) is (saves_every_s is not None)
@@ -67,10 +67,10 @@ def test_an_append_only_file_keeps_the_writes_and_not_the_id() -> None:
     server.kill()
     server.start()
     assert (server.timeline, server.lsn, server.recorded_position) == (0, before.lsn, noted)
-    assert before.lsn - noted.lsn <= 15, "the note is a second old"
+    assert before.lsn - noted.lsn <= 15, "the recorded position is at most a second old"
     server.lose_power()
     server.log = server.log[: noted.lsn - 1]
-    assert server.recorded_position == server.recorded_positions[-2], "of a file that lost its end an older note holds"
+    assert server.recorded_position == server.recorded_positions[-2], "an older record applies to a truncated file"
     server.is_unloadable = True
     server.start()
     assert (server.state, server.recorded_position) == (ServiceState.DOWN, None)
@@ -92,9 +92,9 @@ def test_the_stream_is_taken_up_only_where_it_is_the_same() -> None:
     replica.receive_from(leader)
     assert leader.accepts_standby(replica)
     replica.end_promotion(9, is_requester_running=True)
-    assert replica.accepts_standby(leader), "a promotion goes on where its stream was"
+    assert replica.accepts_standby(leader), "a promoted replica continues the same history"
     leader.log.append(10**6)
-    assert not replica.accepts_standby(leader), "what was written behind that is another history"
+    assert not replica.accepts_standby(leader), "later writes on the old primary diverge"
 
 
 def test_a_leader_that_came_back_empty_may_not_replace_what_others_have() -> None:

@@ -18,7 +18,7 @@ from tests.unit.agent.simulation.worlds import led_world
 
 
 def hands_of(host: Host) -> tuple[AgentProcess, SimulatedService]:
-    """Another life's hands, which nobody else uses."""
+    """Replace the host's agent with an idle one that only the test drives, and return it with its service adapter."""
     life = AgentProcess(host, 99)
     host.kill_agent(restart_s=None)
     host.agent = life

@@ -39,7 +39,7 @@ def test_each_names_an_invariant_that_there_is() -> None:
 
 @pytest.mark.parametrize("mutant", mutants.MUTANTS, ids=lambda mutant: mutant.name)
 def test_each_can_be_applied_and_taken_back(mutant: Mutant) -> None:
-    """Twice: what was bent is found again, so it was put back."""
+    """The second application finds its target only if the first one was reverted."""
     for _ in range(2):
         with mutant.apply():
-            """The rule is gone."""
+            """The mutant is active here."""

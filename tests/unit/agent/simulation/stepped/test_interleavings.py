@@ -1,4 +1,4 @@
-"""Of agent/simulation/stepped/interleavings.py."""
+"""Tests the exploration of interleavings."""
 
 from __future__ import annotations
 

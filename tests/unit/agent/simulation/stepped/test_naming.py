@@ -1,4 +1,4 @@
-"""Of agent/simulation/stepped/naming.py."""
+"""Tests the keys that identify states during the exploration of interleavings."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ def test_another_invariant_is_another_failure() -> None:
 
 
 def test_a_real_failure_is_made_smaller_and_still_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A watchdog that never fences, and a leader that is cut off as its agent dies: the heir leads while the old one still takes writes."""
+    """The watchdog never fences, and the leader is isolated as its agent dies, so the old primary accepts writes beside the new one."""
     monkeypatch.setattr(HostWatchdog, "enforce", lambda _: None)
     plan = plan_for_a_watchdog()
     first = run.run(plan)

@@ -1,4 +1,4 @@
-"""Small worlds for the tests of the simulator's parts: nothing goes wrong in them but what the test does."""
+"""Small simulated worlds for testing the simulator's components. They have no faults except those that a test injects."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ RIGHT = dict.fromkeys(("h1", "h2", "h3", "c1", "c2", "c3"), (1.0, 1.0))
 
 
 def plan_of(*faults: FaultEvent, seed: int = 1, faults_s: float = 12.0, **changes: object) -> Plan:
-    """Three members, right clocks, a network that loses nothing, and these faults."""
+    """Return a plan with three members, exact clocks, a lossless network, and these faults."""
     plan = Plan(seed, base_spec(), RIGHT, NetworkConditions(loss=0.0, copies=0.0, slow=0.0), faults, faults_s=faults_s)
     return replace(plan, **changes)  # type: ignore[arg-type]
 
@@ -27,7 +27,10 @@ def world_of(*faults: FaultEvent, **changes: object) -> World:
 
 
 def plan_for_a_watchdog(seed: int = 1) -> Plan:
-    """A leader that is cut off as its agent dies, where only its watchdog can fence: two faults, and one that does nothing."""
+    """Return a plan in which only the watchdog can fence, because the leader is isolated as its agent dies.
+
+    It has these two faults and a third that has no effect.
+    """
     needed = (fault("kill_agent_for_long", at_s=5.0, length_s=12.0), fault("isolate", at_s=5.1, length_s=12.0))
     spec = replace(base_spec(), terms=Terms(2.0, 0.3), renew_s=0.4, patience_s=2.0)
     faults = (fault("step_wall_clock", at_s=4.5), *needed)
@@ -35,7 +38,7 @@ def plan_for_a_watchdog(seed: int = 1) -> Plan:
 
 
 def led_world(**changes: object) -> World:
-    """One in which a primary leads and all follow."""
+    """Return a world that has run until it has a primary that all standbys follow."""
     world = world_of(**changes)
     world.start()
     world.run_until(30.0, world.is_healthy)

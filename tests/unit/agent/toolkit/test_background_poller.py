@@ -23,7 +23,7 @@ async def test_it_asks_once_in_a_while_and_nobody_waits() -> None:
     assert len(asked) == 1
     said[0] = "it fails"
     clock.instant = clock.instant.after(POLL_INTERVAL_S)
-    assert survey.latest_problem() == "it is late", "the old answer stands until there is a new one"
+    assert survey.latest_problem() == "it is late", "the old result is returned until there is a new one"
     await eventually_async(lambda: survey.latest_problem() == "it fails")
     assert len(asked) == 2
     await survey.close()
@@ -51,7 +51,7 @@ async def test_a_question_that_takes_long_is_asked_once() -> None:
 
 
 async def test_every_question_is_asked_whatever_the_first_one_found() -> None:
-    """Some do more than ask: a password that cannot be kept must not keep slots from being moved on."""
+    """Some checks also do work. For example, a failure to store a password must not stop replication slots from being advanced."""
     asked = []
 
     async def question() -> str:

@@ -1,4 +1,4 @@
-"""In a user namespace of its own a process has capabilities without being root: what it has, and what its children get."""
+"""Tests which capabilities a process keeps and its children inherit. A user namespace provides capabilities without root."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_children_inherit_nothing_but_what_is_lent() -> None:
         left_out("no user namespaces: whether children inherit capabilities", "allow unprivileged user namespaces, or run as root")
     done = subprocess.run([*NAMESPACE, sys.executable, "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, timeout=240, check=True)
     seen = json.loads(done.stdout)
-    assert seen["before"]["CapAmb"] & NET_ADMIN  # or this test shows nothing
+    assert seen["before"]["CapAmb"] & NET_ADMIN  # otherwise this test proves nothing
     assert seen["own"]["CapAmb"] == 0
     assert seen["own"]["CapEff"] & NET_ADMIN
     assert seen["own"]["CapEff"] & NET_RAW

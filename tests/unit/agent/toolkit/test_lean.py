@@ -14,7 +14,7 @@ UNUSED = "xdrlib_of_a_test"
 
 @pytest.fixture(autouse=True)
 def unused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A library that nobody has imported."""
+    """Create a module that has not been imported yet."""
     (tmp_path / f"{UNUSED}.py").write_text("", encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
     monkeypatch.delitem(sys.modules, UNUSED, raising=False)
@@ -40,12 +40,12 @@ def test_one_that_is_there_already_stays() -> None:
 
 
 def test_an_agent_imports_only_what_its_configuration_asks_for(tmp_path: Path) -> None:
-    """What each kind brings along comes with the kind; what is for people at a terminal comes never."""
+    """The libraries of each engine or check are imported on first use, and those for terminal output are never imported."""
     command = [sys.executable, "-X", "importtime", "-m", "agent", "agent", "--config", str(tmp_path / "nowhere.yaml")]
     done = subprocess.run(command, capture_output=True, text=True, timeout=240, check=False)
     assert done.returncode == 78
     names = [line.rpartition("|")[2].strip() for line in done.stderr.splitlines() if line.startswith("import time:")]
-    imported = {name.partition(".")[0] for name in names if "." in name}  # an import that was refused is named, too, without parts
+    imported = {name.partition(".")[0] for name in names if "." in name}  # a blocked import is listed too, but none of its submodules
     assert {"structlog", "pydantic"} <= imported
     heavy = {"rich", "pygments", "requests", "aiohttp", "psycopg", "pyroute2", "redis", "sqlite3", "docker"}
     assert imported & heavy == set()

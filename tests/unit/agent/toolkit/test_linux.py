@@ -39,7 +39,7 @@ def test_a_memory_file_is_not_inherited() -> None:
 
 def test_a_cached_file_is_read_from_its_beginning() -> None:
     buffer = bytearray(7)
-    with open(__file__, "rb") as file:  # noqa: PTH123 - its own source
+    with open(__file__, "rb") as file:  # noqa: PTH123 - reads its own source
         expected = file.read(7)
         try:
             assert (linux.read_without_waiting(file.fileno(), buffer), buffer) == (7, expected)

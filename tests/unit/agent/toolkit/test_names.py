@@ -37,7 +37,7 @@ async def test_a_hung_name_service_is_asked_once_a_name_and_never_blocks_the_loo
             async with asyncio.timeout(0.01):
                 await resolver.resolve("db.example.test")
     waiting = asyncio.create_task(resolver.resolve("db.example.test"))
-    await asyncio.sleep(0)  # it begins to wait
+    await asyncio.sleep(0)  # lets the task start waiting
     gate.set()
     assert await waiting == ["192.0.2.1"]
     assert asked == ["db.example.test"]
@@ -65,7 +65,7 @@ async def test_an_address_needs_no_lookup() -> None:
 
 
 async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_was_last() -> None:
-    """A leader whose host took its name along was never voted down: nobody could tell."""
+    """Regression test: when a leader's DNS name disappeared with its host, no node could probe it, so none voted against it."""
     answers: list[list[str] | None] = [None, ["192.0.2.1"], None, ["192.0.2.2"]]
     gate = threading.Event()
 
@@ -87,7 +87,7 @@ async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_wa
         (["192.0.2.2"], True),
     ]
     memory.timeout_s = 0.02
-    assert await memory.resolve_with_status("db.example.test") == (["192.0.2.2"], True), "slow, and right the last time"
+    assert await memory.resolve_with_status("db.example.test") == (["192.0.2.2"], True), "the lookup is slow, but the last one succeeded"
     gate.set()
 
     async def has_moved() -> bool:
@@ -97,7 +97,7 @@ async def test_whose_name_is_gone_or_looked_up_for_too_long_is_asked_where_it_wa
 
 
 async def test_a_slow_lookup_does_not_bring_a_lost_name_back() -> None:
-    """A name service that is away fails after seconds, again and again: meanwhile its last word counts."""
+    """With DNS down, every lookup fails only after several seconds. Until then, the outcome of the last lookup applies."""
     gate = threading.Event()
     asked = []
 
@@ -119,7 +119,8 @@ async def test_a_slow_lookup_does_not_bring_a_lost_name_back() -> None:
 
 
 def test_a_lookup_that_outlives_its_loop_harms_nobody() -> None:
-    gate, resolver = threading.Event(), Resolver(lambda _: ["192.0.2.1"] if gate.wait(10) else [])
+    gate = threading.Event()
+    resolver = Resolver(lambda _: ["192.0.2.1"] if gate.wait(10) else [])
 
     async def give_up() -> None:
         async with asyncio.timeout(0.01):

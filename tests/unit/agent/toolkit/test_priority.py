@@ -30,7 +30,7 @@ show()
 
 
 def niceness(before: str) -> list[int]:
-    """Of the calling thread, of a new thread, of a child process, and of the calling thread afterwards."""
+    """Return the niceness of the calling thread, a new thread, a child process, and the calling thread afterwards."""
     done = subprocess.run([sys.executable, "-c", SCRIPT.format(before=before)], capture_output=True, text=True, timeout=240, check=True)
     return [int(line) for line in done.stdout.split()]
 

@@ -87,7 +87,7 @@ async def test_giving_up_late_does_not_end_another_watch(child: subprocess.Popen
     deaths = []
     first = watch.watch(child.pid, lambda: deaths.append("first"))
     first()
-    watch.watch(child.pid, lambda: deaths.append("second"))  # takes the same descriptor number
+    watch.watch(child.pid, lambda: deaths.append("second"))  # reuses the same descriptor number
     first()
     child.kill()
     await eventually_async(lambda: deaths == ["second"])

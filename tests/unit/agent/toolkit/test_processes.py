@@ -19,7 +19,7 @@ def test_this_process_is_alive() -> None:
 @pytest.mark.parametrize(
     ("change", "over"),
     [
-        ({"started": 1}, True),  # the pid is somebody else's by now
+        ({"started": 1}, True),  # the PID has been reused
         ({"boot": "another"}, True),
         ({"namespace": "pid:[1]"}, False),  # cannot be known from here
     ],

@@ -11,9 +11,9 @@ from agent.toolkit.reloading_files import ReloadingFile
 
 
 def write(file: Path, text: str) -> None:
-    """As a tool does it: a new file in the old one's place."""
+    """Replace the file atomically, as a tool that rotates secrets does."""
     (file.parent / "new").write_text(text, encoding="utf-8")
-    os.replace(file.parent / "new", file)  # noqa: PTH105 - shorter than it says
+    os.replace(file.parent / "new", file)  # noqa: PTH105 - clearer than Path.replace here
 
 
 def number_in(file: Path) -> int:

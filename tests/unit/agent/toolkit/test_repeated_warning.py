@@ -36,5 +36,5 @@ async def test_a_coordinator_that_stays_away_is_not_said_with_each_try(monkeypat
         monkeypatch.setattr(group.stage.wires, "identity", identity)
         with capture_logs() as said:
             await group.loop.start()
-            await eventually_async(lambda: len(tries) > 3, 10, "it tries again and again")
+            await eventually_async(lambda: len(tries) > 3, 10, "the loop retries several times")
     assert [line["reason"] for line in said if line["event"] == "coordination.failed"] == ["nobody is there"]

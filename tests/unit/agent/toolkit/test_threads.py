@@ -37,7 +37,7 @@ async def test_jobs_are_done_one_after_the_other(worker: Worker) -> None:
 
 
 def waiting_for_its_thread(worker: Worker) -> threading.Event:
-    """The caller's time begins to matter only once the job has set this."""
+    """Make `post` block until the job sets the returned event, so that the caller cannot time out before the job has started."""
     entered = threading.Event()
     post = worker.post
     worker.post = lambda job: post(job) and entered.wait(PATIENCE_S)

@@ -1,4 +1,4 @@
-"""Times that operators type."""
+"""Tests the parsing of times that operators enter."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ def issue(ca: trustme.CA, file: Path, *names: str) -> Path:
 
 
 async def handshake(server_side: ssl.SSLContext, tls: Tls) -> bytes | None:
-    """The certificate that the server at 127.0.0.1 presents, or None if either side refuses."""
+    """Return the certificate that the server at 127.0.0.1 presents, or None if either side refuses."""
 
     def greet(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"hello")

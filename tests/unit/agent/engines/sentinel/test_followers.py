@@ -65,7 +65,8 @@ class Following:
         )
         self.route = StandInFollower()
         self.posts = Posts()
-        self.it.vips, self.it.endpoints = Vips((self.route,), self.clock, lambda _: None), self.posts
+        self.it.vips = Vips((self.route,), self.clock, lambda _: None)
+        self.it.endpoints = self.posts
 
     async def hears(self, leader: str | None, epoch: int = 1) -> float:
         """Report that the Sentinels agree on `leader`, reconcile once, and return the delay until the next reconciliation."""

@@ -47,7 +47,7 @@ COMMANDS = [
 ]
 REPLICAS = st.lists(
     some(
-        streaming=st.booleans(), flushed_lsn=st.sampled_from([3500, 5000]), sync=st.booleans(), heard=st.one_of(AGO, st.just("never"))
+        streaming=st.booleans(), flushed=st.sampled_from([3500, 5000]), sync=st.booleans(), heard=st.one_of(AGO, st.just("never"))
     ).flatmap(lambda r: st.sampled_from(NODES).map(lambda n: {"name": n, **r})),
     max_size=2,
 )
@@ -128,7 +128,7 @@ MEMBER = st.one_of(
         stopped_for_epoch=st.sampled_from([6, 7]),
         system_identifier=st.just("other"),
         problem=st.just("its disk is full"),
-        witnessed=st.lists(
+        sightings=st.lists(
             st.tuples(st.sampled_from(NODES), st.sampled_from(EPOCHS), st.sampled_from([0.0, 0.4, 2.9])).map(list), max_size=2
         ),
         shared=st.sampled_from([[], ["other terms"]]),
@@ -162,33 +162,33 @@ WORDS: dict[str, st.SearchStrategy[Any]] = {
     "node": st.sampled_from([*NODES, "edge1"]),
     "group": GROUP,
     "lease": LEASE,
-    "tenure": TENURE,
+    "held_lease": TENURE,
     "service": SERVICE,
     "members": st.dictionaries(st.sampled_from([*NODES, "edge1"]), MEMBER, max_size=3),
     "fences": FENCES,
     "votes": st.dictionaries(st.sampled_from([*NODES, "edge1"]), VOTE, max_size=3),
-    "words": st.dictionaries(st.sampled_from(NODES), some(position=PLACES), max_size=3),
+    "confirmations": st.dictionaries(st.sampled_from(NODES), some(position=PLACES), max_size=3),
     "intents": st.lists(INTENT, max_size=3),
     "orders": st.lists(ORDER, max_size=1),
     "observation": st.one_of(st.just("none"), some(writable=st.sampled_from([True, False, "unknown"]), asked=AGO, since=AGO)),
     "in_flight": st.lists(st.sampled_from(COMMANDS), max_size=2),
     "outcomes": st.dictionaries(st.sampled_from(COMMANDS), OUTCOME, max_size=3),
-    "routes": st.lists(
+    "vips": st.lists(
         some(present=st.sampled_from([True, False, "unknown"]), rival=st.sampled_from(["", "02:00:00:00:00:02"]), asked=AGO), max_size=1
     ),
-    "signposts": st.lists(st.sampled_from([*EPOCHS, "none"]), max_size=2),
-    "told": st.fixed_dictionaries({"epoch": st.sampled_from(EPOCHS), "role": st.sampled_from(["elected", "defeated"])}),
+    "endpoints": st.lists(st.sampled_from([*EPOCHS, "none"]), max_size=2),
+    "last_hook_run": st.fixed_dictionaries({"epoch": st.sampled_from(EPOCHS), "role": st.sampled_from(["elected", "defeated"])}),
     "promise": some(epoch=st.sampled_from([*EPOCHS, "any"]), given=AGO, wait=st.sampled_from([1.0, 7.0])),
     "vote_is_uncertain": st.booleans(),
     "receipts": st.dictionaries(st.sampled_from(NODES), some(epoch=st.sampled_from(EPOCHS), nonces=st.just(["n5", "n6"])), max_size=2),
     "forced": st.dictionaries(st.sampled_from([4, 5, 6]), AGO, max_size=3),
-    "answered": st.one_of(AGO, st.just("never")),
+    "last_read_at": st.one_of(AGO, st.just("never")),
     "session": st.just("none"),
     "lags": st.booleans(),
     "went_back": st.booleans(),
-    "reads_since": AGO,
-    "heard_epoch": st.sampled_from([0, 7, 8]),
-    "heard_sequence": st.sampled_from([0, 41, 42]),
+    "connected_since": AGO,
+    "highest_reported_epoch": st.sampled_from([0, 7, 8]),
+    "highest_reported_sequence": st.sampled_from([0, 41, 42]),
     "highest_epoch": st.sampled_from([0, 6, 7, 8]),
 }
 MEMORY = some(

@@ -208,10 +208,10 @@ class Builder:
         holds = self.record.holder == self.node and self.record.state is LeaseState.HELD and not self.never_formed
         if raw == "none" or (raw is None and not holds):
             return None
-        words = Words("tenure", raw or {})
+        words = Words("held_lease", raw or {})
         adopted = words.take("adopted_deadline")
         sent = words.take("sent")
-        confirmed = Words("tenure.record", words.take("record", {}))
+        confirmed = Words("held_lease.record", words.take("record", {}))
         record = changed(self.record, confirmed)
         held_lease = HeldLease(
             record=record,
@@ -370,17 +370,17 @@ class Builder:
             system_identifier=words.take("system_identifier", SYSTEM if runs else None),
             problem=words.take("problem", ""),
             paused_epoch=self.record.epoch if self.record.paused else None,
-            sightings=tuple(PrimarySighting(*seen) for seen in words.take("witnessed", [])),
+            sightings=tuple(PrimarySighting(*seen) for seen in words.take("sightings", [])),
             shared_settings=tuple(words.take("shared", [self.group.shared_settings])),
             promised_epoch=words.take("promised_epoch"),
             leader_wrote_to=None if told is None else Position(*told),
             highest_epoch=words.take("highest_epoch", 0),
             is_reloaded=words.take("is_reloaded", default=False),
             is_append_only=words.take("is_append_only", default=False),
-            is_delayed=words.take("replays_late", default=False),
+            is_delayed=words.take("is_delayed", default=False),
             pending_restore=words.take("pending_restore", ""),
             endpoints=tuple(EndpointView("dns db", self.record.epoch, here) for here in words.take("points_here", [])),
-            has_duplicate_name=words.take("is_double", default=False),
+            has_duplicate_name=words.take("has_duplicate_name", default=False),
             is_shutting_down=words.take("is_shutting_down", default=False),
             replay_lag_bytes=words.take("replay_lag_bytes"),
             epoch_state=None if words.take("is_old", default=False) else self._recollection(name, words),
@@ -450,14 +450,14 @@ class Builder:
         plain: dict[str, Any] = {
             "epoch": self.record.epoch,
             "record": self.record,
-            "words": (),
+            "confirmations": (),
             "votes": (),
             "cause": "",
             "evidence": "",
-            "over": Entry(b"", self.index),
-            "relock_over": None,
+            "replaced_entry": Entry(b"", self.index),
+            "relock_entry": None,
             "down": True,
-            "over_index": 0,
+            "expected_index": 0,
             "leader": self.record.holder,
             "mode": RejoinMode(said.get("mode", "rewind")),
             "sync_names": None,
@@ -472,12 +472,12 @@ class Builder:
             "node": self.record.holder,
             "led_epoch": self.record.epoch,
             "wrote_to": Position(*HERE),
-            "awaits": (),
-            "hurry": False,
+            "awaited_standbys": (),
+            "immediate": False,
             "older_than_s": 0.0,
             "site": "west",
             "order": said.get("order", ""),
-            **{flag: said.get(flag, False) for flag in ("hands_over", "saves", "isolated", "finish_recovery", "keeps_lease")},
+            **{flag: said.get(flag, False) for flag in ("releases_lease", "saves_data", "isolated", "finish_recovery", "keeps_lease")},
             "keeps_files": False,
             "position": Position(*said["position"]) if "position" in said else None,
         }
@@ -516,12 +516,12 @@ class Builder:
         """Return the view and the time at which it is seen."""
         take = self.given.take
         self._session = take("session", f"s-{self.node}")
-        held_lease = self._tenure(take("tenure"))
+        held_lease = self._tenure(take("held_lease"))
         leads = held_lease is not None
         service = self._service(Words("service", take("service", {})), leads)
-        answered = take("answered")
-        told = take("told")
-        words = word_views(take("words", {}), HERE, SYSTEM, HISTORY)
+        answered = take("last_read_at")
+        told = take("last_hook_run")
+        words = word_views(take("confirmations", {}), HERE, SYSTEM, HISTORY)
         view = View(
             node=self.node,
             incarnation=f"boot-{self.node}",
@@ -531,9 +531,9 @@ class Builder:
                 session=self.session,
                 is_read_stale=take("lags", default=False),
                 went_back=take("went_back", default=False),
-                connected_since=self._when(take("reads_since"), 3600.0),
-                highest_reported_epoch=take("heard_epoch", 0),
-                highest_reported_sequence=take("heard_sequence", 0),
+                connected_since=self._when(take("connected_since"), 3600.0),
+                highest_reported_epoch=take("highest_reported_epoch", 0),
+                highest_reported_sequence=take("highest_reported_sequence", 0),
             ),
             lease=self._lease(),
             held_lease=held_lease,
@@ -553,8 +553,8 @@ class Builder:
             promise=self._promise(take("promise")),
             vote_is_uncertain=take("vote_is_uncertain", default=False),
             shutdown_since=self._maybe(take("shutdown")),
-            vips=routes(take("routes", []), self._maybe),
-            endpoints=endpoints(take("signposts", [])),
+            vips=routes(take("vips", []), self._maybe),
+            endpoints=endpoints(take("endpoints", [])),
             last_hook_run=None if told is None else LastHookRun(told["epoch"], HookRole(told["role"])),
             receipts=receipts(take("receipts", {})),
             forced_epochs=forced(self.record, take("forced", {}), self.at_s),
@@ -579,17 +579,17 @@ def scene(given: Mapping[str, Any] | None = None) -> Scene:
 def memory(said: Mapping[str, Any]) -> Memory:
     """Return the Memory that the `memory` section of a scenario describes."""
     words = Words("memory", said)
-    names = {f.name for f in fields(Memory)} - {"situation", "led_epoch"}
+    names = {f.name for f in fields(Memory)} - {"situation", "last_primary_epoch"}
     times = {name: instant(words.take(name)) for name in sorted(names) if words.has(name)}
     made = Memory(situation=Situation(words.take("situation", "unformed")), **times)
     words.close()
     return made
 
 
-def context(given: Mapping[str, Any] | None = None, at_s: float = 0.0, **persistent_state: float) -> Context:
+def context(given: Mapping[str, Any] | None = None, at_s: float = 0.0, **memory_times: float) -> Context:
     """Return a decision context. `given` is written as in a scenario file.
 
     The other keyword arguments set the times in the memory, in seconds since the start.
     """
     made = build(resolve(given or {}, at_s), at_s)
-    return Context(made.view, memory(persistent_state), ENGINES[made.view.group.engine], made.now)
+    return Context(made.view, memory(memory_times), ENGINES[made.view.group.engine], made.now)

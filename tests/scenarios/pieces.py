@@ -130,10 +130,10 @@ def own_member(node: str, service: ServiceView, at_s: float, said: MemberView | 
     published = (
         "problem",
         "paused_epoch",
-        "witnessed",
-        "shared",
+        "sightings",
+        "shared_settings",
         "promised_epoch",
-        "recollection",
+        "epoch_state",
         "consent",
         "storage",
         "last_write_wall_s",
@@ -145,7 +145,7 @@ def routes(raw: list[Any], moment: Callable[[Any], Instant | None]) -> tuple[Vip
     """Return the VIPs, each of which is given as `present`, `absent` or a mapping. `to_instant` converts a scenario's times."""
     made = []
     for said in raw:
-        words = Words("routes", {"present": said == "present"} if isinstance(said, str) else said)
+        words = Words("vips", {"present": said == "present"} if isinstance(said, str) else said)
         present = words.take("present", default=False)
         asked = moment(words.take("asked"))
         name = words.take("name", "vip 192.0.2.100")

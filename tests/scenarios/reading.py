@@ -112,7 +112,7 @@ def differences(step: Step, decision: Decision) -> list[str]:
         "rules": [r.name for r in decision.rules],
         "reason": decision.reason,
         "possible": decision.forecast.is_possible,
-        "heirs": list(decision.forecast.candidates),
+        "candidates": list(decision.forecast.candidates),
         "blocking": list(decision.forecast.blocking),
     }
     for word, actual in plain.items():

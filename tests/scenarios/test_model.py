@@ -178,7 +178,7 @@ def forced_out(spec: GroupSpec = FORCING) -> tuple[World, Node]:
 @pytest.fixture
 def stubborn(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (safeguards, records):
-        monkeypatch.setattr(module, "yields", lambda _: False)
+        monkeypatch.setattr(module, "must_yield_to_votes", lambda _: False)
 
 
 @pytest.mark.usefixtures("stubborn")

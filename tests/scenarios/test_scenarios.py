@@ -67,7 +67,7 @@ def test_a_scenario_that_expects_something_else_fails(tmp_path: Path) -> None:
         "about: a healthy follower\n"
         "expect: {situation: leading, rules: [renew], commands: [RenewLease], reason: x, possible: false, heirs: [], blocking: [x],"
         " wakes_within: 1ms}\n"
-        "then: [{at: 1s, given: {node: pg1, tenure: {sent: 2s ago}},"
+        "then: [{at: 1s, given: {node: pg1, held_lease: {sent: 2s ago}},"
         " expect: {commands: [{RenewLease: {record.sequence: 9}}], never: [RenewLease]}}]\n"
     )
     lines = [line for step, decision in play(load(wrong)) for line in differences(step, decision)]
@@ -107,11 +107,11 @@ def test_a_wrong_scenario_is_refused(tmp_path: Path, text: str, complaint: str) 
         ({"lease": {"heir": "pg2"}}, "names a target"),
         ({"lease": {"votes_needed": 9}}, "the number of voters"),
         ({"lease": {"sync_set": ["pg1"]}}, "not in its own sync set"),
-        ({"node": "pg1", "tenure": {"record": {"holder": "pg3"}}}, "names this node"),
-        ({"node": "pg1", "tenure": {"record": {"epoch": 6}}}, "another holder or epoch is read"),
-        ({"node": "pg1", "tenure": {}, "lease": {"state": "vacated"}}, "its release is read"),
-        ({"node": "pg1", "tenure": {"sent": "unknown", "attempts": [{"sent": "in 1s"}]}}, "sent in the future"),
-        ({"node": "edge1", "tenure": {}, "lease": {"holder": "edge1"}}, "a witness holds no lease"),
+        ({"node": "pg1", "held_lease": {"record": {"holder": "pg3"}}}, "names this node"),
+        ({"node": "pg1", "held_lease": {"record": {"epoch": 6}}}, "another holder or epoch is read"),
+        ({"node": "pg1", "held_lease": {}, "lease": {"state": "vacated"}}, "its release is read"),
+        ({"node": "pg1", "held_lease": {"sent": "unknown", "attempts": [{"sent": "in 1s"}]}}, "sent in the future"),
+        ({"node": "edge1", "held_lease": {}, "lease": {"holder": "edge1"}}, "a witness holds no lease"),
         ({"node": "pg1", "service": {"upstream": "pg2"}}, "has no upstream"),
         ({"service": {"state": "hung", "receiving": True}}, "only a running standby streams"),
         ({"service": {"position": "none"}}, "has a position"),

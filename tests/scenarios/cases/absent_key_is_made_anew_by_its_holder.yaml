@@ -3,8 +3,8 @@ given: {node: pg1, lease: {key: absent}}
 expect:
   situation: leading
   rules: [recreate-key]
-  commands: [{FormGroup: {record.epoch: 7, record.sequence: 41, words: []}}]
+  commands: [{FormGroup: {record.epoch: 7, record.sequence: 41, confirmations: []}}]
 then:
   - at: 6s
-    given: {tenure: {sent: 6.5s ago}}
+    given: {held_lease: {sent: 6.5s ago}}
     expect: {situation: late, rules: [fence-late], commands: [FenceService]}

@@ -5,5 +5,5 @@ given:
   observation: {writable: false}
   votes: {pg3: down}
   members: {pg1: {heard: 60s ago}}
-  answered: 3.1s ago
+  last_read_at: 3.1s ago
 expect: {situation: blind, rules: [], commands: []}

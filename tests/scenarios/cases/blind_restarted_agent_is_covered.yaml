@@ -3,9 +3,9 @@ about: >-
   watchdog holds.
 given:
   node: pg1
-  answered: never
+  last_read_at: never
   lease: {key: absent}
-  tenure: none
+  held_lease: none
   service: {state: primary}
   fences: {armed: {epoch: 7, deadline: in 0.7s}}
 expect: {situation: blind, rules: [], commands: [], wakes_within: 0.71s}

@@ -1,7 +1,7 @@
 about: >-
   A quorum has long reported the primary as unusable, and now the leader stops renewing. There is no forced takeover; the lease must expire
   first.
-memory: {called_since: 60s ago, vacancy_since: 30s ago}
+memory: {voted_out_since: 60s ago, lease_free_since: 30s ago}
 given:
   lease: {moved: 3s ago}
   service: {stopped_for_epoch: 7, upstream: none}

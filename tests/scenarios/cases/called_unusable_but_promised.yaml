@@ -1,5 +1,5 @@
 about: A failsafe acknowledgement forbids every kind of takeover, including a forced one.
-memory: {called_since: 60s ago, vacancy_since: 30s ago}
+memory: {voted_out_since: 60s ago, lease_free_since: 30s ago}
 given:
   service: {stopped_for_epoch: 7, upstream: none}
   members: {pg3: {stopped_for_epoch: 7, upstream: none}}

@@ -1,5 +1,5 @@
 about: In a paused group, no lease is taken by force, regardless of the votes.
-memory: {called_since: 60s ago}
+memory: {voted_out_since: 60s ago}
 given:
   lease: {paused: true}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -1,7 +1,7 @@
 about: >-
   A node that replaces the leader inherits its pending fencing waits, and adds one for that leader. With four pending waits, no takeover is
   forced.
-memory: {called_since: 60s ago, vacancy_since: 30s ago}
+memory: {voted_out_since: 60s ago, lease_free_since: 30s ago}
 given:
   lease: {debts: [[4, pg3, 5.6, boot-pg3, n4], [5, pg1, 5.6, boot-pg1, n5], [6, pg3, 5.6, boot-pg3, n6]]}
   service: {stopped_for_epoch: 7, upstream: none}

@@ -2,6 +2,6 @@ about: A release was sent and its response was lost. The service stays down in t
 given:
   node: pg1
   service: {state: down, since: 1s ago}
-  tenure: {sent: 1.5s ago, attempts: [{sent: 0.5s ago, state: vacated}]}
+  held_lease: {sent: 1.5s ago, attempts: [{sent: 0.5s ago, state: vacated}]}
   outcomes: {FenceService: {ended: 0.9s ago}, VacateLease: {ok: false, ended: 0.25s ago}}
 expect: {situation: crashed, rules: [give-up], commands: [{VacateLease: {record.sequence: 42}}]}

@@ -9,11 +9,11 @@ given:
 expect: {situation: crashed, rules: [restart-in-place], commands: [StartService]}
 then:
   - at: 5s
-    given: {service: {state: starting, since: 0s ago}, tenure: {sent: 0s ago}}
+    given: {service: {state: starting, since: 0s ago}, held_lease: {sent: 0s ago}}
     expect: {situation: promoting, rules: [], commands: []}
   - at: 8s
-    given: {service: {state: down, since: 0s ago}, outcomes: {FenceService: {ended: 0s ago}}, tenure: {sent: 0s ago}}
+    given: {service: {state: down, since: 0s ago}, outcomes: {FenceService: {ended: 0s ago}}, held_lease: {sent: 0s ago}}
     expect: {situation: crashed, rules: [restart-in-place], commands: [StartService]}
   - at: 10s
-    given: {tenure: {sent: 0s ago}, lease: {moved: 0s ago}}
+    given: {held_lease: {sent: 0s ago}, lease: {moved: 0s ago}}
     expect: {situation: crashed, rules: [give-up], commands: [{VacateLease: {record.cause: "the service did not accept writes for 10 s"}}]}

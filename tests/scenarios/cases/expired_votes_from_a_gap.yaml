@@ -6,7 +6,7 @@ given:
   service: {stopped_for_epoch: 7, upstream: none}
   observation: {writable: false}
   votes: {pg2: down, pg3: {index: 55}}
-  reads_since: 0.5s ago
+  connected_since: 0.5s ago
   members: {pg1: {heard: 60s ago}, pg2: {heard: 0.1s ago}, pg3: {heard: 0.5s ago, stopped_for_epoch: 7, upstream: none}}
 expect: {rules: [], commands: []}
 then:

@@ -3,8 +3,8 @@ about: >-
 given:
   node: pg1
   group: {failsafe: true}
-  answered: 2s ago
-  tenure: {sent: 2s ago, promised: 0.3s ago, asked: 0.3s ago, attempts: [{sent: 0.2s ago}]}
+  last_read_at: 2s ago
+  held_lease: {sent: 2s ago, promised: 0.3s ago, asked: 0.3s ago, attempts: [{sent: 0.2s ago}]}
   in_flight: [RenewLease]
   service: {state: down, since: 0.2s ago}
   outcomes: {FenceService: {ended: 0.1s ago}}
@@ -13,6 +13,6 @@ then:
   - at: 1s
     given:
       service: {state: standby, since: 0.2s ago, upstream: none}
-      tenure: {promised: 0.5s ago, asked: 0.5s ago}
+      held_lease: {promised: 0.5s ago, asked: 0.5s ago}
       outcomes: {StartService: {ended: 0.1s ago}}
     expect: {situation: promoting, rules: [lease-busy, promote], commands: [PromoteService]}

@@ -6,14 +6,14 @@ given:
   group: {failsafe: true}
   lease: {key: absent}
   highest_epoch: 7
-  answered: never
+  last_read_at: never
   members: {pg2: none, pg3: none}
-  tenure: {sent: unknown, index: 0, adopted_deadline: in 1.2s}
+  held_lease: {sent: unknown, index: 0, adopted_deadline: in 1.2s}
   fences: {armed: {epoch: 7, deadline: in 1.2s}}
 expect: {situation: leading, rules: [ask-promises], commands: [AskPromises]}
 then:
   - at: 0.1s
     given:
-      tenure: {promised: 0.1s ago, asked: 0.1s ago}
+      held_lease: {promised: 0.1s ago, asked: 0.1s ago}
       fences: {armed: {epoch: 7, deadline: in 4.9s}}
     expect: {situation: failsafe, rules: [], commands: []}

@@ -4,10 +4,10 @@ about: >-
 given:
   node: pg1
   group: {failsafe: true}
-  answered: 30s ago
+  last_read_at: 30s ago
   lease: {moved: 30s ago}
   members: {pg2: {heard: 30s ago}, pg3: {heard: 30s ago}}
-  tenure: {sent: 31s ago, promised: 0.9s ago, asked: 0.9s ago, promises: {pg1: 0.9s ago, pg3: 0.9s ago}, attempts: [{sent: 1.2s ago}]}
+  held_lease: {sent: 31s ago, promised: 0.9s ago, asked: 0.9s ago, promises: {pg1: 0.9s ago, pg3: 0.9s ago}, attempts: [{sent: 1.2s ago}]}
 expect: {situation: failsafe, rules: [renew], commands: [RenewLease], wakes_within: 0.1s}
 then:
   - at: 0.1s

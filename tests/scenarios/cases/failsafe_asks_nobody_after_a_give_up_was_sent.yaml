@@ -4,7 +4,7 @@ about: >-
 given:
   node: pg1
   group: {failsafe: true}
-  tenure: {sent: 3s ago, attempts: [{sent: 1s ago, state: vacated}]}
+  held_lease: {sent: 3s ago, attempts: [{sent: 1s ago, state: vacated}]}
   in_flight: [RenewLease]
   service: {state: down, since: 2s ago}
   outcomes: {FenceService: {ended: 1.5s ago}}

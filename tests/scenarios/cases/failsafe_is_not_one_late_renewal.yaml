@@ -5,20 +5,20 @@ about: >-
 given:
   node: pg1
   group: {failsafe: true}
-  tenure: {sent: 1.6s ago, promised: 0.1s ago, asked: 0.1s ago, attempts: [{sent: 0.6s ago}]}
+  held_lease: {sent: 1.6s ago, promised: 0.1s ago, asked: 0.1s ago, attempts: [{sent: 0.6s ago}]}
   in_flight: [RenewLease]
-  answered: 0.1s ago
+  last_read_at: 0.1s ago
 expect: {situation: leading, rules: [lease-busy]}
 then:
   - at: 0s
     given: {intents: [{kind: switchover, to: pg2}]}
     expect: {situation: stepping_down, rules: [lease-busy, switch-over], commands: [StopService]}
   - at: 1s
-    given: {answered: 0.1s ago, intents: [], tenure: {sent: 2.6s ago, promised: 0.1s ago, asked: 0.1s ago, attempts: [{sent: 1.6s ago}]}}
+    given: {last_read_at: 0.1s ago, intents: [], held_lease: {sent: 2.6s ago, promised: 0.1s ago, asked: 0.1s ago, attempts: [{sent: 1.6s ago}]}}
     expect: {situation: failsafe}
   - at: 1.2s
-    given: {answered: 0.1s ago, tenure: {sent: 1.8s ago, promised: 0.3s ago, asked: 0.3s ago, attempts: []}}
+    given: {last_read_at: 0.1s ago, held_lease: {sent: 1.8s ago, promised: 0.3s ago, asked: 0.3s ago, attempts: []}}
     expect: {situation: failsafe}
   - at: 1.4s
-    given: {answered: 0.1s ago, in_flight: [], tenure: {sent: 0.2s ago, promised: 0.5s ago, asked: 0.5s ago, attempts: []}}
+    given: {last_read_at: 0.1s ago, in_flight: [], held_lease: {sent: 0.2s ago, promised: 0.5s ago, asked: 0.5s ago, attempts: []}}
     expect: {situation: leading}

@@ -2,7 +2,7 @@ about: A switchover waits during failsafe mode. Otherwise the service would be s
 given:
   node: pg1
   group: {failsafe: true}
-  tenure: {sent: 2.4s ago, promised: 0.3s ago, asked: 0.3s ago, attempts: [{sent: 0.2s ago}]}
+  held_lease: {sent: 2.4s ago, promised: 0.3s ago, asked: 0.3s ago, attempts: [{sent: 0.2s ago}]}
   in_flight: [RenewLease]
   intents: [{kind: switchover, to: pg2}]
 expect: {situation: stepping_down, rules: [lease-busy], never: [StopService]}

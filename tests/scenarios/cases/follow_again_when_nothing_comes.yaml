@@ -1,5 +1,5 @@
 about: The standby is configured to follow the leader, but has received nothing for 2 s. The follow command is repeated.
-memory: {deaf_since: 1.8s ago}
+memory: {not_streaming_since: 1.8s ago}
 given: {service: {receiving: false}, outcomes: {FollowLeader: {ended: 1.8s ago}}}
 expect: {situation: following, rules: [], commands: [], wakes_within: 0.2s}
 then:

@@ -5,4 +5,4 @@ expect:
   commands: []
   reason: this node is a standby of the leader
   possible: true
-  heirs: [pg2, pg3]
+  candidates: [pg2, pg3]

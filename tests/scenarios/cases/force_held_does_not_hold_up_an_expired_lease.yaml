@@ -1,5 +1,5 @@
 about: The cooldown after forced takeovers only prevents flapping. It never delays the takeover of an expired lease.
-memory: {vacancy_since: 30s ago}
+memory: {lease_free_since: 30s ago}
 given:
   lease: {moved: 6s ago, forced_epochs: [4, 5, 6]}
   forced: {4: 3s ago, 5: 2s ago, 6: 1s ago}

@@ -1,6 +1,6 @@
 about: >-
   A takeover was forced half a minute ago. The next may follow after the cooldown, which doubles with each further one within an hour.
-memory: {called_since: 60s ago, vacancy_since: 30s ago}
+memory: {voted_out_since: 60s ago, lease_free_since: 30s ago}
 given:
   lease: {forced_epochs: [6]}
   forced: {6: 30s ago}

@@ -1,5 +1,5 @@
 about: Three takeovers were forced within an hour. No other is forced until an operator resumes the group, however long ago they were.
-memory: {called_since: 60s ago, vacancy_since: 30s ago}
+memory: {voted_out_since: 60s ago, lease_free_since: 30s ago}
 given:
   lease: {forced_epochs: [4, 5, 6]}
   forced: {4: 9000s ago, 5: 8000s ago, 6: 7000s ago}

@@ -12,7 +12,7 @@ then:
     expect:
       situation: rejoining
       rules: [write-receipt]
-      commands: [{WriteReceipt: {debts: [[7, pg1, 5.6, boot-pg1, n40]], over_index: 0}}]
+      commands: [{WriteReceipt: {debts: [[7, pg1, 5.6, boot-pg1, n40]], expected_index: 0}}]
   - at: 0.2s
     given: {in_flight: [WriteReceipt]}
     expect: {situation: rejoining, rules: [receipt-busy], commands: []}

@@ -1,6 +1,6 @@
 about: >-
   The node that was forced out is the next candidate, and the new leader has died. It takes the lease only after fencing its own service.
-memory: {vacancy_since: 30s ago}
+memory: {lease_free_since: 30s ago}
 given:
   node: pg1
   lease: {holder: pg2, epoch: 8, state: vacated, moved: 6s ago, debts: [[7, pg1, 5.6, boot-pg1, n40]]}

@@ -1,5 +1,5 @@
 about: The agent finds that its lease has expired. It fences the service first, and does not renew.
-given: {node: pg1, tenure: {sent: 5.2s ago}, lease: {moved: 5.2s ago}}
+given: {node: pg1, held_lease: {sent: 5.2s ago}, lease: {moved: 5.2s ago}}
 expect: {situation: late, rules: [fence-late], commands: [{FenceService: {cause: the lease expired}}], reason: "This node's lease has expired and the service may still accept writes. Fence it immediately."}
 then:
   - at: 0.1s

@@ -2,5 +2,5 @@ about: The service accepts writes although the lease record still has a pending 
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}
-  tenure: {began: 0.2s ago}
+  held_lease: {began: 0.2s ago}
 expect: {situation: leading, rules: [fence-not-allowed], commands: [FenceService]}

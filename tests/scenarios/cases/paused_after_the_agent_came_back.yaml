@@ -4,6 +4,6 @@ about: >-
 given:
   node: pg1
   lease: {moved: 600s ago, paused: true}
-  tenure: none
+  held_lease: none
   service: {state: primary}
 expect: {situation: paused, rules: [], commands: []}

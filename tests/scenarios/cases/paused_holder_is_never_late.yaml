@@ -3,8 +3,8 @@ about: >-
 given:
   node: pg1
   lease: {moved: 60s ago, paused: true}
-  tenure: {sent: 60s ago}
+  held_lease: {sent: 60s ago}
   service: {sealed: false}
   fences: {armed: {epoch: 7, deadline: 55s ago}}
-  answered: 60s ago
+  last_read_at: 60s ago
 expect: {situation: paused, rules: [renew], commands: [RenewLease]}

@@ -4,7 +4,7 @@ about: >-
 given:
   node: pg2
   lease: {holder: pg2, epoch: 8, promotions: [[7, pg1, 3, 2, 3000], [8, pg2, 4, 3, 0]]}
-  tenure: {began: 1s ago}
+  held_lease: {began: 1s ago}
   service: {state: standby}
   promise: {epoch: 7, given: 3s ago}
 expect: {situation: promoting, never: [PromoteService]}

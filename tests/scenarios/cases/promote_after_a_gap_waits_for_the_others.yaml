@@ -3,9 +3,9 @@ about: >-
   it waits for the other nodes' heartbeats before it promotes.
 given:
   node: pg1
-  tenure: {sent: 0.2s ago, began: 60s ago}
+  held_lease: {sent: 0.2s ago, began: 60s ago}
   service: {state: standby, upstream: none}
-  reads_since: 0.5s ago
+  connected_since: 0.5s ago
   members: {pg2: {heard: 0.5s ago}, pg3: {heard: 0.2s ago}}
 expect: {situation: promoting, commands: []}
 then:
@@ -13,5 +13,5 @@ then:
     given: {members: {pg2: {heard: 0.1s ago}}}
     expect: {situation: promoting, rules: [promote], commands: [PromoteService]}
   - at: 0.5s
-    given: {heard_epoch: 8}
+    given: {highest_reported_epoch: 8}
     expect: {situation: went_back, commands: []}

@@ -5,7 +5,7 @@ given: {node: pg1, service: {state: unknown}, lease: {promotions: [[6, pg3, 3, 2
 expect: {situation: promoting, rules: [], commands: []}
 then:
   - at: 10s
-    given: {tenure: {sent: 0s ago}, lease: {moved: 0s ago}}
+    given: {held_lease: {sent: 0s ago}, lease: {moved: 0s ago}}
     expect: {situation: promoting, rules: [fence-failed-promotion], commands: [{FenceService: {cause: the service did not accept writes for 10 s}}]}
   - at: 10.1s
     given: {lease: {promotions: [[7, pg1, 4, 3, 3000]]}}

@@ -5,7 +5,7 @@ given: {node: pg1, service: {state: starting}}
 expect: {situation: promoting, rules: [], commands: []}
 then:
   - at: 9.9s
-    given: {tenure: {sent: 0s ago}, lease: {moved: 0s ago}}
+    given: {held_lease: {sent: 0s ago}, lease: {moved: 0s ago}}
     expect: {situation: promoting, rules: [], commands: [], wakes_within: 0.1s}
   - at: 10s
     expect: {situation: promoting, rules: [fence-failed-promotion], commands: [{FenceService: {cause: the service did not accept writes for 10 s}}]}

@@ -7,5 +7,5 @@ given:
 expect: {situation: promoting, rules: [], commands: [], wakes_within: 0.6s}
 then:
   - at: 0.6s
-    given: {tenure: {sent: 0s ago}}
+    given: {held_lease: {sent: 0s ago}}
     expect: {situation: promoting, rules: [promote], commands: [PromoteService]}

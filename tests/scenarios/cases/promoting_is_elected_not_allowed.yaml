@@ -4,7 +4,7 @@ about: >-
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6]]}
-  tenure: {began: 5.2s ago}
+  held_lease: {began: 5.2s ago}
   service: {state: standby}
 expect: {situation: promoting, rules: [], commands: [], wakes_within: 0.4s}
 then:

@@ -1,7 +1,7 @@
 about: A renewal falls due while the server is on its new timeline but still in recovery. A second reservation would leave a gap.
 given:
   node: pg1
-  tenure: {sent: 1.1s ago}
+  held_lease: {sent: 1.1s ago}
   service: {state: standby, position: [4, 5000], history: [[1, 1000], [2, 3000], [3, 5000]]}
   in_flight: [PromoteService]
 expect:

@@ -8,12 +8,12 @@ given:
 expect:
   situation: promoting
   rules: [fence-failed-promotion]
-  commands: [{FenceService: {cause: Redis restarted without data that pg2 still has, hands_over: true}}]
+  commands: [{FenceService: {cause: Redis restarted without data that pg2 still has, releases_lease: true}}]
 then:
   - at: 0.2s
     given:
       service: {state: down, position: none, since: 0.1s ago}
-      outcomes: {FenceService: {ended: 0s ago, command: {cause: Redis restarted without data that pg2 still has, hands_over: true}}}
+      outcomes: {FenceService: {ended: 0s ago, command: {cause: Redis restarted without data that pg2 still has, releases_lease: true}}}
     expect:
       situation: crashed
       rules: [give-up]

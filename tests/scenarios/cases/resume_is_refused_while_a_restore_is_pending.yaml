@@ -2,7 +2,7 @@ about: A point-in-time restore is prepared on the paused leader. The resume is r
 given:
   node: pg1
   lease: {paused: true}
-  tenure: {sent: 1.1s ago}
+  held_lease: {sent: 1.1s ago}
   fences: {suspended: false}
   service: {state: down, sealed: false, pending_restore: it is not finished}
   intents: [{kind: resume}]

@@ -2,7 +2,7 @@ about: The last renewal in a long pause is old. The lease is renewed before the 
 given:
   node: pg1
   lease: {moved: 60s ago, paused: true}
-  tenure: {sent: 60s ago}
+  held_lease: {sent: 60s ago}
   fences: {suspended: false}
   intents: [{kind: resume}]
 expect: {situation: paused, rules: [renew], commands: [{RenewLease: {record.paused: true}}]}

@@ -4,11 +4,11 @@ about: >-
 given:
   node: pg1
   lease: {moved: 1s ago, paused: true}
-  tenure: {sent: 1s ago}
+  held_lease: {sent: 1s ago}
   fences: {standing: [kernel, seal, watchdog], kernel_epoch: null, suspended: false}
   intents: [{kind: resume}]
 expect: {situation: paused, rules: [renew], commands: [{RenewLease: {record.paused: true}}]}
 then:
   - at: 0.1s
-    given: {tenure: {sent: 0.1s ago}, fences: {kernel_epoch: 7}}
+    given: {held_lease: {sent: 0.1s ago}, fences: {kernel_epoch: 7}}
     expect: {situation: paused, rules: [renew], commands: [{RenewLease: {record.paused: false}}]}

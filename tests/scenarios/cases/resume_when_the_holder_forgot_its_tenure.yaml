@@ -4,7 +4,7 @@ about: >-
 given:
   node: pg1
   lease: {moved: 600s ago, paused: true}
-  tenure: none
+  held_lease: none
   service: {state: standby, upstream: none}
 expect: {situation: paused, rules: [], commands: []}
 then:

@@ -4,7 +4,7 @@ about: >-
 given:
   node: pg1
   lease: {moved: 20s ago, paused: true}
-  tenure: {sent: 20s ago, attempts: [{sent: 18s ago, paused: false}]}
+  held_lease: {sent: 20s ago, attempts: [{sent: 18s ago, paused: false}]}
   fences: {armed: none}
   service: {state: down, since: 60s ago}
   intents: [{kind: resume}]

@@ -3,10 +3,10 @@ about: >-
   waits for a heartbeat from each other voter, which would report a later lease, or for takeover_wait.
 given:
   node: pg1
-  tenure: none
+  held_lease: none
   service: {state: standby, upstream: none}
   lease: {moved: 2s ago}
-  reads_since: 0.5s ago
+  connected_since: 0.5s ago
   members: {pg2: {heard: 0.6s ago}, pg3: {heard: 0.2s ago}}
 expect: {rules: [], commands: []}
 then:

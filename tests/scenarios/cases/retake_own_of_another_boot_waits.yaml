@@ -3,7 +3,7 @@ about: >-
   live leader would renew, so this node waits for takeover_wait like any other.
 given:
   node: pg1
-  tenure: none
+  held_lease: none
   service: {state: standby, upstream: none}
   lease: {incarnation: elsewhere-1, moved: 2s ago}
 expect: {rules: [], commands: []}

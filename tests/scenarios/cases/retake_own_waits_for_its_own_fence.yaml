@@ -3,7 +3,7 @@ about: >-
   because another member is eligible.
 given:
   node: pg1
-  tenure: {sent: 10s ago}
+  held_lease: {sent: 10s ago}
   fences: {armed: none}
   lease: {moved: 10s ago}
   service: {state: down, since: 1s ago}

@@ -3,7 +3,7 @@ about: >-
   of three voters are unreachable, but with an empty sync set neither can have been elected.
 given:
   node: pg1
-  tenure: {sent: 10s ago}
+  held_lease: {sent: 10s ago}
   fences: {armed: none}
   lease: {moved: 10s ago, sync_set: []}
   service: {state: down, since: 1s ago}

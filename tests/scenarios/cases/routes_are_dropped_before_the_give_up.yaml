@@ -1,7 +1,7 @@
 about: >-
   The service is killed first, then the VIP is removed, and only then is the lease released. A removal that hangs delays the release by at
   most fence_budget.
-given: {node: pg1, service: {state: crashed, since: 0.02s ago}, routes: [present]}
+given: {node: pg1, service: {state: crashed, since: 0.02s ago}, vips: [present]}
 expect: {situation: crashed, rules: [fence-remains], commands: [FenceService], never: [DropRoutes]}
 then:
   - at: 0.02s
@@ -11,10 +11,10 @@ then:
     given: {in_flight: [DropRoutes], outcomes: {FenceService: {ended: 0s ago}}}
     expect: {rules: [routes-drop], commands: [], wakes_within: 0.51s}
   - at: 0.04s
-    given: {in_flight: [], routes: [absent]}
+    given: {in_flight: [], vips: [absent]}
     expect: {rules: [give-up], commands: [VacateLease]}
   - at: 0.2s
-    given: {routes: [present], outcomes: {DropRoutes: {ok: false, ended: 0.01s ago}}}
+    given: {vips: [present], outcomes: {DropRoutes: {ok: false, ended: 0.01s ago}}}
     expect: {rules: [], commands: []}
   - at: 0.6s
     expect: {rules: [give-up, routes-drop], commands: [VacateLease, DropRoutes]}

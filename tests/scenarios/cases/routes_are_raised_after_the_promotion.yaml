@@ -4,11 +4,11 @@ given:
   group: {hooks: [elected]}
   service: {state: standby}
   in_flight: [PromoteService]
-  routes: [absent]
+  vips: [absent]
 expect: {situation: promoting, rules: [service-busy, routes-probe], commands: [ProbeRoutes]}
 then:
   - at: 0.1s
-    given: {routes: [{asked: 0.02s ago}]}
+    given: {vips: [{asked: 0.02s ago}]}
     expect: {rules: [service-busy], commands: []}
   - at: 0.2s
     given: {service: {state: primary}}
@@ -17,11 +17,11 @@ then:
     given: {in_flight: [PromoteService, RaiseRoutes]}
     expect: {rules: [service-busy, routes-busy], commands: []}
   - at: 0.21s
-    given: {in_flight: [], routes: [{present: true, asked: 0.1s ago}]}
+    given: {in_flight: [], vips: [{present: true, asked: 0.1s ago}]}
     expect: {situation: leading, rules: [hooks-run], commands: [{RunHooks: {role: elected, epoch: 7}}]}
   - at: 0.22s
     given: {in_flight: [RunHooks]}
     expect: {rules: [hooks-busy], commands: []}
   - at: 0.5s
-    given: {in_flight: [], told: {epoch: 7, role: elected}}
+    given: {in_flight: [], last_hook_run: {epoch: 7, role: elected}}
     expect: {rules: [], commands: []}

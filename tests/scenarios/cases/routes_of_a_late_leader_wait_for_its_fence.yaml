@@ -1,7 +1,7 @@
 about: >-
   The lease has expired. The service is killed before the VIP is removed, so that its last packets can still be sent from that address. A
   fence that hangs is not waited for.
-given: {node: pg1, tenure: {sent: 5.2s ago}, lease: {moved: 5.2s ago}, routes: [present]}
+given: {node: pg1, held_lease: {sent: 5.2s ago}, lease: {moved: 5.2s ago}, vips: [present]}
 expect: {situation: late, rules: [fence-late], commands: [FenceService]}
 then:
   - at: 0.1s

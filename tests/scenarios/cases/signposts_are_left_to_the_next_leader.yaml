@@ -1,7 +1,7 @@
 about: A former leader stops managing its endpoints. It does not point them elsewhere, because the next leader does that.
-given: {node: pg2, signposts: [6]}
+given: {node: pg2, endpoints: [6]}
 expect: {situation: following, rules: [signposts-rest], commands: [RestSignposts]}
 then:
   - at: 0.1s
-    given: {signposts: [none]}
+    given: {endpoints: [none]}
     expect: {rules: [], commands: []}

@@ -5,7 +5,7 @@ given:
   node: pg1
   service: {state: standby}
   in_flight: [PromoteService]
-  signposts: [none]
+  endpoints: [none]
 expect: {situation: promoting, rules: [service-busy], commands: []}
 then:
   - at: 0.1s
@@ -15,13 +15,13 @@ then:
     given: {in_flight: [PointSignposts]}
     expect: {rules: [signposts-busy], commands: []}
   - at: 0.2s
-    given: {in_flight: [], signposts: [7]}
+    given: {in_flight: [], endpoints: [7]}
     expect: {situation: leading, rules: [], commands: []}
   - at: 0.3s
-    given: {signposts: [7, 6]}
+    given: {endpoints: [7, 6]}
     expect: {rules: [signposts-point], commands: [PointSignposts]}
   - at: 0.4s
-    given: {signposts: [7], service: {state: unknown}}
+    given: {endpoints: [7], service: {state: unknown}}
     expect: {rules: [], commands: []}
   - at: 0.5s
     given: {service: {state: standby}}

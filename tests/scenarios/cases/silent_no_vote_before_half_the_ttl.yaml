@@ -9,4 +9,4 @@ then:
     expect:
       situation: silent
       rules: [call-down]
-      commands: [{CastVote: {down: true, over_index: 0, epoch: 7}}]
+      commands: [{CastVote: {down: true, expected_index: 0, epoch: 7}}]

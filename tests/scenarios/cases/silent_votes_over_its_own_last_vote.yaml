@@ -6,4 +6,4 @@ given:
 expect:
   situation: silent
   rules: [call-down]
-  commands: [{CastVote: {over_index: 77, evidence: connection refused}}]
+  commands: [{CastVote: {expected_index: 77, evidence: connection refused}}]

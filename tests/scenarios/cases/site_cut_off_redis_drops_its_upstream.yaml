@@ -3,13 +3,13 @@ given:
   group: {engine: redis, sites: {active: east}}
   service: {receiving: false}
   members: {pg1: {heard: 40s ago}}
-  answered: 40s ago
+  last_read_at: 40s ago
   active_at: 40s ago
-  standby_site: {answered: never}
+  standby_site: {last_read_at: never}
 expect: {situation: blind, commands: []}
 then:
   - at: 0s
-    given: {answered: 55s ago}
+    given: {last_read_at: 55s ago}
     expect: {rules: [keep-cut-off], commands: [StopReceiving]}
   - at: 0s
     given: {service: {upstream: none}}

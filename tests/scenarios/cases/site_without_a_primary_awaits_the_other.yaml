@@ -8,7 +8,7 @@ given:
   service: {stopped_for_epoch: 7, upstream: none}
   members: {pg1: {heard: 6s ago}}
   votes: {pg2: down}
-  standby_site: {answered: never}
+  standby_site: {last_read_at: never}
 expect: {situation: awaiting_site, commands: []}
 then:
   - at: 0s

@@ -5,6 +5,6 @@ given:
   node: pg1
   group: {durability: sync}
   lease: {sync_set: []}
-  tenure: {sent: 0.9s ago, attempts: [{sent: 0.5s ago, sync_set: [pg2]}]}
+  held_lease: {sent: 0.9s ago, attempts: [{sent: 0.5s ago, sync_set: [pg2]}]}
   service: {sync_names: [pg2], replicas: [{name: pg3}]}
 expect: {situation: leading, rules: [], commands: []}

@@ -7,17 +7,17 @@ given:
 expect: {situation: leading, rules: [], commands: [], wakes_within: 1s}
 then:
   - at: 2.6s
-    given: {tenure: {sent: 0.1s ago}}
+    given: {held_lease: {sent: 0.1s ago}}
     expect: {situation: waiting, rules: [], commands: [], reason: "no response from synchronous standby pg2 (commits wait up to 3 s)"}
   - at: 3s
-    given: {tenure: {sent: 0.1s ago}}
+    given: {held_lease: {sent: 0.1s ago}}
     expect: {situation: waiting, rules: [], commands: []}
   - at: 3s
-    given: {tenure: {sent: 0.1s ago}, service: {seen: 0s ago}}
+    given: {held_lease: {sent: 0.1s ago}, service: {seen: 0s ago}}
     expect: {situation: waiting, rules: [renew], commands: [{RenewLease: {record.sync_set: []}}]}
   - at: 3.1s
-    given: {lease: {sync_set: []}, tenure: {record: {sync_set: [pg2]}, attempts: [{sent: 0.1s ago, sync_set: []}]}}
+    given: {lease: {sync_set: []}, held_lease: {record: {sync_set: [pg2]}, attempts: [{sent: 0.1s ago, sync_set: []}]}}
     expect: {situation: leading, rules: [], commands: []}
   - at: 3.2s
-    given: {tenure: {record: {sync_set: []}, attempts: []}}
+    given: {held_lease: {record: {sync_set: []}, attempts: []}}
     expect: {situation: leading, rules: [sync-names], commands: [{SetSyncNames: {names: [pg3]}}]}

@@ -8,11 +8,11 @@ given:
 expect: {situation: leading, rules: [], commands: []}
 then:
   - at: 2s
-    given: {tenure: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 0.9s ago}]}}
+    given: {held_lease: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 0.9s ago}]}}
     expect: {situation: leading, rules: [], commands: []}
   - at: 4s
-    given: {answered: 0.1s ago, tenure: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 0.9s ago}]}}
+    given: {last_read_at: 0.1s ago, held_lease: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 0.9s ago}]}}
     expect: {situation: leading, rules: [], commands: []}
   - at: 8s
-    given: {answered: 0.1s ago, tenure: {sent: 0.1s ago}, service: {seen: 3.5s ago, replicas: [{name: pg2, sync: true, heard: 4s ago}]}}
+    given: {last_read_at: 0.1s ago, held_lease: {sent: 0.1s ago}, service: {seen: 3.5s ago, replicas: [{name: pg2, sync: true, heard: 4s ago}]}}
     expect: {situation: leading, rules: [], commands: []}

@@ -8,10 +8,10 @@ given:
 expect: {situation: leading, rules: [], commands: []}
 then:
   - at: 1s
-    given: {tenure: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 1.2s ago}]}}
+    given: {held_lease: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 1.2s ago}]}}
     expect: {situation: waiting, rules: [], commands: [], reason: "no response from synchronous standby pg2 (commits wait up to 3 s)"}
   - at: 2.81s
-    given: {tenure: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 3.01s ago}]}}
+    given: {held_lease: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sync: true, heard: 3.01s ago}]}}
     expect: {situation: waiting, rules: [], commands: []}
   - at: 2.86s
     given: {service: {replicas: [{name: pg2, sync: true, heard: 3.06s ago}]}}
@@ -19,7 +19,7 @@ then:
   - at: 3.1s
     given:
       lease: {sync_set: []}
-      tenure: {sent: 0.1s ago, record: {sync_set: []}}
+      held_lease: {sent: 0.1s ago, record: {sync_set: []}}
       service: {sync_names: [pg2], replicas: [{name: pg2, sync: true, heard: 3.3s ago}]}
     expect: {situation: waiting, rules: [sync-names], commands: [{SetSyncNames: {names: []}}]}
   - at: 3.2s
@@ -27,10 +27,10 @@ then:
     expect: {situation: leading, rules: [], commands: []}
   - at: 20s
     given:
-      answered: 0.1s ago
-      tenure: {sent: 0.1s ago}
+      last_read_at: 0.1s ago
+      held_lease: {sent: 0.1s ago}
       service: {replicas: [{name: pg2, heard: 20.2s ago}, {name: pg2, sender: 101}]}
     expect: {situation: leading, rules: [], commands: []}
   - at: 21s
-    given: {answered: 0.1s ago, tenure: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sender: 101}]}}
+    given: {last_read_at: 0.1s ago, held_lease: {sent: 0.1s ago}, service: {replicas: [{name: pg2, sender: 101}]}}
     expect: {situation: leading, rules: [sync-names], commands: [{SetSyncNames: {names: [pg2]}}]}

@@ -6,8 +6,8 @@ given:
     pg1: {shared: [postgres/async/3 voters/64ce4a02, the terms of before]}
     pg2: {shared: [the terms of before]}
     pg3: {shared: [the terms of before]}
-expect: {situation: leading, rules: [], commands: [], heirs: [pg2, pg3]}
+expect: {situation: leading, rules: [], commands: [], candidates: [pg2, pg3]}
 then:
   - at: 0.1s
     given: {lease: {shared: ""}}
-    expect: {situation: leading, rules: [renew], commands: [RenewLease], heirs: [pg2, pg3]}
+    expect: {situation: leading, rules: [renew], commands: [RenewLease], candidates: [pg2, pg3]}

@@ -4,4 +4,4 @@ given:
   service: {state: down, since: 1s ago}
   outcomes: {FenceService: {ended: 0.5s ago}}
   members: {pg2: {shared: [other terms, yet others]}, pg3: {shared: []}}
-expect: {situation: crashed, rules: [restart-in-place], commands: [StartService], heirs: []}
+expect: {situation: crashed, rules: [restart-in-place], commands: [StartService], candidates: []}

@@ -2,8 +2,8 @@ about: Every member has confirmed. The one with the most data writes the first l
 given:
   lease: none
   service: {state: standby, position: [3, 6000]}
-  words: {pg1: {}, pg2: {position: [3, 6000]}, pg3: {position: none}}
+  confirmations: {pg1: {}, pg2: {position: [3, 6000]}, pg3: {position: none}}
 expect:
   situation: unformed
   rules: [form-group]
-  commands: [{FormGroup: {record.epoch: 1, record.holder: pg2, words: [[pg1, 600], [pg2, 601], [pg3, 602]]}}]
+  commands: [{FormGroup: {record.epoch: 1, record.holder: pg2, confirmations: [[pg1, 600], [pg2, 601], [pg3, 602]]}}]

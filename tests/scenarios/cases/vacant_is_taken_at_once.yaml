@@ -22,5 +22,5 @@ then:
             record.heir: null
             record.sync_set: null
             record.cause: PostgreSQL crashed on pg1
-            over.index: 900
+            replaced_entry.index: 900
             votes: []

@@ -4,5 +4,5 @@ given:
   node: pg3
   group: {remote_fence: true}
   lease: {moved: 6s ago}
-  members: {pg2: {witnessed: [[pg1, 7, 0.1]]}}
+  members: {pg2: {sightings: [[pg1, 7, 0.1]]}}
 expect: {situation: vetoed, rules: [], commands: []}

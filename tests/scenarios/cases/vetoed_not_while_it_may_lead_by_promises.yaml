@@ -5,5 +5,5 @@ memory: {vetoed_since: 5s ago}
 given:
   group: {remote_fence: true}
   lease: {moved: 6s ago}
-  members: {pg3: {witnessed: [[pg1, 7, 0.1]], promised_epoch: 7}}
+  members: {pg3: {sightings: [[pg1, 7, 0.1]], promised_epoch: 7}}
 expect: {situation: expired, rules: [], commands: []}

@@ -3,11 +3,11 @@ about: >-
 given:
   node: pg1
   lease: {debts: [[6, pg3, 5.6, boot-pg3, n39]]}
-  tenure: {began: 20s ago}
+  held_lease: {began: 20s ago}
   service: {state: standby}
-  members: {pg2: {witnessed: [[pg3, 6, 0.1]]}}
+  members: {pg2: {sightings: [[pg3, 6, 0.1]]}}
 expect: {situation: vetoed, rules: [], commands: []}
 then:
   - at: 1s
-    given: {members: {pg2: {witnessed: []}}}
+    given: {members: {pg2: {sightings: []}}}
     expect: {situation: promoting, rules: [renew], commands: [{RenewLease: {record.debts: []}}]}

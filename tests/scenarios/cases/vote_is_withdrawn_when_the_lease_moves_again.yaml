@@ -4,4 +4,4 @@ given: {votes: {pg2: {index: 71}}, observation: {writable: false, since: 4s ago}
 expect:
   situation: following
   rules: [withdraw-vote]
-  commands: [{CastVote: {down: false, over_index: 71}}]
+  commands: [{CastVote: {down: false, expected_index: 71}}]

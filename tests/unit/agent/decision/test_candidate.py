@@ -105,7 +105,7 @@ def test_max_lag_applies_until_a_redis_leader_is_known_to_have_lost_its_data(lea
 
 def test_a_name_that_two_agents_have_is_chosen_by_nobody() -> None:
     """In sync mode, one of the two agents may have the acknowledged writes, and the other would be promoted without them."""
-    twice = {"is_double": True, "problem": "two agents have this name"}
+    twice = {"has_duplicate_name": True, "problem": "two agents have this name"}
     found = ranked({"members": {"pg3": twice}})
     assert (found.order, found.reasons["pg3"]) == (("pg2",), "two agents have this name")
     assert ranked({"service": {"state": "down"}, "members": {"pg3": twice}}).order == (), "not even if no other member is eligible"
@@ -141,7 +141,7 @@ def test_the_last_holder_is_eligible_in_its_own_vacancy() -> None:
 def test_who_gave_up_comes_last_whatever_it_has() -> None:
     own = {"node": "pg1", "service": {"state": "standby", "position": [3, 5500], **STOPPED}, "members": {"pg2": STOPPED, "pg3": STOPPED}}
     assert context({"lease": {"state": "vacated"}, **own}).ranking.order == ("pg2", "pg3", "pg1")
-    assert context({**own, "tenure": "none"}).ranking.order == ("pg1", "pg2", "pg3")
+    assert context({**own, "held_lease": "none"}).ranking.order == ("pg1", "pg2", "pg3")
 
 
 def test_prospects_are_all_but_the_leader_before_anybody_stopped() -> None:

@@ -17,23 +17,23 @@ VACANT = {"lease": {"state": "vacated", "cause": "it crashed"}}
 @pytest.mark.parametrize(
     ("order", "given", "name", "fields"),
     [
-        (command_builders.recreate_lease_key, {"node": "pg1", "lease": {"key": "absent"}}, "FormGroup", {"epoch": 7, "words": ()}),
-        (command_builders.bootstrap, {"lease": "none", "words": {"pg2": {}, "edge1": {}}}, "FormGroup", {"epoch": 0}),
+        (command_builders.recreate_lease_key, {"node": "pg1", "lease": {"key": "absent"}}, "FormGroup", {"epoch": 7, "confirmations": ()}),
+        (command_builders.bootstrap, {"lease": "none", "confirmations": {"pg2": {}, "edge1": {}}}, "FormGroup", {"epoch": 0}),
         (command_builders.release_lease, {"node": "pg1"}, "VacateLease", {"epoch": 7}),
-        (command_builders.renew_lease, {"node": "pg1"}, "RenewLease", {"relock_over": None}),
-        (command_builders.reacquire_lease, {"node": "pg1", "tenure": "none"}, "TakeLease", {"votes": ()}),
+        (command_builders.renew_lease, {"node": "pg1"}, "RenewLease", {"relock_entry": None}),
+        (command_builders.reacquire_lease, {"node": "pg1", "held_lease": "none"}, "TakeLease", {"votes": ()}),
         (command_builders.take_free_lease, VACANT, "TakeLease", {"votes": ()}),
         (command_builders.fence("why"), {}, "FenceService", {"cause": "why"}),
         (command_builders.stop("why"), {}, "StopService", {"cause": "why"}),
         (command_builders.promote, STANDBY, "PromoteService", {"sync_names": None}),
         (command_builders.follow, {}, "FollowLeader", {"leader": "pg1", "epoch": 7}),
         (command_builders.set_sync_names, {"node": "pg1", "service": {"sync_names": ["pg3"]}}, "SetSyncNames", {"names": ()}),
-        (command_builders.vote(down=True), {}, "CastVote", {"down": True, "over_index": 0, "evidence": "it answers"}),
+        (command_builders.vote(down=True), {}, "CastVote", {"down": True, "expected_index": 0, "evidence": "it answers"}),
         (
             command_builders.vote(down=False),
             {"votes": {"pg2": {"index": 5}}, "observation": "none"},
             "CastVote",
-            {"over_index": 5, "evidence": ""},
+            {"expected_index": 5, "evidence": ""},
         ),
         (
             command_builders.finish_intent,
@@ -56,7 +56,7 @@ def test_a_fence_under_way_is_not_ordered_twice() -> None:
 
 
 def test_only_members_words_are_checked() -> None:
-    (command,) = command_builders.bootstrap(context({"lease": "none", "words": {"pg2": {}, "edge1": {}, "pg1": {}}}))
+    (command,) = command_builders.bootstrap(context({"lease": "none", "confirmations": {"pg2": {}, "edge1": {}, "pg1": {}}}))
     assert [w.voter for w in command.confirmations] == ["pg1", "pg2"]  # type: ignore[attr-defined]  # a FormGroup
 
 

@@ -21,28 +21,28 @@ def seconds(moment: Instant | None) -> float | None:
 
 @pytest.mark.parametrize(("answered", "blind"), [("never", True), ("3s ago", False), ("3.01s ago", True)])
 def test_blind_after_three_renewals_without_a_reading(answered: str, blind: bool) -> None:
-    assert context({"answered": answered}).is_coordinator_unreachable is blind
+    assert context({"last_read_at": answered}).is_coordinator_unreachable is blind
 
 
 def test_never_formed_is_no_key_a_coordinator_that_answers_and_no_member_that_knows_an_epoch() -> None:
     assert context({"lease": "none"}).needs_bootstrap
     assert not context({"lease": "none", "members": {"pg3": {"highest_epoch": 1}}}).needs_bootstrap
     assert not context({"lease": "none", "highest_epoch": 1}).needs_bootstrap
-    assert not context({"lease": "none", "answered": "never"}).needs_bootstrap
+    assert not context({"lease": "none", "last_read_at": "never"}).needs_bootstrap
     assert not context().needs_bootstrap
 
 
 @pytest.mark.parametrize(
     ("given", "deadline_s"),
     [
-        ({"tenure": "none"}, None),
-        ({"tenure": {"sent": "1s ago"}}, 4.0),
-        ({"tenure": {"sent": "1s ago"}, "fences": {"armed": {"epoch": 7, "deadline": "in 2s"}}}, 2.0),
-        ({"tenure": {"sent": "1s ago"}, "fences": {"armed": {"epoch": 6, "deadline": "in 2s"}}}, 4.0),
-        ({"tenure": {"sent": "1s ago"}, "fences": {"armed": {"epoch": 7, "deadline": "in 2s"}}, "group": {"fences": []}}, 4.0),
-        ({"tenure": {"sent": "1s ago", "attempts": [{"ttl": 1.5, "sent": "0.9s ago"}]}, "fences": {"armed": "none"}}, 0.6),
-        ({"tenure": {"sent": "unknown", "adopted_deadline": "in 1s"}, "fences": {"armed": "none"}}, 1.0),
-        ({"tenure": {"sent": "unknown"}, "fences": {"armed": "none"}}, None),
+        ({"held_lease": "none"}, None),
+        ({"held_lease": {"sent": "1s ago"}}, 4.0),
+        ({"held_lease": {"sent": "1s ago"}, "fences": {"armed": {"epoch": 7, "deadline": "in 2s"}}}, 2.0),
+        ({"held_lease": {"sent": "1s ago"}, "fences": {"armed": {"epoch": 6, "deadline": "in 2s"}}}, 4.0),
+        ({"held_lease": {"sent": "1s ago"}, "fences": {"armed": {"epoch": 7, "deadline": "in 2s"}}, "group": {"fences": []}}, 4.0),
+        ({"held_lease": {"sent": "1s ago", "attempts": [{"ttl": 1.5, "sent": "0.9s ago"}]}, "fences": {"armed": "none"}}, 0.6),
+        ({"held_lease": {"sent": "unknown", "adopted_deadline": "in 1s"}, "fences": {"armed": "none"}}, 1.0),
+        ({"held_lease": {"sent": "unknown"}, "fences": {"armed": "none"}}, None),
     ],
 )
 def test_the_deadline_is_the_earlier_of_the_own_and_the_one_of_the_watchdog(given: Mapping[str, Any], deadline_s: float | None) -> None:
@@ -52,13 +52,13 @@ def test_the_deadline_is_the_earlier_of_the_own_and_the_one_of_the_watchdog(give
 @pytest.mark.parametrize(
     ("given", "live", "late"),
     [
-        ({"tenure": "none"}, False, False),
-        ({"tenure": {"sent": "4.9s ago"}}, True, False),
-        ({"tenure": {"sent": "5s ago"}}, False, True),
-        ({"tenure": {"sent": "unknown"}}, False, False),
-        ({"tenure": {"sent": "9s ago"}, "lease": {"paused": True}}, True, False),
-        ({"tenure": {"sent": "unknown"}, "lease": {"paused": True}}, True, False),
-        ({"tenure": {"sent": "9s ago", "attempts": [{"paused": False}]}, "lease": {"paused": True}}, False, True),
+        ({"held_lease": "none"}, False, False),
+        ({"held_lease": {"sent": "4.9s ago"}}, True, False),
+        ({"held_lease": {"sent": "5s ago"}}, False, True),
+        ({"held_lease": {"sent": "unknown"}}, False, False),
+        ({"held_lease": {"sent": "9s ago"}, "lease": {"paused": True}}, True, False),
+        ({"held_lease": {"sent": "unknown"}, "lease": {"paused": True}}, True, False),
+        ({"held_lease": {"sent": "9s ago", "attempts": [{"paused": False}]}, "lease": {"paused": True}}, False, True),
     ],
 )
 def test_live_late_or_unknown_and_never_late_while_paused(given: Mapping[str, Any], live: bool, late: bool) -> None:
@@ -72,7 +72,7 @@ def test_a_paused_holder_goes_by_its_own_date_for_the_watchdogs_stands_still() -
 
 
 def test_either_clock_ends_the_own_time_and_both_must_agree_on_anothers() -> None:
-    ctx = context({**HOLDER, "tenure": {"sent": "4.9s ago"}, "lease": {"moved": "5.6s ago"}})
+    ctx = context({**HOLDER, "held_lease": {"sent": "4.9s ago"}, "lease": {"moved": "5.6s ago"}})
     ahead = Instant(ctx.now.boot_ns + NANOSECONDS // 5, ctx.now.raw_ns)
     late = type(ctx)(ctx.view, ctx.memory, ctx.engine, ahead)
     assert (late.is_past_deadline, late.is_expired) == (True, False)
@@ -118,7 +118,7 @@ def test_fenced_since_the_crash_and_not_before_it(fence: Mapping[str, Any], fenc
         ({"fences": {"watchdog_alive": False}}, False),
         ({"fences": {"suspended": True}}, False),
         ({"fences": {"armed": "none"}, "group": {"fences": ["seal"]}}, True),
-        ({"tenure": "none"}, False),
+        ({"held_lease": "none"}, False),
     ],
 )
 def test_armed_for_this_very_epoch_or_nobody_asked(given: Mapping[str, Any], armed: bool) -> None:
@@ -214,7 +214,7 @@ def test_the_order_the_prospects_and_the_plan_are_asked_with_what_this_node_know
 
 
 def test_the_plan_goes_by_the_record_that_is_known_to_have_committed() -> None:
-    given = {"node": "pg1", "group": {"durability": "sync"}, "lease": {"sync_set": []}, "tenure": {"record": {"sync_set": ["pg2"]}}}
+    given = {"node": "pg1", "group": {"durability": "sync"}, "lease": {"sync_set": []}, "held_lease": {"record": {"sync_set": ["pg2"]}}}
     assert context({**given, "service": {"sync_names": []}}).sync_plan.names == ("pg2",)
 
 

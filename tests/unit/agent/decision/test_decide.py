@@ -109,7 +109,7 @@ def moments_between(now: Instant, wake_up: Instant, extra_ns: list[int]) -> list
 
 
 def test_the_reason_is_the_first_row_that_is_more_than_busy() -> None:
-    late = scene({"node": "pg1", "tenure": {"sent": "9s ago"}, "in_flight": ["RenewLease"]})
+    late = scene({"node": "pg1", "held_lease": {"sent": "9s ago"}, "in_flight": ["RenewLease"]})
     assert decide(Memory(), late.view, late.now).reason == next(rule.sentence for rule in TABLE if rule.name == "fence-late")
     quiet = scene()
     assert decide(Memory(), quiet.view, quiet.now).reason == Situation.FOLLOWING.sentence
@@ -123,7 +123,7 @@ def test_a_situation_is_remembered_since_it_began() -> None:
     assert (first.situation, first.situation_since) == (Situation.FOLLOWING, seen.now)
     later = decide(first, seen.view, seen.now.after(0.5)).memory
     assert later.situation_since == seen.now
-    blind = scene({"answered": "9s ago"})
+    blind = scene({"last_read_at": "9s ago"})
     assert decide(later, blind.view, blind.now.after(0.7)).memory.situation_since == blind.now.after(0.7)
 
 
@@ -141,7 +141,7 @@ def test_a_look_without_an_answer_ends_no_silence(state: str, is_kept: bool) -> 
         ("sync_missing_since", {"node": "pg1", "service": {"sync_names": ["pg9"]}}, {"service": {"state": "down"}}),
         ("unwritable_since", {"node": "pg1", "service": {"state": "down"}}, {"node": "pg1"}),
         ("unwritable_since", {"node": "pg1", "service": {"state": "starting"}}, {"service": {"state": "down"}}),
-        ("vacancy_since", {"lease": {"state": "vacated"}}, {}),
+        ("lease_free_since", {"lease": {"state": "vacated"}}, {}),
     ],
 )
 def test_a_timer_runs_from_its_first_sight_and_ends_with_it(name: str, holds: dict[str, object], ended: dict[str, object]) -> None:

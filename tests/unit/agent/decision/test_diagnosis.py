@@ -14,12 +14,12 @@ HOLDER = {"node": "pg1"}
 @pytest.mark.parametrize(
     ("given", "situation"),
     [
-        ({**HOLDER, "tenure": {"sent": "6s ago"}, "went_back": True}, Situation.LATE),
-        ({**HOLDER, "tenure": {"sent": "6s ago"}, "service": {"state": "standby"}}, Situation.PROMOTING),
+        ({**HOLDER, "held_lease": {"sent": "6s ago"}, "went_back": True}, Situation.LATE),
+        ({**HOLDER, "held_lease": {"sent": "6s ago"}, "service": {"state": "standby"}}, Situation.PROMOTING),
         ({"went_back": True, "service": {"state": "primary"}}, Situation.WENT_BACK),
-        ({"service": {"state": "primary"}, "answered": "never"}, Situation.STRAY_PRIMARY),
-        ({"answered": "never"}, Situation.BLIND),
-        ({**HOLDER, "answered": "never"}, Situation.LEADING),
+        ({"service": {"state": "primary"}, "last_read_at": "never"}, Situation.STRAY_PRIMARY),
+        ({"last_read_at": "never"}, Situation.BLIND),
+        ({**HOLDER, "last_read_at": "never"}, Situation.LEADING),
         ({**HOLDER, "service": {"state": "down"}}, Situation.CRASHED),
         ({**HOLDER, "service": {"state": "crashed"}}, Situation.CRASHED),
         ({"service": {"state": "crashed"}}, Situation.REJOINING),
@@ -40,7 +40,7 @@ HOLDER = {"node": "pg1"}
         ({"node": "edge1", "group": {"witnesses": ["edge1"]}}, Situation.WITNESSING),
         ({}, Situation.FOLLOWING),
         ({"service": {"upstream": "pg3"}}, Situation.REJOINING),
-        ({**HOLDER, "tenure": "none", "service": {"state": "standby"}}, Situation.REJOINING),
+        ({**HOLDER, "held_lease": "none", "service": {"state": "standby"}}, Situation.REJOINING),
     ],
 )
 def test_the_first_name_that_fits(given: Mapping[str, Any], situation: Situation) -> None:

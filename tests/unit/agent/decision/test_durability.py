@@ -203,7 +203,7 @@ def test_a_standby_that_owes_an_answer_is_alive_when_it_gives_any(before: Servic
         ({"service": {"replicas": [{**SILENT, "heard": "0.9s ago"}]}}, None),
         ({"service": {"replicas": [{**SILENT, "heard": "9s ago"}], "sync_names": []}}, None),
         ({"service": {"replicas": [{**SILENT, "heard": "9s ago"}], "state": "hung"}}, None),
-        ({"service": {"replicas": [{**SILENT, "heard": "9s ago"}]}, "tenure": "none"}, None),
+        ({"service": {"replicas": [{**SILENT, "heard": "9s ago"}]}, "held_lease": "none"}, None),
     ],
 )
 def test_commits_that_wait_in_vain_are_named_after_a_second(given: Mapping[str, Any], standbys: tuple[str, ...] | None) -> None:

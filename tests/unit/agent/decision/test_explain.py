@@ -23,7 +23,7 @@ def test_a_healthy_group_could_fail_over() -> None:
     [
         ({"lease": "none", "members": {"pg1": {}, "pg3": {}}}, "the group is being bootstrapped"),
         ({"lease": {"key": "unreadable"}}, Situation.UNREADABLE.sentence),
-        ({"lease": "none", "answered": "never"}, Situation.BLIND.sentence),
+        ({"lease": "none", "last_read_at": "never"}, Situation.BLIND.sentence),
     ],
 )
 def test_without_a_record_it_is_said_why(given: Mapping[str, Any], sentence: str) -> None:
@@ -40,14 +40,14 @@ def test_a_group_that_is_installed_host_by_host_says_whom_it_waits_for() -> None
 
 def test_a_group_whose_data_nobody_can_date_says_what_to_do() -> None:
     words = {name: {"position": [0, 1], "replication_id": name} for name in ("pg1", "pg2", "pg3")}
-    (blocking,) = failover_forecast(context({"lease": "none", "words": words})).blocking
+    (blocking,) = failover_forecast(context({"lease": "none", "confirmations": words})).blocking
     assert "the newest data" in blocking
 
 
 @pytest.mark.parametrize(
     ("given", "blocking"),
     [
-        ({"answered": "4s ago"}, "pg2 cannot reach the coordinator"),
+        ({"last_read_at": "4s ago"}, "pg2 cannot reach the coordinator"),
         ({"went_back": True}, "went back"),
         (
             {"went_back": True, "group": {"sites": {"active": "east"}}, "standby_site": {}, "orders": [{"kind": "recover"}]},
@@ -69,7 +69,7 @@ def test_what_blocks_is_said(given: Mapping[str, Any], blocking: str) -> None:
 
 BLOCKED: dict[Blocker, dict[str, Any]] = {
     Blocker.NO_LEASE: {"lease": {"key": "unreadable"}},
-    Blocker.BLIND: {"answered": "4s ago"},
+    Blocker.BLIND: {"last_read_at": "4s ago"},
     Blocker.WENT_BACK: {"went_back": True},
     Blocker.PAUSED: {"lease": {"paused": True}},
     Blocker.NO_HEIR: {"members": {"pg2": {"problem": "its disk is full"}, "pg3": {"state": "down"}}, "node": "pg1"},
@@ -77,14 +77,18 @@ BLOCKED: dict[Blocker, dict[str, Any]] = {
     Blocker.SYNC_SET: {"group": {"durability": "sync"}},
     Blocker.TERMS_DIFFER: {"members": {"pg3": {"shared": ["other terms"]}}},
     Blocker.TOO_FEW_VOTERS: {"members": {"pg3": {"heard": "4s ago"}}},
-    Blocker.VETO: {"lease": {"moved": "6s ago"}, "members": {"pg3": {"witnessed": [["pg1", 7, 0.1]]}}},
+    Blocker.VETO: {"lease": {"moved": "6s ago"}, "members": {"pg3": {"sightings": [["pg1", 7, 0.1]]}}},
     Blocker.PROMISE: {"promise": {"epoch": 7}},
     Blocker.NO_SESSION: {"session": "none"},
     Blocker.FENCES_MISSING: {"fences": {"standing": ["seal"]}},
     Blocker.DEBTS: {"lease": {"debts": [[6, "pg3", 5.6]]}},
     Blocker.LOSS: {"node": "pg1", "group": {"engine": "redis"}, "service": {"state": "standby", "position": [3, 4000], "since": "4s ago"}},
     Blocker.COOLDOWN: {"lease": {"forced_epochs": [6]}, "forced": {6: "1s ago"}},
-    Blocker.AWAITING_SITE: {"group": {"sites": {"active": "east"}}, "lease": {"moved": "6s ago"}, "standby_site": {"answered": "never"}},
+    Blocker.AWAITING_SITE: {
+        "group": {"sites": {"active": "east"}},
+        "lease": {"moved": "6s ago"},
+        "standby_site": {"last_read_at": "never"},
+    },
     Blocker.SITE_DELAY: {"group": {"sites": {"of": {"pg2": "west"}}}},
 }
 

@@ -69,7 +69,7 @@ def test_how_an_intent_ends(given: Mapping[str, Any], outcome: IntentOutcome, se
         {"lease": {"paused": True}, "intents": [{"kind": "resume"}]},
         {"intents": [{"kind": "switchover", "epoch": 6}], "service": {"state": "standby"}},
         {"members": {"pg2": "none", "pg3": "none"}, "service": {"state": "down"}, **SWITCH},
-        {"tenure": "none", "intents": [{"kind": "resume"}]},
+        {"held_lease": "none", "intents": [{"kind": "resume"}]},
         {"lease": {"key": "absent"}, "intents": [{"kind": "resume"}]},
     ],
 )
@@ -92,4 +92,4 @@ def test_a_resume_is_not_done_while_a_paused_record_may_yet_commit() -> None:
     done = next_finished_intent(context(given))
     assert done is not None
     assert done[1] is IntentOutcome.DONE
-    assert next_finished_intent(context({**given, "tenure": {"attempts": [{"paused": True}]}})) is None
+    assert next_finished_intent(context({**given, "held_lease": {"attempts": [{"paused": True}]}})) is None

@@ -78,7 +78,7 @@ def test_the_advice_is_a_command_that_is_accepted(given: dict[str, Any], expecte
         (dead_leader(lease={"sync_set": ["pg3"]}), FAILOVER, "pg3"),
         (dead_leader(lease={"paused": True}), FAILOVER, "quorate resume pg-main"),
         (dead_leader(votes={"pg2": "down"}), FAILOVER, "1 of the 2"),
-        (dead_leader(pg3={"witnessed": [["pg1", 7, 0.1]]}), FAILOVER, "pg1"),
+        (dead_leader(pg3={"sightings": [["pg1", 7, 0.1]]}), FAILOVER, "pg1"),
         (dead_leader(service=STOPPED | {"position": [2, 3500]}), FAILOVER, "quorate recover pg-main --to pg2"),
         *((dead_leader(pg3={"is_old": True}), request, "pg3") for request in (FAILOVER, WITHOUT_PG1, REINIT)),
         (dead_leader(), RECOVER, "--assume-down pg1`"),
@@ -185,7 +185,7 @@ def test_no_upper_bound_is_stated_while_the_loss_can_grow_or_the_clocks_disagree
 
 
 @pytest.mark.parametrize(
-    ("recorded", "reads_since", "expected"),
+    ("recorded", "connected_since", "expected"),
     [(5000, "200s ago", (WALL_S - 79, 80.0)), (9000, "200s ago", (None, None)), (5000, "70s ago", (None, None))],
 )
 def test_a_redis_loss_is_dated_only_if_the_replica_was_seen_to_be_current(recorded: int, reads_since: str, expected: object) -> None:
@@ -196,12 +196,12 @@ def test_a_redis_loss_is_dated_only_if_the_replica_was_seen_to_be_current(record
 @pytest.mark.parametrize(
     ("settings", "pg2", "pg3", "expected"),
     [
-        ({}, {"replays_late": True}, {}, "pg3"),
-        ({}, {"replays_late": True, "position": [3, 6000]}, {}, "pg3"),
-        ({}, {"replays_late": True, "position": [3, 9_000_000]}, {}, "pg3"),
+        ({}, {"is_delayed": True}, {}, "pg3"),
+        ({}, {"is_delayed": True, "position": [3, 6000]}, {}, "pg3"),
+        ({}, {"is_delayed": True, "position": [3, 9_000_000]}, {}, "pg3"),
         ({"nofailover": True}, {"position": [3, 6000]}, {}, "pg3"),
         ({"nofailover": True}, {"position": [3, 9_000_000]}, {}, "pg2"),
-        ({}, {"replays_late": True}, {"heard": "70s ago"}, "pg2"),
+        ({}, {"is_delayed": True}, {"heard": "70s ago"}, "pg2"),
     ],
 )
 def test_a_lost_site_is_replaced_by_an_eligible_member_if_there_is_one(
@@ -215,7 +215,7 @@ def test_a_lost_site_is_replaced_by_an_eligible_member_if_there_is_one(
 def test_a_planned_move_never_chooses_a_delayed_standby() -> None:
     given = {"node": "pg1", "group": {"sites": {"of": {"pg3": "west"}}}}
     assert best_in_site(context(given), "west") == "pg3"
-    assert best_in_site(context(given | {"members": {"pg3": {"replays_late": True}}}), "west") is None
+    assert best_in_site(context(given | {"members": {"pg3": {"is_delayed": True}}}), "west") is None
 
 
 def test_the_last_primary_is_advised_while_its_append_only_file_is_not_loaded() -> None:
@@ -227,7 +227,7 @@ def test_the_last_primary_is_advised_while_its_append_only_file_is_not_loaded() 
 
 @pytest.mark.parametrize(
     ("is_strict", "pg3", "warnings"),
-    [(False, {"replays_late": True}, 0), (True, {}, 0), (True, {"replays_late": True}, 1), (True, {"position": [3, 6000]}, 1)],
+    [(False, {"is_delayed": True}, 0), (True, {}, 0), (True, {"is_delayed": True}, 1), (True, {"position": [3, 6000]}, 1)],
 )
 def test_a_plan_warns_if_commits_will_wait(is_strict: bool, pg3: dict[str, Any], warnings: int) -> None:
     ctx = context(dead_leader(pg3=pg3))
@@ -238,7 +238,7 @@ def test_a_plan_warns_if_commits_will_wait(is_strict: bool, pg3: dict[str, Any],
 
 
 def test_a_plan_warns_before_it_promotes_a_delayed_standby() -> None:
-    planned = plan(context(dead_leader(pg3={"replays_late": True})), replace(FAILOVER, node="pg3"), WALL_S)
+    planned = plan(context(dead_leader(pg3={"is_delayed": True})), replace(FAILOVER, node="pg3"), WALL_S)
     assert ["delayed" in warning for warning in planned.warnings] == [True]
 
 

@@ -140,7 +140,7 @@ def test_a_taker_names_the_cluster_when_nobody_did() -> None:
 
 
 def test_a_give_up_and_a_switchover() -> None:
-    plain = records.released_record(context({"node": "pg1", "tenure": {"attempts": [{}, {}]}}), "it crashed")
+    plain = records.released_record(context({"node": "pg1", "held_lease": {"attempts": [{}, {}]}}), "it crashed")
     assert (plain.state, plain.sequence, plain.heir, plain.final_position, plain.cause) == (
         LeaseState.VACATED,
         43,
@@ -261,14 +261,14 @@ def test_promised_is_who_is_in_any_record_that_counts_or_may_yet_count() -> None
             SYNC,
             {
                 "lease": {"sync_set": ["a"]},
-                "tenure": {"record": {"sync_set": ["b"]}, "attempts": [{"sync_set": ["c"]}]},
+                "held_lease": {"record": {"sync_set": ["b"]}, "attempts": [{"sync_set": ["c"]}]},
                 "in_flight": [{"RenewLease": {"record": {"sync_set": ["d"]}}}, "CastVote"],
             },
         )
     )
     assert records.guaranteed_standbys(ctx) == {"a", "b", "c", "d"}
     # The previous leader's sync set does not bind the new one, which would otherwise wait for itself.
-    earlier = merge(SYNC, {"node": "pg2", "lease": {"sync_set": ["pg2"]}, "tenure": {"record": {"epoch": 8, "sync_set": []}}})
+    earlier = merge(SYNC, {"node": "pg2", "lease": {"sync_set": ["pg2"]}, "held_lease": {"record": {"epoch": 8, "sync_set": []}}})
     assert records.guaranteed_standbys(context(earlier)) == frozenset()
     assert records.guaranteed_standbys(context({"lease": "none"})) == frozenset()
 
@@ -293,7 +293,10 @@ def test_promised_is_who_is_in_any_record_that_counts_or_may_yet_count() -> None
         ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False}}, False),
         ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": True}}, True),
         ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False, "armed": "none"}}, True),
-        ({"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False}, "tenure": {"sent": "9s ago"}}, True),
+        (
+            {"lease": {"paused": True}, "intents": [{"kind": "resume"}], "fences": {"suspended": False}, "held_lease": {"sent": "9s ago"}},
+            True,
+        ),
         ({"intents": [{"kind": "resume"}], "fences": {"armed": "none"}}, False),
     ],
 )

@@ -60,7 +60,7 @@ def test_what_a_row_orders(rule: str, given: Mapping[str, Any], commands: list[s
         ("lease-busy", {}, False),
         ("give-up", {"node": "pg1", "service": {"state": "down", "since": "9s ago"}, "outcomes": {"FenceService": {}}}, True),
         ("give-up", {"node": "pg1"}, False),
-        ("fence-late", {"node": "pg1", "tenure": {"sent": "9s ago"}}, True),
+        ("fence-late", {"node": "pg1", "held_lease": {"sent": "9s ago"}}, True),
         ("fence-stray", {"service": {"state": "primary"}}, True),
         ("fence-stray", {"service": {"state": "primary"}, "lease": "none"}, False),
         ("service-busy", {"in_flight": ["StartService"]}, True),

@@ -34,20 +34,20 @@ def test_a_holder_with_everything_in_place_may_promote() -> None:
 @pytest.mark.parametrize(
     ("change", "sentence"),
     [
-        ({"tenure": "none"}, "this node does not hold the lease"),
-        ({"tenure": {"sent": "6s ago"}}, "lease has expired"),
-        ({"tenure": {"sent": "unknown", "adopted_deadline": "in 4s"}}, "the lease was adopted after a restart and not yet renewed"),
-        ({"tenure": {"attempts": [{"state": "vacated"}]}}, "may still commit"),
-        ({"tenure": {"record": {"state": "vacated"}}}, "was released"),
+        ({"held_lease": "none"}, "this node does not hold the lease"),
+        ({"held_lease": {"sent": "6s ago"}}, "lease has expired"),
+        ({"held_lease": {"sent": "unknown", "adopted_deadline": "in 4s"}}, "the lease was adopted after a restart and not yet renewed"),
+        ({"held_lease": {"attempts": [{"state": "vacated"}]}}, "may still commit"),
+        ({"held_lease": {"record": {"state": "vacated"}}}, "was released"),
         ({"went_back": True}, "went back"),
         ({"lease": {"paused": True}}, "the group is paused"),
-        ({"tenure": {"record": {"paused": True}}, "lease": {"key": "absent"}}, "the group is paused"),
+        ({"held_lease": {"record": {"paused": True}}, "lease": {"key": "absent"}}, "the group is paused"),
         ({"lease": {"promotions": [[7, "pg1", 3, 2, 0]]}}, "no timeline"),
         ({"lease": {"promotions": [[6, "pg1", 4, 3, 0]]}}, "no timeline"),
         ({"service": {"position": "none"}}, "no timeline"),
         ({"highest_epoch": 8}, "a higher epoch was seen"),
         (
-            {"lease": {"debts": [[6, "pg3", 4.0]]}, "tenure": {"began": "3.9s ago"}},
+            {"lease": {"debts": [[6, "pg3", 4.0]]}, "held_lease": {"began": "3.9s ago"}},
             "previous leader is fenced",
         ),
         ({"fences": {"standing": ["seal"]}}, "not available: watchdog"),
@@ -64,7 +64,7 @@ def test_a_holder_with_everything_in_place_may_promote() -> None:
         ({"service": {"state": "primary"}}, "the service is primary"),
         ({"service": {"upstream": "pg3"}}, "earlier epoch"),
         ({"service": {"upstream": "pg3", "receiving": True}}, "earlier epoch"),
-        ({"tenure": {"sent": "4.5s ago"}}, "about to expire"),
+        ({"held_lease": {"sent": "4.5s ago"}}, "about to expire"),
     ],
 )
 def test_each_safeguard_forbids_alone(change: Mapping[str, Any], sentence: str) -> None:
@@ -72,7 +72,7 @@ def test_each_safeguard_forbids_alone(change: Mapping[str, Any], sentence: str) 
 
 
 def test_a_debt_ends_with_its_wait_and_the_seal_is_set_by_the_promotion() -> None:
-    paid = context(merge(ELECTED, {"lease": {"debts": [[6, "pg3", 4.0]]}, "tenure": {"began": "4s ago"}}))
+    paid = context(merge(ELECTED, {"lease": {"debts": [[6, "pg3", 4.0]]}, "held_lease": {"began": "4s ago"}}))
     assert (paid.pending_debts, context().pending_debts) == ((), ())
     assert len(promotion_blockers(paid)) == 1, "the record must first show that the wait has ended"
     assert promotion_blockers(context(merge(ELECTED, {"fences": {"standing": ["watchdog"]}}))) == ()
@@ -87,7 +87,7 @@ def test_what_is_left_of_the_own_lease() -> None:
     ("change", "sentence"),
     [
         ({"lease": {"key": "absent"}}, "there is no readable lease"),
-        ({"answered": "4s ago"}, "unreachable"),
+        ({"last_read_at": "4s ago"}, "unreachable"),
         ({"went_back": True}, "went back"),
         ({"lags": True}, "last write"),
         ({"node": "pg1", "lease": {"state": "held"}}, "this node holds the lease"),
@@ -107,7 +107,7 @@ def test_what_forbids_a_takeover(change: Mapping[str, Any], sentence: str) -> No
     [("pg1", [], True), ("pg1", [{"kind": "pause"}], True), ("pg1", [{"kind": "resume"}], False), ("pg2", [{"kind": "resume"}], True)],
 )
 def test_only_resume_lets_only_the_holder_out_of_its_pause(node: str, intents: list[Any], forbidden: bool) -> None:
-    ctx = context({"node": node, "lease": {"paused": True}, "tenure": "none", "service": {"state": "standby"}, "intents": intents})
+    ctx = context({"node": node, "lease": {"paused": True}, "held_lease": "none", "service": {"state": "standby"}, "intents": intents})
     assert ("the group is paused" in takeover_blockers(ctx)) is forbidden
 
 
@@ -133,16 +133,16 @@ def test_who_a_switchover_is_for(change: Mapping[str, Any], target: str | None) 
     ("change", "reason"),
     [
         ({}, "the service crashed"),
-        ({"tenure": "none"}, ""),
+        ({"held_lease": "none"}, ""),
         ({"lease": {"key": "absent"}}, ""),
         ({"lease": {"paused": True}}, ""),
-        ({"tenure": {"record": {"paused": True}}}, ""),
-        ({"tenure": {"attempts": [{"paused": True}]}}, ""),
+        ({"held_lease": {"record": {"paused": True}}}, ""),
+        ({"held_lease": {"attempts": [{"paused": True}]}}, ""),
         ({"service": {"state": "standby"}}, ""),
         ({"outcomes": {"FenceService": {"ok": False}}}, ""),
         ({"intents": [{"kind": "switchover"}]}, "switchover"),
         ({"members": {"pg2": "none", "pg3": "none"}}, ""),
-        ({"tenure": {"sent": "9s ago"}}, "quorate killed its service because the lease expired"),
+        ({"held_lease": {"sent": "9s ago"}}, "quorate killed its service because the lease expired"),
         ({"outcomes": {"PromoteService": {"ok": False, "failures": 3}}}, "promotion keeps failing"),
         ({"outcomes": {"PromoteService": {"ok": False, "failures": 2}}, "group": {"on_crash": "restart"}}, ""),
         ({"fences": {"standing": []}}, "required fencing is not available: watchdog"),

@@ -32,12 +32,12 @@ def test_only_a_live_holder_whose_service_takes_writes_turns_them(seen: tuple[Sc
     ("said", "points", "rests"),
     [
         ({}, False, False),
-        ({"signposts": ["none"]}, True, False),
-        ({"signposts": [7]}, False, False),
-        ({"signposts": [6]}, True, False),
-        ({"signposts": [7], "tenure": {"sent": "9s ago"}}, False, True),
-        ({"signposts": [7], "tenure": {"record": {"paused": True}}}, False, True),
-        ({"signposts": ["none"], "outcomes": {"PointSignposts": {"ok": False, "ended": "0s ago"}}}, False, False),
+        ({"endpoints": ["none"]}, True, False),
+        ({"endpoints": [7]}, False, False),
+        ({"endpoints": [6]}, True, False),
+        ({"endpoints": [7], "held_lease": {"sent": "9s ago"}}, False, True),
+        ({"endpoints": [7], "held_lease": {"record": {"paused": True}}}, False, True),
+        ({"endpoints": ["none"], "outcomes": {"PointSignposts": {"ok": False, "ended": "0s ago"}}}, False, False),
     ],
 )
 def test_a_leader_turns_them_for_its_epoch(said: dict[str, Any], points: bool, rests: bool) -> None:

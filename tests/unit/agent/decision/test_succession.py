@@ -42,7 +42,7 @@ def test_the_best_one_forms_when_every_word_is_there(
     node: str, words: Mapping[str, Any], members: Mapping[str, Any] | None, first: bool
 ) -> None:
     group = {"witnesses": ["edge1"], **({} if members is None else {"members": members})}
-    assert is_best_for_bootstrap(context({"node": node, "lease": "none", "group": group, "words": words})) is first
+    assert is_best_for_bootstrap(context({"node": node, "lease": "none", "group": group, "confirmations": words})) is first
 
 
 RUNS = {"state": "primary", "sealed": False, "upstream": "none", "position": [3, 10]}
@@ -53,10 +53,10 @@ OTHERS = {"pg1": {"position": [3, 10]}, "pg3": {"position": "none"}}
     ("change", "forms"),
     [
         ({}, True),
-        ({"words": {"pg1": {"position": [3, 11]}}}, False),
-        ({"words": {"pg1": {"position": [3, 11]}}, "members": {"pg1": {"upstream": "pg2"}}}, True),
-        ({"words": {"pg1": {"position": [4, 9]}}}, False),
-        ({"words": {"pg1": {"system_identifier": "other"}}}, False),
+        ({"confirmations": {"pg1": {"position": [3, 11]}}}, False),
+        ({"confirmations": {"pg1": {"position": [3, 11]}}, "members": {"pg1": {"upstream": "pg2"}}}, True),
+        ({"confirmations": {"pg1": {"position": [4, 9]}}}, False),
+        ({"confirmations": {"pg1": {"system_identifier": "other"}}}, False),
         ({"service": {"sealed": True}}, False),
         ({"members": {"pg1": {"state": "primary"}}}, False),
         ({"group": {"members": {"pg1": {}, "pg2": {"nofailover": True}, "pg3": {}}}}, False),
@@ -68,13 +68,13 @@ OTHERS = {"pg1": {"position": [3, 10]}, "pg3": {"position": "none"}}
 )
 def test_a_primary_that_runs_forms_the_group_around_itself(change: Mapping[str, Any], forms: bool) -> None:
     members = {"pg1": {"state": "standby"}, "pg3": {"state": "down"}}
-    ctx = context(merge({"lease": "none", "service": RUNS, "words": OTHERS, "members": members}, change))
+    ctx = context(merge({"lease": "none", "service": RUNS, "confirmations": OTHERS, "members": members}, change))
     assert (can_adopt_running_primary(ctx) and is_best_for_bootstrap(ctx)) is forms
     assert must_stop_for_bootstrap(ctx) is not forms, "it is stopped only if it cannot be adopted"
 
 
 def test_nobody_counts_the_word_of_one_that_takes_writes_by_now() -> None:
-    given = {"node": "pg1", "lease": "none", "words": {**OTHERS, "pg2": {"position": [3, 9]}}, "service": {"position": [3, 10]}}
+    given = {"node": "pg1", "lease": "none", "confirmations": {**OTHERS, "pg2": {"position": [3, 9]}}, "service": {"position": [3, 10]}}
     assert is_best_for_bootstrap(context(merge(given, {"members": {"pg2": {"state": "standby"}}})))
     assert not is_best_for_bootstrap(context(merge(given, {"members": {"pg2": {"state": "primary"}}})))
 
@@ -105,7 +105,7 @@ def test_offsets_decide_only_within_one_replication_id(words: Mapping[str, Any],
         for name, (position, replication_id, was_primary) in all_words.items()
     }
     group = {"engine": "redis", "witnesses": [], "members": {"pg1": {}, "pg2": {}, "pg3": {"nofailover": True}}}
-    asked = {node: context({"node": node, "lease": "none", "group": group, "words": given}) for node in given}
+    asked = {node: context({"node": node, "lease": "none", "group": group, "confirmations": given}) for node in given}
     assert [node for node, ctx in asked.items() if is_best_for_bootstrap(ctx)] == ([] if founder is None else [founder])
     assert all(why in bootstrap_ambiguity(ctx) and bool(why) is bool(bootstrap_ambiguity(ctx)) for ctx in asked.values())
 
@@ -152,7 +152,7 @@ def test_chosen_is_who_is_in_the_order_and_whose_turn_has_come() -> None:
         ({"members": {"pg2": "none", "pg3": "none"}}, ()),
         ({"group": {"members": {"pg1": {}, "pg2": {"priority": 0}, "pg3": {"nofailover": True}}}}, ()),
         ({"lease": {"sync_set": ["pg3"]}}, ("pg3",)),
-        ({"tenure": {"attempts": [{"sync_set": ["pg3"]}]}}, ("pg3",)),
+        ({"held_lease": {"attempts": [{"sync_set": ["pg3"]}]}}, ("pg3",)),
     ],
 )
 def test_whom_the_first_commits_wait_for(change: Mapping[str, Any], names: tuple[str, ...] | None) -> None:

@@ -22,18 +22,18 @@ def wakes_s(given: Mapping[str, Any], **persistent_state: float) -> float:
     ("given", "persistent_state", "seconds"),
     [
         ({}, {}, 1.0),
-        ({"answered": "2.6s ago"}, {}, 0.4),
+        ({"last_read_at": "2.6s ago"}, {}, 0.4),
         ({"members": {"pg1": {"heard": "2.6s ago"}}}, {}, 0.4),
         ({"lease": {"moved": "2.1s ago"}}, {}, 0.4),
         ({"lease": {"moved": "5.2s ago"}}, {}, 0.411),
         ({"lease": {"moved": "5.2s ago", "wait": 5.7}}, {}, 0.5),
-        ({"node": "pg1", "tenure": {"sent": "0.6s ago"}}, {}, 0.4),
-        ({"node": "pg1", "tenure": {"sent": "4.1s ago"}}, {}, 0.4),
-        ({"node": "pg1", "tenure": {"sent": "4.7s ago"}}, {}, 0.3),
+        ({"node": "pg1", "held_lease": {"sent": "0.6s ago"}}, {}, 0.4),
+        ({"node": "pg1", "held_lease": {"sent": "4.1s ago"}}, {}, 0.4),
+        ({"node": "pg1", "held_lease": {"sent": "4.7s ago"}}, {}, 0.3),
         ({"node": "pg1", "fences": {"armed": {"epoch": 7, "deadline": "in 0.2s"}}}, {}, 0.2),
-        ({"node": "pg1", "lease": {"debts": [[6, "pg3", 2.0]]}, "tenure": {"began": "1.6s ago"}}, {}, 0.4),
+        ({"node": "pg1", "lease": {"debts": [[6, "pg3", 2.0]]}, "held_lease": {"began": "1.6s ago"}}, {}, 0.4),
         ({"node": "pg1", "service": {"state": "down"}}, {"unwritable_since": -9.7}, 0.3),
-        ({"lease": {"moved": "9s ago"}}, {"vacancy_since": -0.1}, 0.2),
+        ({"lease": {"moved": "9s ago"}}, {"lease_free_since": -0.1}, 0.2),
         ({"outcomes": {"CastVote": {"ok": False, "ended": "0.1s ago"}}}, {}, 0.1),
         ({"outcomes": {"FollowLeader": {"ended": "1.6s ago"}}}, {}, 0.4),
         ({"intents": [{"kind": "pause", "seen": "59.6s ago"}]}, {}, 0.4),
@@ -69,12 +69,16 @@ def drifted(given: Mapping[str, Any], boot_ns: int, raw_ns: int) -> tuple[int, i
 
 def test_clocks_that_ran_apart_wake_the_holder_by_the_faster_and_others_by_the_slower() -> None:
     ahead_ns = NANOSECONDS // 5
-    holder = {"node": "pg1", "tenure": {"sent": "0.6s ago"}, "lease": {"moved": "0s ago"}}
+    holder = {"node": "pg1", "held_lease": {"sent": "0.6s ago"}, "lease": {"moved": "0s ago"}}
     assert drifted(holder, ahead_ns, 0) == pytest.approx((0.2e9, 0.2e9), abs=10)
-    observer = {"lease": {"moved": "2.1s ago"}, "members": {"pg1": {"heard": "0s ago"}, "pg3": {"heard": "0s ago"}}, "answered": "0s ago"}
+    observer = {
+        "lease": {"moved": "2.1s ago"},
+        "members": {"pg1": {"heard": "0s ago"}, "pg3": {"heard": "0s ago"}},
+        "last_read_at": "0s ago",
+    }
     assert drifted(observer, ahead_ns, 0) == pytest.approx((0.4e9, 0.4e9), abs=10)
 
 
 def test_a_bound_that_one_clock_has_passed_is_no_reason_to_spin() -> None:
-    passed = drifted({"node": "pg1", "tenure": {"sent": "4.9s ago"}, "lease": {"moved": "0s ago"}}, NANOSECONDS, 0)
+    passed = drifted({"node": "pg1", "held_lease": {"sent": "4.9s ago"}, "lease": {"moved": "0s ago"}}, NANOSECONDS, 0)
     assert min(passed) > NANOSECONDS // 2

@@ -20,19 +20,19 @@ def vetoes(members: Mapping[str, Any], **lease: Any) -> tuple[Veto, ...]:
 
 
 def test_a_voter_that_is_heard_and_saw_it_lately() -> None:
-    assert vetoes({"edge1": {"witnessed": [["pg1", 7, 0.4]]}}) == (Veto("pg1", 7, ("edge1",)),)
-    assert vetoes({"edge1": {"heard": "1s ago", "witnessed": [["pg1", 7, 2.0]]}}), "the two ages may add up to three renewal periods"
+    assert vetoes({"edge1": {"sightings": [["pg1", 7, 0.4]]}}) == (Veto("pg1", 7, ("edge1",)),)
+    assert vetoes({"edge1": {"heard": "1s ago", "sightings": [["pg1", 7, 2.0]]}}), "the two ages may add up to three renewal periods"
 
 
 @pytest.mark.parametrize(
     "said",
     [
-        {"witnessed": []},
-        {"witnessed": [["pg1", 6, 0.1]]},
-        {"witnessed": [["pg3", 7, 0.1]]},
-        {"witnessed": [["pg1", 7, 3.1]]},
-        {"witnessed": [["pg1", 7, 2.1]], "heard": "1s ago"},
-        {"witnessed": [["pg1", 7, 0.0]], "heard": "3.1s ago"},
+        {"sightings": []},
+        {"sightings": [["pg1", 6, 0.1]]},
+        {"sightings": [["pg3", 7, 0.1]]},
+        {"sightings": [["pg1", 7, 3.1]]},
+        {"sightings": [["pg1", 7, 2.1]], "heard": "1s ago"},
+        {"sightings": [["pg1", 7, 0.0]], "heard": "3.1s ago"},
     ],
 )
 def test_what_is_no_veto(said: dict[str, Any]) -> None:
@@ -40,7 +40,7 @@ def test_what_is_no_veto(said: dict[str, Any]) -> None:
 
 
 def test_who_is_no_voter_of_the_record_has_no_say() -> None:
-    assert vetoes({"edge1": {"witnessed": [["pg1", 7, 0.1]]}}, voters=["pg1", "pg2", "pg3"]) == ()
+    assert vetoes({"edge1": {"sightings": [["pg1", 7, 0.1]]}}, voters=["pg1", "pg2", "pg3"]) == ()
 
 
 def test_whom_a_record_has_watched() -> None:

@@ -47,39 +47,39 @@ def test_the_lease_is_given_up_with_an_address_up_only_after_the_drop_had_its_ti
     ],
 )
 def test_under_a_live_lease_only_a_proven_no_takes_it_off(state: str, drops: bool) -> None:
-    assert vips.must_remove(context({"node": "pg1", "service": {"state": state}, "routes": PRESENT})) is drops
+    assert vips.must_remove(context({"node": "pg1", "service": {"state": state}, "vips": PRESENT})) is drops
 
 
 @pytest.mark.parametrize("state", ["down", "standby", "starting", "unknown", "hung"])
 def test_without_the_lease_it_is_taken_off(state: str) -> None:
     service: dict[str, Any] = {"state": state, "upstream": "none"}
-    assert vips.must_remove(context({"node": "pg2", "service": service, "routes": PRESENT}))
+    assert vips.must_remove(context({"node": "pg2", "service": service, "vips": PRESENT}))
 
 
 def test_a_stray_primary_is_killed_first() -> None:
-    given: dict[str, Any] = {"node": "pg2", "service": {"state": "primary"}, "routes": PRESENT}
+    given: dict[str, Any] = {"node": "pg2", "service": {"state": "primary"}, "vips": PRESENT}
     assert not vips.must_remove(context(given))
     assert vips.must_remove(context({**given, "outcomes": {"FenceService": {"ok": False}}}))
 
 
 def test_nothing_is_raised_while_a_give_up_is_on_its_way() -> None:
-    given: dict[str, Any] = {"node": "pg1", "routes": ABSENT}
+    given: dict[str, Any] = {"node": "pg1", "vips": ABSENT}
     assert vips.must_assign(context(given))
-    assert not vips.must_assign(context({**given, "tenure": {"attempts": [{"state": "vacated"}]}}))
+    assert not vips.must_assign(context({**given, "held_lease": {"attempts": [{"state": "vacated"}]}}))
     assert not vips.must_assign(context({**given, "went_back": True}))
     assert not vips.must_assign(context({**given, "highest_epoch": 8}))
 
 
 def test_an_old_answer_of_the_link_is_asked_again_before_a_promotion() -> None:
     def due(asked: str) -> bool:
-        return vips.must_probe(context({"node": "pg1", "service": {"state": "standby"}, "routes": [{"asked": asked}]}))
+        return vips.must_probe(context({"node": "pg1", "service": {"state": "standby"}, "vips": [{"asked": asked}]}))
 
     assert not due("4.9s ago")
     assert due("5.1s ago")
 
 
 def hooks(role: str | None, epoch: int = 7, **given: Any) -> tuple[HookRole, int] | None:
-    told = {} if role is None else {"told": {"epoch": epoch, "role": role}}
+    told = {} if role is None else {"last_hook_run": {"epoch": epoch, "role": role}}
     return vips.pending_role_change(context({"group": {"hooks": ["elected", "defeated"]}, **told, **given}))
 
 
@@ -116,9 +116,12 @@ def test_only_who_was_told_that_it_leads_is_told_that_it_does_not() -> None:
     ],
 )
 def test_a_service_that_failed_is_told_apart_from_one_that_was_stopped(given: dict[str, Any], failed: bool) -> None:
-    wanted = {"group": {"hooks": ["elected", "defeated", "error"]}, "node": "pg1", "told": {"epoch": 7, "role": "elected"}}
+    wanted = {"group": {"hooks": ["elected", "defeated", "error"]}, "node": "pg1", "last_hook_run": {"epoch": 7, "role": "elected"}}
     assert vips.pending_role_change(context({**wanted, **given}, at_s=100.0)) == ((HookRole.ERROR, 7) if failed else None)
-    assert vips.pending_role_change(context({**wanted, **given, "told": {"epoch": 7, "role": "error"}}, at_s=100.0)) != (HookRole.ERROR, 7)
+    assert vips.pending_role_change(context({**wanted, **given, "last_hook_run": {"epoch": 7, "role": "error"}}, at_s=100.0)) != (
+        HookRole.ERROR,
+        7,
+    )
     assert not vips.has_failed(context({**wanted, **given, "group": {"hooks": ["elected"]}}, at_s=100.0))
 
 
@@ -127,7 +130,7 @@ def test_a_hook_that_fails_is_tried_three_times_for_one_occasion_and_a_leaders_f
 
     def tries(failures: int, role: str = "elected", wanted: str = "elected", ended: str = "60s ago") -> bool:
         last = {"ok": False, "failures": failures, "ended": ended, "command": {"role": role}}
-        told = {} if wanted == "elected" else {"told": {"epoch": 7, "role": "elected"}, "service": {"unwell": "its disk is full"}}
+        told = {} if wanted == "elected" else {"last_hook_run": {"epoch": 7, "role": "elected"}, "service": {"unwell": "its disk is full"}}
         given: dict[str, Any] = {"node": "pg1", "group": {"hooks": ["elected", "error"]}, "outcomes": {"RunHooks": last}, **told}
         return vips.must_run_hooks(context(given))
 
@@ -138,6 +141,6 @@ def test_a_hook_that_fails_is_tried_three_times_for_one_occasion_and_a_leaders_f
 
 
 def test_its_commands_are_those_of_the_rules() -> None:
-    ctx = context({"node": "pg1", "service": {"state": "standby"}, "routes": ABSENT})
+    ctx = context({"node": "pg1", "service": {"state": "standby"}, "vips": ABSENT})
     decision = decide(Memory(), ctx.view, ctx.now)
     assert any(isinstance(c, ProbeVips) for c in decision.commands)

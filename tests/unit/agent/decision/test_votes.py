@@ -29,9 +29,9 @@ STILL: Mapping[str, Any] = {"lease": {"moved": "3s ago"}, "observation": {"writa
         ({"votes": {"pg2": "down"}}, False),
         ({"votes": {"pg2": "up"}}, True),
         ({"votes": {"pg2": {"epoch": 6}}}, True),
-        ({"answered": "4s ago"}, False),
+        ({"last_read_at": "4s ago"}, False),
         ({"went_back": True}, False),
-        ({"heard_epoch": 8}, False),
+        ({"highest_reported_epoch": 8}, False),
         ({"node": "edge9"}, False),
         ({"node": "pg1", "observation": {"node": "pg1"}}, False),
     ],
@@ -48,7 +48,7 @@ def test_down_is_called_only_on_a_fresh_look_and_a_lease_that_stands_still(chang
         ({"votes": {"pg2": {"epoch": 6}}}, False),
         ({"lease": {"moved": "0.1s ago"}}, True),
         ({"observation": {"writable": True}}, True),
-        ({"lease": {"moved": "0.1s ago"}, "answered": "4s ago"}, False),
+        ({"lease": {"moved": "0.1s ago"}, "last_read_at": "4s ago"}, False),
     ],
 )
 def test_down_is_taken_back_when_its_ground_is_gone(change: Mapping[str, Any], wants: bool) -> None:

@@ -65,14 +65,14 @@ def test_a_scenario_that_expects_something_else_fails(tmp_path: Path) -> None:
     wrong = tmp_path / "wrong.yaml"
     wrong.write_text(
         "about: a healthy follower\n"
-        "expect: {situation: leading, rules: [renew], commands: [RenewLease], reason: x, possible: false, heirs: [], blocking: [x],"
+        "expect: {situation: leading, rules: [renew], commands: [RenewLease], reason: x, possible: false, candidates: [], blocking: [x],"
         " wakes_within: 1ms}\n"
         "then: [{at: 1s, given: {node: pg1, held_lease: {sent: 2s ago}},"
         " expect: {commands: [{RenewLease: {record.sequence: 9}}], never: [RenewLease]}}]\n"
     )
     lines = [line for step, decision in play(load(wrong)) for line in differences(step, decision)]
     assert [line.split(" ")[0] for line in lines] == [
-        *("situation:", "rules:", "reason:", "possible:", "heirs:", "blocking:", "commands:", "wakes"),
+        *("situation:", "rules:", "reason:", "possible:", "candidates:", "blocking:", "commands:", "wakes"),
         *("RenewLease.record.sequence:", "RenewLease"),
     ]
 

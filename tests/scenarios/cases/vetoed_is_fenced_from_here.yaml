@@ -8,7 +8,7 @@ given:
 expect: {situation: vetoed, rules: [], commands: [], wakes_within: 1.1s}
 then:
   - at: 1.1s
-    expect: {situation: vetoed, rules: [fence-remotely], commands: [{FenceRemotely: {node: pg1, last_primary_epoch: 7}}]}
+    expect: {situation: vetoed, rules: [fence-remotely], commands: [{FenceRemotely: {node: pg1, led_epoch: 7}}]}
   - at: 1.2s
     given: {in_flight: [FenceRemotely]}
     expect: {situation: vetoed, rules: [remote-busy], commands: []}

@@ -53,8 +53,8 @@ class Followed:
 
 def groups(store: object, situation: Situation = Situation.LEADING, job: JobMarker | None = None, **followed: Followed) -> Groups:
     reading = SimpleNamespace(entries={} if job is None else {marker_key("pg-main"): Entry(encode(job), 1)})
-    tools = SimpleNamespace(knowledge=SimpleNamespace(reading=reading, standby_site=None), coordinator=store)
-    loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation, sync_wait=None), tools=tools)
+    context = SimpleNamespace(runtime_state=SimpleNamespace(reading=reading, standby_site=None), coordinator=store)
+    loop = SimpleNamespace(view=leading_view(), decision=SimpleNamespace(situation=situation, sync_wait=None), context=context)
     audit = EventLog(ShiftedClock(), structlog.get_logger())
     return Groups(ShiftedClock(), store, audit, {"pg-main": loop}, followed)  # type: ignore[arg-type, dict-item]
 
@@ -128,8 +128,8 @@ FAILOVER = OrderRequest(OrderKind.FAILOVER, "pg2")
 
 
 def seeing(store: object, view: View) -> Groups:
-    tools = SimpleNamespace(coordinator=store, coordinator_for=lambda _request: store)
-    loop = SimpleNamespace(decision=decide(Memory(), view, NOW), fresh_view=lambda: view, tools=tools)
+    context = SimpleNamespace(coordinator=store, coordinator_for=lambda _request: store)
+    loop = SimpleNamespace(decision=decide(Memory(), view, NOW), fresh_view=lambda: view, context=context)
     return Groups(ShiftedClock(), store, EventLog(ShiftedClock(), structlog.get_logger()), {"pg-main": loop}, {})  # type: ignore[arg-type, dict-item]
 
 

@@ -54,10 +54,10 @@ class Leads:
     ttl_s: float | None
 
     @property
-    def tools(self) -> Any:
+    def context(self) -> Any:
         terms = SimpleNamespace(ttl_s=self.ttl_s)
         held_lease = None if self.ttl_s is None else SimpleNamespace(record=SimpleNamespace(terms=terms))
-        return SimpleNamespace(knowledge=SimpleNamespace(held_lease=held_lease))
+        return SimpleNamespace(runtime_state=SimpleNamespace(held_lease=held_lease))
 
 
 @pytest.mark.parametrize(

@@ -99,7 +99,7 @@ async def main():
         print((await check.probe(3.0, RunLog())).sentence, flush=True)
     finally:
         run("fsfreeze", "-u", place)
-    while check._hanging.returncode is None: await asyncio.sleep(0.05)
+    while check._last_process.returncode is None: await asyncio.sleep(0.05)
     await say()
 
 asyncio.run(main())

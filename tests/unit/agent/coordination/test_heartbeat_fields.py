@@ -10,7 +10,7 @@ from agent.toolkit.instant import Instant
 
 
 def test_every_published_field_reaches_the_other_nodes() -> None:
-    local = {"name", "moved", "is_double", "routes"}
+    local = {"name", "heartbeat_at", "has_duplicate_name", "vips"}
     values = {field.name: object() for field in fields(MemberView) if field.name not in local}
     sent = MemberView("pg1", Instant(1, 1), **values)
     heartbeat = heartbeat_value(sent, 1, (), "")

@@ -57,7 +57,7 @@ def test_nothing_is_promoted_while_a_safeguard_forbids_it(seen: Seen) -> None:
 def test_what_is_said_without_the_memory_does_not_depend_on_it(seen: Seen) -> None:
     ctx = context(seen)
     other = ctx.with_memory(Memory())
-    for name in MEMORY_INDEPENDENT_PROPERTIES - ({"ranking", "prospects", "rejoin"} if ctx.record is None else set()):
+    for name in MEMORY_INDEPENDENT_PROPERTIES - ({"ranking", "forecast_ranking", "rejoin_step"} if ctx.record is None else set()):
         assert getattr(ctx, name) == getattr(Context(ctx.view, Memory(), ctx.engine, ctx.now), name), name
         assert name in ctx.__dict__
         assert getattr(other, name) == getattr(ctx, name)

@@ -88,16 +88,16 @@ def test_hooks_are_told_once_an_epoch_and_after_the_address_stands() -> None:
     assert hooks("elected", node="pg1") is None
     assert hooks("elected", 6, node="pg1") == (HookRole.ELECTED, 7)
     assert hooks("defeated", node="pg1") == (HookRole.ELECTED, 7)
-    assert hooks(None, node="pg1", routes=ABSENT) is None
-    assert hooks(None, node="pg1", routes=PRESENT) == (HookRole.ELECTED, 7)
+    assert hooks(None, node="pg1", vips=ABSENT) is None
+    assert hooks(None, node="pg1", vips=PRESENT) == (HookRole.ELECTED, 7)
 
 
 def test_only_who_was_told_that_it_leads_is_told_that_it_does_not() -> None:
     assert hooks(None, node="pg2") is None
     assert hooks("defeated", node="pg2") is None
     assert hooks("elected", 6, node="pg2") == (HookRole.DEFEATED, 6)
-    assert hooks("elected", 6, node="pg2", routes=PRESENT) is None
-    assert hooks("elected", 6, node="pg2", answered="never") is None
+    assert hooks("elected", 6, node="pg2", vips=PRESENT) is None
+    assert hooks("elected", 6, node="pg2", last_read_at="never") is None
     assert hooks("elected", 6, node="pg2", service={"state": "primary"}) is None
 
 

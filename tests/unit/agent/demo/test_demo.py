@@ -217,7 +217,7 @@ class Rows:
 
 @pytest.fixture
 def rows(monkeypatch: pytest.MonkeyPatch) -> Rows:
-    for name in ("WARM_UP_S", "AFTERWARDS_S"):
+    for name in ("WARM_UP_S", "COOL_DOWN_S"):
         monkeypatch.setattr(demo_module, name, 0.0)
     monkeypatch.setattr(demo_module, "FAILOVER_TIMEOUT_S", 0.1)
     one = Rows()

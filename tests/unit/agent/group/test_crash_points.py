@@ -13,7 +13,7 @@ PASS = """
 import os, sys
 from pathlib import Path
 from agent.group.crash_points import CrashPoint
-CrashPoint(os.environ, Path(sys.argv[1])).passing(sys.argv[2], sys.argv[3])
+CrashPoint(os.environ, Path(sys.argv[1])).before_step(sys.argv[2], sys.argv[3])
 """
 
 

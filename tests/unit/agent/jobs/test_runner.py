@@ -73,7 +73,7 @@ async def node(tmp_path: Path) -> AsyncIterator[Node]:
     coordinator = await LocalCoordinator.open(tmp_path / "db", clock)
     audit = EventLog(clock, structlog.get_logger())
     state = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
-    loops = {name: SimpleNamespace(view=None, decision=None, tools=SimpleNamespace(knowledge=state)) for name in groups}
+    loops = {name: SimpleNamespace(view=None, decision=None, context=SimpleNamespace(runtime_state=state)) for name in groups}
     requests = Groups(clock, coordinator, audit, loops, {})
     runner = JobRunner(Host("a", "1", clock, coordinator, audit, tmp_path, configuration, requests, loops, lambda: None, lambda _: None))
     yield Node(runner, JobStore(coordinator))

@@ -29,7 +29,7 @@ async def test_the_coordinator_is_asked_about_jobs_only_once_they_are_configured
     coordinator = MeasuredCoordinator(await LocalCoordinator.open(tmp_path / "db", clock), clock, lambda *asked: requests.append(asked))
     runtime_state = SimpleNamespace(reading=None, standby_site=None, group=SimpleNamespace(active_site=None))
     audit = EventLog(clock, structlog.get_logger())
-    loops = {"g": SimpleNamespace(view=None, tools=SimpleNamespace(knowledge=runtime_state))}
+    loops = {"g": SimpleNamespace(view=None, context=SimpleNamespace(runtime_state=runtime_state))}
     groups = Groups(clock, coordinator, audit, loops, {})
     jobs = Jobs(Host("a", "1", clock, coordinator, audit, tmp_path, configured(), groups, loops, lambda: None, lambda _: None))
     try:

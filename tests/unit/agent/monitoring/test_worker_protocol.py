@@ -73,4 +73,4 @@ async def test_an_exception_that_a_built_in_check_catches_keeps_its_traceback() 
     outcome = await Prober(Buggy(Level.LIVENESS, CheckOptions(), "db")).run(20)
     assert (outcome.result.status, outcome.result.sentence) == (Status.UNKNOWN, "the check of db failed with an internal error (KeyError)")
     assert outcome.bug is not None
-    assert outcome.bug.traceback.endswith("in _ask\n    raise KeyError(progress.step)\nKeyError: 'start'\n")
+    assert outcome.bug.traceback.endswith("in _probe_target\n    raise KeyError(progress.step)\nKeyError: 'start'\n")

@@ -22,7 +22,7 @@ def warnings(**standby: object) -> list[str]:
     [
         {"inventory": replace(PRIMARY, access_rules=((7, "a"), (9, "b"))), "replay_lag_bytes": 16 << 20},
         {"inventory": None},
-        {"inventory": Inventory(), "moved": NOW.after(-60)},
+        {"inventory": Inventory(), "heartbeat_at": NOW.after(-60)},
     ],
     ids=["the same", "an older agent", "unreachable"],
 )

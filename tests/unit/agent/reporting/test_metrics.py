@@ -130,7 +130,7 @@ def test_signposts_are_told_by_who_turns_them(metrics: Metrics) -> None:
     well = document()
     members = tuple(replace(m, signposts=turned) for m in well.groups[0].members)
     series = read(metrics, replace(well, groups=(replace(well.groups[0], members=members),)))
-    points = [value(series, "quorate_signpost_points_here", group="pg-main", endpoint=f"dns {name}") for name in "abc"]
+    points = [value(series, "quorate_signpost_points_here", group="pg-main", signpost=f"dns {name}") for name in "abc"]
     assert points == [1, 0, None]
     states = [(s, t) for s in CircuitState for t in "ab" if value(series, "quorate_circuit_state", target=f"dns {t}", state=s.value)]
     assert states == [(CircuitState.CLOSED, "a"), (CircuitState.OPEN, "b")]

@@ -34,7 +34,7 @@ def test_an_agent_that_is_killed_comes_back_as_another_life() -> None:
     assert host.agent is None
     world.run_until(1.0)
     assert host.agent is not None
-    assert host.life.incarnation != first.incarnation
+    assert host.agent.incarnation != first.incarnation
 
 
 def test_it_can_stay_dead() -> None:

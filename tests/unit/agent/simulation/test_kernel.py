@@ -17,7 +17,7 @@ def test_the_door_shuts_when_its_lease_ends() -> None:
     world.run_until(1.9)
     assert port.admits_clients
     world.run_until(2.1)
-    assert not port.lets_clients_in
+    assert not port.admits_clients
     assert port.read().state is PortFilterState.CLOSED
 
 
@@ -50,8 +50,8 @@ def test_an_address_lives_for_whole_seconds_rounded_up() -> None:
     assert address.is_assigned
     world.run_until(2.1)
     assert not address.is_assigned
-    address.put(None)
+    address.assign(None)
     world.run_until(500.0)
-    assert address.stands
-    address.take()
-    assert not address.stands
+    assert address.is_assigned
+    address.remove()
+    assert not address.is_assigned

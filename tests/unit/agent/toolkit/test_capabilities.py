@@ -51,5 +51,5 @@ def test_children_inherit_nothing_but_what_is_lent() -> None:
     assert seen["own"]["CapEff"] & NET_ADMIN
     assert seen["own"]["CapEff"] & NET_RAW
     assert (seen["child"]["CapAmb"], seen["child"]["CapEff"]) == (0, 0)
-    assert (seen["lent"]["CapAmb"], seen["lent"]["CapEff"]) == (NET_ADMIN, NET_ADMIN)
+    assert (seen["inherited_by_children"]["CapAmb"], seen["lent"]["CapEff"]) == (NET_ADMIN, NET_ADMIN)
     assert seen["after"]["CapAmb"] == 0

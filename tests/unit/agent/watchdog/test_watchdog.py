@@ -285,13 +285,13 @@ def test_a_fault_of_a_turn_does_not_end_it(tmp_path: Path) -> None:
     code = f"""
 import sys; sys.path.append({str(ROOT)!r})
 from agent.watchdog import guard, watchdog
-really, left = guard.Guard.turn, [3]
-def turn(self):
+really, left = guard.Guard.enforce, [3]
+def enforce(self):
     if left[0]:
         left[0] -= 1
         raise RuntimeError("a fault of ours")
     really(self)
-guard.Guard.turn = turn
+guard.Guard.enforce = enforce
 sys.exit(watchdog.main(["--state-dir", {str(tmp_path)!r}]))
 """
     with subprocess.Popen([sys.executable, "-I", "-S", "-c", code], stderr=subprocess.PIPE, text=True) as process:

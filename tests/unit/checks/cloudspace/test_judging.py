@@ -32,7 +32,7 @@ def reading(
 ) -> Reading:
     facts = CloudspaceFacts("alpha-east", service_answers=service, pools=pools_of(provider, cluster), cluster=cluster, provider=provider)
     failure = SILENT if cluster is None else None
-    given: dict[str, object] = {"api_failure": failure, "known": ProviderState(provider), **more}
+    given: dict[str, object] = {"api_failure": failure, "provider_state": ProviderState(provider), **more}
     return Reading(facts, **given)  # type: ignore[arg-type]  # each test names its own
 
 
@@ -99,7 +99,7 @@ SITUATIONS = [
         "alpha-east reports an error right after creation; this often clears by itself",
     ),
     (
-        reading(new("Error", 49, reason="ClusterConfigureError"), None, known=ProviderState(errors=3)),
+        reading(new("Error", 49, reason="ClusterConfigureError"), None, provider_state=ProviderState(errors=3)),
         "unhealthy",
         "alpha-east has had no working cluster for 49 min (the provider reports ClusterConfigureError)",
     ),
@@ -109,17 +109,17 @@ SITUATIONS = [
         "the access has expired",
     ),
     (
-        reading(known=ProviderState(READY, Failure(Reason.LOGIN, "the provider rejects the token"))),
+        reading(provider_state=ProviderState(READY, Failure(Reason.LOGIN, "the provider rejects the token"))),
         "unknown",
         "the provider rejects the token",
     ),
     (
-        reading(known=ProviderState(READY, SILENT, unreachable_s=3 * MIN)),
+        reading(provider_state=ProviderState(READY, SILENT, unreachable_s=3 * MIN)),
         "unknown",
         "the provider's API has been failing for 3 min; last known state: ready",
     ),
     (
-        reading(None, known=ProviderState(None, Failure(Reason.LOCAL, "there is no cloudspace alpha-east"))),
+        reading(None, provider_state=ProviderState(None, Failure(Reason.LOCAL, "there is no cloudspace alpha-east"))),
         "unknown",
         "there is no cloudspace alpha-east",
     ),
@@ -127,7 +127,7 @@ SITUATIONS = [
     (reading(replace(READY, phase="Rebalancing")), "unknown", 'alpha-east reports the unrecognised state "Rebalancing"'),
     (reading(cluster=LOST_NODE), "degraded", "alpha-east has 2 of 3 nodes ready; node-2 stopped reporting 11 min ago"),
     (
-        reading(cluster=None, service=False, known=ProviderState(None, SILENT)),
+        reading(cluster=None, service=False, provider_state=ProviderState(None, SILENT)),
         "unhealthy",
         (
             "the provider itself may be down: alpha-east, its service and the provider's API are unreachable,"
@@ -151,14 +151,14 @@ def test_the_situations_that_must_be_told_apart(found: Reading, status: str, sen
 @pytest.mark.parametrize(
     ("found", "status", "words"),
     [
-        (reading(known=ProviderState(READY, SILENT, unreachable_s=MIN)), "healthy", "is ready"),
-        (reading(None, known=ProviderState(None, SILENT)), "unknown", "cannot query the provider: it gave no answer"),
+        (reading(provider_state=ProviderState(READY, SILENT, unreachable_s=MIN)), "healthy", "is ready"),
+        (reading(None, provider_state=ProviderState(None, SILENT)), "unknown", "cannot query the provider: it gave no answer"),
         (reading(replace(READY, phase="Rebalancing"), WAITS), "unhealthy", "cannot start new pods"),
         (reading(replace(READY, phase="Rebalancing"), None), "unhealthy", "gave no answer"),
-        (reading(replace(READY, phase="Error"), known=ProviderState(errors=9)), "degraded", "reports Error, but 3 nodes are still ready"),
+        (reading(replace(READY, phase="Error"), provider_state=ProviderState(errors=9)), "degraded", "reports Error, but 3 nodes are still ready"),
         (reading(replace(READY, phase="Provisioning")), "healthy", "is ready"),
-        (reading(new("Error", 49), None, known=ProviderState(errors=2)), "unknown", "if the error persists"),
-        (reading(replace(READY, phase="Error"), None, known=ProviderState(errors=3, failing_s=4 * MIN)), "unhealthy", "for 4 min"),
+        (reading(new("Error", 49), None, provider_state=ProviderState(errors=2)), "unknown", "if the error persists"),
+        (reading(replace(READY, phase="Error"), None, provider_state=ProviderState(errors=3, failing_s=4 * MIN)), "unhealthy", "for 4 min"),
         (reading(bid(won=3, created_wall_s=NOW - 8 * MIN), nodes(0)), "unhealthy", "no nodes yet after 8 min"),
         (reading(None, Cluster(NOW)), "unhealthy", "has no nodes"),
         (
@@ -168,7 +168,7 @@ def test_the_situations_that_must_be_told_apart(found: Reading, status: str, sen
         ),
         (reading(None, replace(THREE, nodes=LOST_NODE.nodes[2:])), "unhealthy", "has no ready node; node-2 stopped reporting 11 min ago"),
         (
-            reading(replace(READY, phase="Deleting"), known=ProviderState(READY, SILENT, unreachable_s=9 * MIN)),
+            reading(replace(READY, phase="Deleting"), provider_state=ProviderState(READY, SILENT, unreachable_s=9 * MIN)),
             "unknown",
             "last known state: ready",
         ),

@@ -65,7 +65,7 @@ class Server:
     def __post_init__(self) -> None:
         upstreams = {name: Upstream(name, "127.0.0.1", 5433 if name == "pg2" else 1) for name in ("pg2", "pg3", "pg4")}
         self.reader = PostgresReader(instance(node="pg1", data_dir=self.data_dir), upstreams, lambda _: self.found, self.clock)
-        for name in ("_connect", "_floors", "_read_files"):
+        for name in ("_connect", "_minimum_settings", "_read_files"):
             setattr(self.reader, name, getattr(self, name))
         self.reader._oldest_process_age_s = lambda: self.oldest_s
         self.reader._history = lambda t: (Branch(t - 1, 90),)
@@ -80,7 +80,7 @@ class Server:
             await asyncio.Event().wait()
         return cast("Connection", self)
 
-    async def _floors(self) -> dict[str, int]:
+    async def _minimum_settings(self) -> dict[str, int]:
         return {"max_connections": 100, "max_wal_senders": 10}
 
     async def _read_files(self) -> OfflineStatus:

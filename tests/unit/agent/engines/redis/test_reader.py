@@ -75,7 +75,7 @@ class Server:
         self.reader._oldest_process_age_s = lambda: self.oldest_s
         self.reader._is_sealed = lambda: True
         self.reader._aof = AofTracker(lambda *place: self.noted.append(place), lambda: self.date, ShiftedClock())
-        self.reader._acl_probe = SimpleNamespace(refusal=self._refusal)
+        self.reader._acl_probe = SimpleNamespace(denied_command=self._refusal)
 
     async def _info(self, timeout_s: float) -> str:
         assert timeout_s == 1.0

@@ -83,7 +83,9 @@ def test_every_view_and_memory_comes_back_as_it_was(view: View, memory: Memory, 
 def test_a_command_in_a_record_is_told_by_its_class() -> None:
     raw = to_json(RECORD)
     assert isinstance(raw, dict)
-    assert raw["commands"] == [{"class": "FenceService", "epoch": 3, "cause": "the lease ran out", "hands_over": False, "position": None}]
+    assert raw["commands"] == [
+        {"class": "FenceService", "epoch": 3, "cause": "the lease ran out", "releases_lease": False, "position": None}
+    ]
 
 
 def test_a_record_of_before_a_field_was_added_is_still_read() -> None:

@@ -78,7 +78,7 @@ async def test_a_new_situation_is_news(kept: Kept) -> None:
 
 async def test_the_rule_is_the_one_whose_sentence_is_told(kept: Kept) -> None:
     decision = decide(Memory(), leading_view(), NOW)
-    busy = replace(decision.rules[0], name="lease-busy", sentence="One at a time.")
+    busy = replace(decision.rules[0], name="lease-busy", sentence="One at a time.", is_waiting=True)
     acting = replace(decision.rules[0], name="fence-hung", sentence="It hangs.")
     kept.recorder.on_decision(leading_view(), replace(decision, rules=(busy, acting)), NOW)
     (kept_record,) = await kept.records()

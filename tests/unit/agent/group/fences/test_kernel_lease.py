@@ -228,7 +228,7 @@ async def test_a_door_that_must_stand_stays_where_it_is(strict: Stand, monkeypat
 
 
 async def test_a_door_that_cannot_even_be_taken_away_is_told(stand: Stand, monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("renew", "undo"):
+    for name in ("renew", "uninstall"):
         monkeypatch.setattr(Port, name, breaks)
     await stand.lease.arm(7, stand.in_s(30.0))
     assert stand.told == (False, None, "the packet filter refused: no memory")

@@ -73,29 +73,29 @@ CASES: list[tuple[dict[str, Any], list[str]]] = [
     ({"history": history(HistoryReason.CRASHED, 3600)}, []),
     ({"history": history(HistoryReason.FORMED, 1)}, []),
     ({"history": history(HistoryReason.UNPAUSED, 1)}, []),
-    ({"history": history(HistoryReason.SWITCHOVER, 1), "conditions": replace(KILL, ignores_recent_change=True)}, []),
-    ({"group": replace(GROUP, paused=True), "conditions": replace(KILL, ignores_recent_change=True)}, ["not paused"]),
+    ({"history": history(HistoryReason.SWITCHOVER, 1), "options": replace(KILL, ignores_recent_change=True)}, []),
+    ({"group": replace(GROUP, paused=True), "options": replace(KILL, ignores_recent_change=True)}, ["not paused"]),
     ({"document": replace(DOCUMENT, gates=(replace(GATE, state="closed"),))}, ["gate"]),
     ({"document": replace(DOCUMENT, gates=())}, ["gate"]),
     ({"document": replace(DOCUMENT, backups=(replace(BACKUPS, status="degraded"),))}, ["backups"]),
     ({"document": replace(DOCUMENT, backups=(replace(BACKUPS, group="other"),))}, ["backups"]),
     ({"group": replace(GROUP, durability="async")}, ["data loss"]),
     ({"group": replace(GROUP, sync_set=())}, ["data loss"]),
-    ({"group": replace(GROUP, durability="async"), "conditions": replace(KILL, allows_data_loss=True)}, []),
-    ({"group": replace(GROUP, durability="async"), "conditions": replace(KILL, is_kill=False)}, []),
+    ({"group": replace(GROUP, durability="async"), "options": replace(KILL, allows_data_loss=True)}, []),
+    ({"group": replace(GROUP, durability="async"), "options": replace(KILL, is_kill=False)}, []),
     ({"group": replace(GROUP, durability="async", engine="service")}, []),
-    ({"group": replace(GROUP, failover_possible=False), "conditions": SITE}, []),
-    ({"conditions": replace(SITE, move_refusal="w1 cannot be promoted")}, ["site"]),
+    ({"group": replace(GROUP, failover_possible=False), "options": SITE}, []),
+    ({"options": replace(SITE, move_refusal="w1 cannot be promoted")}, ["site"]),
     ({"document": beside("site-drill")}, ["other work"]),
-    ({"document": beside("site-drill"), "conditions": SITE}, []),
-    ({"document": beside("kill-drill"), "conditions": SITE}, ["other work"]),
-    ({"document": beside("backup"), "conditions": SITE}, []),
+    ({"document": beside("site-drill"), "options": SITE}, []),
+    ({"document": beside("kill-drill"), "options": SITE}, ["other work"]),
+    ({"document": beside("backup"), "options": SITE}, []),
 ]
 
 
 @pytest.mark.parametrize(("changes", "failed"), CASES)
 def test_each_guard_fails_alone_and_is_named(changes: dict[str, Any], failed: list[str]) -> None:
-    arguments: dict[str, Any] = {"document": DOCUMENT, "group": GROUP, "history": (), "conditions": KILL} | changes
+    arguments: dict[str, Any] = {"document": DOCUMENT, "group": GROUP, "history": (), "options": KILL} | changes
     guards = evaluate(**arguments)
     assert [guard.name for guard in guards if guard.problem] == failed
     assert [guard.name for guard in guards if f'"{guard.name}"' in refusal(guards)] == failed

@@ -1,4 +1,4 @@
-"""Every action that a folder of `actions` defines, so that a contract's suite leaves none out."""
+"""Finds every action that a package in `actions` defines, so that a contract suite can verify that it covers all of them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from actions.instance_action import InstanceAction
 
 
 def actions_in(folder: ModuleType) -> Iterator[type[InstanceAction]]:
-    """Those that can be made."""
+    """Yield the concrete action classes that are defined in the modules of `package`."""
     for found in pkgutil.iter_modules(folder.__path__):
         module = importlib.import_module(f"{folder.__name__}.{found.name}")
         for kind in vars(module).values():

@@ -1,4 +1,4 @@
-"""Short ways to call a coordinator in tests, each with its own deadline and its own verdict."""
+"""Helpers that call a coordinator with a timeout and assert the expected outcome."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ async def commit(coordinator: Coordinator, *operations: Operation) -> int:
 
 
 async def refuse(coordinator: Coordinator, *operations: Operation) -> Refused:
-    """The transaction is refused and changes nothing."""
+    """Assert that the transaction is refused and changes nothing, and return the refusal."""
     before = await coordinator.read("", TIMEOUT_S)
     outcome = await coordinator.transact(operations, TIMEOUT_S)
     assert isinstance(outcome, Refused), outcome
@@ -36,7 +36,7 @@ async def entry_of(coordinator: Coordinator, key: str) -> Entry:
 
 
 async def begin_wait(coordinator: Coordinator, folder: str, index: int) -> asyncio.Task[Snapshot]:
-    """A wait that is under way: its first look at the store is over when those readings are."""
+    """Start a blocking wait and return its task. The extra reads give the wait time to finish its first read of the store."""
     task = asyncio.create_task(coordinator.wait(folder, index, 60))
     for _ in range(3):
         await coordinator.read(folder, TIMEOUT_S)

@@ -1,4 +1,4 @@
-"""Another process that uses the same coordinator and says what it did: `python -m tests.contract.client ADDRESS TASK ARGUMENT`."""
+"""A separate process that uses the same coordinator and prints what it did: `python -m tests.contract.client ADDRESS TASK ARGUMENT`."""
 
 from __future__ import annotations
 
@@ -21,13 +21,15 @@ GROUP = "pg"
 
 
 async def connect(address: str) -> Coordinator:
-    """A client of the coordinator at `address`, as a factory of conftest.py names it."""
+    """Return a client of the coordinator at `address`, which is the address of a CoordinatorFactory in conftest.py."""
     kind, _, where = address.partition(":")
     if kind == "local":
         return await LocalCoordinator.open(Path(where), SystemClock())
     assert kind == "consul", f"no coordinator of kind {kind}"
     from agent.coordination.consul.access import Access, ConsulConfig  # noqa: PLC0415
-    from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415 - half a second that the local one's many processes spare
+
+    # The import takes half a second, which the many processes of the local coordinator can skip.
+    from agent.coordination.consul.coordinator import ConsulCoordinator  # noqa: PLC0415
 
     place = ConsulConfig(**json.loads(where))
     return ConsulCoordinator(place, Access(place), SystemClock())
@@ -39,12 +41,12 @@ def say(what: object) -> None:
 
 
 def record_of(holder: str, epoch: int, sequence: int = 1, state: LeaseState = LeaseState.HELD, nonce: str = "n") -> LeaseRecord:
-    """A plain record of the group `pg`."""
+    """Return a lease record of the group `pg` with default terms."""
     return LeaseRecord(GROUP, holder, "boot-1", epoch, sequence, nonce, Terms(5.0, 0.5), state, ("a", "b", "c"), 2)
 
 
 async def hold(coordinator: Coordinator, key: str) -> None:
-    """Open a session, lock the key, say the session's id, and stay until killed."""
+    """Open a session, lock the key, print the session id, and wait until killed."""
     session = await coordinator.open_session("child")
     assert isinstance(await coordinator.transact((Operation(Verb.LOCK, key, session=session, value=b"child"),), TIMEOUT_S), Committed)
     say(session)
@@ -52,7 +54,7 @@ async def hold(coordinator: Coordinator, key: str) -> None:
 
 
 async def set_when_told(coordinator: Coordinator, key: str) -> None:
-    """Say `ready`, then write the key once for each line of input, saying the index each time."""
+    """Print `ready`, then write the key once for each line of input and print the new index."""
     say("ready")
     while line := await asyncio.to_thread(sys.stdin.readline):
         outcome = await coordinator.transact((Operation(Verb.SET, key, value=line.strip().encode()),), TIMEOUT_S)
@@ -61,7 +63,7 @@ async def set_when_told(coordinator: Coordinator, key: str) -> None:
 
 
 async def write_for_ever(coordinator: Coordinator, folder: str) -> None:
-    """Write two keys with one number in each transaction, for ever, saying each number that was committed."""
+    """Write the same number to two keys in one transaction, endlessly, and print each number that was committed."""
     session = await coordinator.open_session("writer")
     for number in count(1):
         value = str(number).encode()
@@ -79,7 +81,7 @@ async def write_for_ever(coordinator: Coordinator, folder: str) -> None:
 
 
 async def race(coordinator: Coordinator, rounds: str) -> None:
-    """Try to take over each epoch in turn from whoever has it; say which were won, and how many attempts were refused."""
+    """Try to take over each epoch from its current holder. Print the epochs that were won and the number of refused attempts."""
     session = await coordinator.open_session("racer")
     refused = 0
     epoch = 1
@@ -87,7 +89,7 @@ async def race(coordinator: Coordinator, rounds: str) -> None:
     while epoch <= int(rounds):
         snapshot = await coordinator.read(f"{GROUP}/", TIMEOUT_S)
         if lease_key(GROUP) not in snapshot.entries:
-            continue  # nobody has fired the gun yet
+            continue  # the test has not started the race yet
         entry = snapshot.entries[lease_key(GROUP)]
         vote = snapshot.entries[vote_key(GROUP, "c")]
         seen = decode_record(entry.value).epoch
@@ -114,5 +116,5 @@ async def main(address: str, task: str, argument: str) -> None:
 
 
 if __name__ == "__main__":
-    structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))  # standard output says what the task did
+    structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))  # stdout is reserved for the task's output
     asyncio.run(main(*sys.argv[1:4]))

@@ -1,4 +1,4 @@
-"""The coordinators that the contract suite runs on. Another one joins by one more name in FACTORIES and one more kind in client.py."""
+"""The coordinators that the contract suite runs on. To add one, add its name to FACTORIES and handle its type in client.py."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ ROOT = Path(__file__).parents[2]
 
 @dataclass(frozen=True, slots=True)
 class CoordinatorFactory:
-    """One empty store. `kill_session`: the session of a killed process ends within a second; else only with its own time to live.
+    """An empty store.
 
-    `rounds`: how often the long tests do the same: what is tried against three real servers costs more than against a file.
+    `kill_session` is true if the session of a killed process ends within a second, and false if it lasts until its TTL expires. `rounds` is
+    the number of repetitions in the long tests; it is lower for three real servers than for a local file.
     """
 
     address: str
@@ -37,7 +38,7 @@ Connect = Callable[[], Awaitable[Coordinator]]
 StartClient = Callable[[str, str], Awaitable[asyncio.subprocess.Process]]
 FACTORIES = ("local", "consul", "consul-with-acl")
 CALM = 3
-"""As raft_multiplier: nothing here is about elections, and none should come because other tests keep the machine busy."""
+"""These tests are not about Consul's elections, so a machine that is busy with other tests must not cause one."""
 POLICY = ROOT / "config" / "consul" / "policy.hcl"
 
 
@@ -56,14 +57,14 @@ def _on(cluster: ConsulCluster, prefix: str, token: str | None) -> CoordinatorFa
 
 @pytest.fixture(scope="session")
 def consul() -> Iterator[Callable[[], CoordinatorFactory]]:
-    """Three servers for all tests of this worker; each test has a folder of its own."""
+    """Three Consul servers, shared by all tests of this worker. Each test gets its own key prefix."""
     with loopback_cluster(require_part("Consul"), raft_multiplier=CALM) as cluster:
         yield lambda: _on(cluster, f"test-{secrets.token_hex(6)}", None)
 
 
 @pytest.fixture(scope="session")
 def consul_with_acl() -> Iterator[Callable[[], CoordinatorFactory]]:
-    """The same with access control: each test has a token with exactly the rights that config/consul gives to quorate."""
+    """Like `consul`, but with ACLs. Each test gets a token with exactly the privileges that config/consul grants to quorate."""
     with loopback_cluster(require_part("Consul"), acl=Acl(), raft_multiplier=CALM) as cluster:
 
         def make() -> CoordinatorFactory:
@@ -75,7 +76,7 @@ def consul_with_acl() -> Iterator[Callable[[], CoordinatorFactory]]:
 
 @pytest.fixture
 async def connect_client(coordinator_factory: CoordinatorFactory) -> AsyncIterator[Connect]:
-    """Makes clients of the store in this process; they are closed after the test."""
+    """A function that creates clients of the store in this process. They are closed after the test."""
     async with AsyncExitStack() as stack:
 
         async def make() -> Coordinator:
@@ -93,7 +94,7 @@ async def coordinator(connect_client: Connect) -> Coordinator:
 
 @pytest.fixture
 async def start_client(coordinator_factory: CoordinatorFactory) -> AsyncIterator[StartClient]:
-    """Starts processes that use the same store (client.py); what still runs after the test is killed."""
+    """A function that starts client.py processes on the same store. Those still running after the test are killed."""
     started: list[asyncio.subprocess.Process] = []
 
     async def start(task: str, argument: str) -> asyncio.subprocess.Process:

@@ -1,7 +1,7 @@
-"""Who keeps DNS names, as the contract of signposts needs it: a signpost of ours, another hand, and what clients are told.
+"""Harnesses for the DNS providers in the endpoint contract: each creates endpoints, edits records manually and resolves the name.
 
-A provider joins the contract by the `KEEPERS` of its own unit test. All are real servers but two: Route 53 is moto's, over HTTP, and
-Cloudflare is tests/servers/cloudflare.
+A provider joins the contract through `HARNESSES` in its unit test. All are real servers except two: Route 53 is moto over HTTP, and
+Cloudflare is the fake in tests/servers/cloudflare.py.
 """
 
 from __future__ import annotations
@@ -25,32 +25,32 @@ ADDRESSES: Mapping[str, tuple[str, ...]] = {
     "pg3": ("192.0.2.13", "2001:db8::13"),
 }
 ALIASES: Mapping[str, tuple[str, ...]] = {"east": ("lb.east.invalid",), "west": (f"ns1.{ZONE}",)}
-"""By site: a host name outside the zone, and one inside it, which name servers resolve in the same answer."""
+"""CNAME targets by site: one outside the zone, and one inside it, which name servers resolve in the same response."""
 COMMON: Mapping[str, Any] = {"name": "db", "addresses": {**ADDRESSES, **ALIASES}}
 
 
 class Keeper(abc.ABC):
-    """One provider with an empty zone. Everything but the signpost blocks: it is another program's doing."""
+    """A DNS provider with an empty zone. Its methods block, because they represent the actions of other programs."""
 
     compares = True
-    """Whether it changes nothing when something else stands there than was read."""
+    """Whether the provider rejects an update if the records have changed since they were read."""
     has_aliases = True
 
     @abc.abstractmethod
     def endpoint(self, *, secret: str | None = None) -> LeaderEndpoint:
-        """A new one; `secret`: a wrong one."""
+        """Return a new endpoint. Pass `secret` to give it wrong credentials."""
 
     @abc.abstractmethod
     def told(self) -> set[str]:
-        """The addresses that a client is told, or the target of the CNAME with or without its final dot."""
+        """Return the addresses that a client resolves, or the CNAME target with or without its final dot."""
 
     @abc.abstractmethod
     def by_hand(self, address: str, mark: str | None = None) -> None:
-        """Another hand: the IPv4 address is this one, all else stays; `mark`: and so says the epoch's record."""
+        """Set the IPv4 address as an operator would, and the epoch's TXT record if `epoch_text` is given. Leave other records unchanged."""
 
     @abc.abstractmethod
     def stop(self) -> None:
-        """It answers no more."""
+        """Stop the provider, so that it no longer responds."""
 
 
 def told_by(address: str, port: int) -> set[str]:
@@ -58,13 +58,13 @@ def told_by(address: str, port: int) -> set[str]:
 
 
 def send(method: str, url: str, body: object, headers: Mapping[str, str]) -> None:
-    request = urllib.request.Request(url, json.dumps(body).encode(), dict(headers), method=method)  # noqa: S310 - our own server
+    request = urllib.request.Request(url, json.dumps(body).encode(), dict(headers), method=method)  # noqa: S310 - a local test server
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=240):
         pass
 
 
 def blocking(make: Callable[[Path], Any]) -> Callable[[Path], AbstractAsyncContextManager[Keeper]]:
-    """One that is started and stopped without a loop."""
+    """Wrap a harness factory that is a synchronous context manager in an asynchronous one."""
 
     @asynccontextmanager
     async def running(folder: Path) -> AsyncIterator[Keeper]:
@@ -75,4 +75,4 @@ def blocking(make: Callable[[Path], Any]) -> Callable[[Path], AbstractAsyncConte
 
 
 Keepers = Mapping[str, Callable[[Path], AbstractAsyncContextManager[Keeper]]]
-"""Each of them running, by its name: the provider, and where it is tried on a second server, what that is."""
+"""Harness factories by name. The name is the provider, followed by the server if the provider is tested on more than one."""

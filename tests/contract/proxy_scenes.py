@@ -1,6 +1,6 @@
-"""What each kind of proxy is tried in: the real server that it turns, two nodes behind it, and a client that asks its way.
+"""Harnesses for the proxy types: the real proxy, two nodes behind it, and a client that connects through it.
 
-A kind joins the contract by its own `Scene` in its own unit test.
+A proxy type joins the contract by defining a `ProxyHarness` in its unit test.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from tests.servers.named_backend import named_backend
 
 NODES = ("pg1", "pg2")
 TIMEOUT = "10s"
-"""On a busy machine nothing here is given up too soon."""
+"""Long enough that nothing times out on a busy machine."""
 DNS_PORT = 8600
 
 
 class Scene(abc.ABC):
-    """One kind, and what clients see of it."""
+    """A running proxy of one type, as its clients see it."""
 
     turned_by: ClassVar[type[AnyEndpoint]]
     compares = True
-    """Whether the system keeps the epoch, so that a newer one wins."""
+    """Whether the proxy stores the epoch, so that a newer epoch wins."""
 
     def __init__(self, stack: ExitStack) -> None:
         self.stack = stack
@@ -37,45 +37,45 @@ class Scene(abc.ABC):
         self._epochs = count(9_999_000_000)  # a recovery sets the epoch to a Unix time
 
     def backends(self) -> Mapping[str, int]:
-        """The nodes' service: it says which one answers."""
+        """Start a backend for each node that replies with the node's name, and return their ports."""
         return {node: self.stack.enter_context(named_backend(node)) for node in NODES}
 
     def leader(self, node: str, epoch: int | None = None) -> Leader:
-        """This node, elected just now."""
+        """Return `node` as a newly elected leader."""
         return Leader("pg-main", epoch or next(self._epochs), node, "127.0.0.1", self.ports[node])
 
     def endpoint(self, timeout: str = TIMEOUT) -> AnyEndpoint:
-        """A new one, as an agent that was just started has it."""
+        """Return a new endpoint, like that of an agent that has just started."""
         return self.turned_by(self.turned_by.options_model.model_validate({**self.options(), "timeout": timeout}))
 
     @abc.abstractmethod
     def options(self) -> Mapping[str, object]:
-        """As quorate.yaml has them."""
+        """Return the endpoint's options as they are written in quorate.yaml."""
 
     @abc.abstractmethod
     def reached(self) -> str | None:
-        """The node that a new client reaches; None: nobody, or not all clients the same."""
+        """Return the node that a new client reaches, or None if there is none or clients reach different nodes."""
 
     def is_served(self) -> bool:
-        """Whether clients get an answer at all just now."""
+        """Return whether clients currently get any response."""
         return self.reached() is not None
 
     @abc.abstractmethod
     def spoil(self) -> None:
-        """Undo a part of the last turn by hand."""
+        """Manually undo a part of the last update."""
 
     @abc.abstractmethod
     def restart(self) -> None:
-        """The system that sends clients dies and is started again."""
+        """Kill the proxy and start it again."""
 
     @abc.abstractmethod
     @contextmanager
     def out_of_order(self) -> Iterator[None]:
-        """What the signpost asks does not answer."""
+        """Make the API that the endpoint uses unresponsive for the duration of the block."""
 
 
 class ConsulScene(Scene):
-    """One Consul."""
+    """A harness with a single Consul server."""
 
     def __init__(self, stack: ExitStack) -> None:
         super().__init__(stack)

@@ -1,6 +1,6 @@
-"""What every action keeps, whatever it changes: doing it twice is harmless, dying in it is mended by doing it again.
+"""The contract of Postgres actions: they are idempotent, and an interrupted action is completed by running it again.
 
-A new action joins by one row in SITUATIONS; one without a row fails.
+Every action needs an entry in SCENARIOS, or the suite fails.
 """
 
 from __future__ import annotations
@@ -42,13 +42,13 @@ class World:
 
 @dataclass(frozen=True)
 class Situation:
-    """Where an action is wanted: on whom, what has to happen first, and the action, made anew each time."""
+    """A scenario that calls for an action: the member it runs on, a factory for the action, and the preparation it needs."""
 
     who: str
     make: Callable[[World], PostgresAction[object]]
     before: Callable[[World], Awaitable[object]] | None = None
     steps: tuple[str, ...] = ()
-    """Those at which an agent may die. tests/integration/test_action_postgres_rejoin.py has each of a rewind and of a copy."""
+    """The steps at which the agent may crash. The integration tests of rejoining cover those of a rewind and of a copy."""
 
 
 async def stop_standby(world: World) -> None:
@@ -60,7 +60,7 @@ async def let_go(world: World) -> None:
 
 
 async def part_ways(world: World) -> None:
-    """The standby was promoted, and both wrote rows since."""
+    """Promote the standby, write rows on both servers, and kill the former primary."""
     await let_go(world)
     await world.standby.do(Promote(world.standby.instance, world.standby.session))
     for each in (world.primary, world.standby):
@@ -82,7 +82,7 @@ def the(who: str) -> Callable[[World], object]:
 
 
 def clone_without_repository(world: World) -> Clone:
-    """It falls back to a base backup. integration/test_restore.py has a clone from a repository."""
+    """Return a clone that falls back to a base backup. The integration tests of restores cover a clone from a repository."""
     return Clone(Stanza(world.primary.instance, "main", Path("/nowhere.conf")), world.primary.session, world.standby.upstream)
 
 
@@ -126,13 +126,13 @@ async def prepared(world: World, kind: type[PostgresAction[object]]) -> Situatio
 
 
 def test_every_action_is_in_this_suite() -> None:
-    kinds = set(actions_in(postgres)) - {Unseal}  # it is for whoever leaves quorate, and tried where somebody does
+    kinds = set(actions_in(postgres)) - {Unseal}  # Unseal is only used when a server leaves quorate, and is tested there
     assert kinds == set(SITUATIONS)
 
 
 @pytest.mark.parametrize("kind", KINDS)
 async def test_applied_it_is_done_and_twice_is_harmless(world: World, kind: type[PostgresAction[object]]) -> None:
-    """And it never leaves a standby writable, but for the one that is to do that."""
+    """No action except Promote may leave the standby writable."""
     situation = await prepared(world, kind)
     who: Member = getattr(world, situation.who)
     assert not await who.has(situation.make(world))

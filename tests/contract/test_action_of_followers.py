@@ -1,6 +1,6 @@
-"""What every action on what follows the leader keeps: done twice it is harmless, cancelled it is mended by the next.
+"""The contract of client routing actions: they are idempotent, and a cancelled action is completed by running it again.
 
-The sibling of test_action.py, for actions that need no Postgres: a VIP in a network of the test's own, and hooks.
+This is the counterpart of test_action.py for actions that need no Postgres: a VIP in a private network namespace, and hooks.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ VIPS = (Vip(ip_interface("192.0.2.100/24")), Vip(ip_interface("2001:db8::64/64")
 
 @dataclass(frozen=True)
 class Situation:
-    """`do`: the action. `before`: what has to be so first. `stands`: which address does afterwards; `others`: which does not."""
+    """An action (`run`), its preparation, and the addresses that must be `present` and `absent` afterwards."""
 
     do: Callable[[], Awaitable[object]]
     before: Callable[[], None] = lambda: None
@@ -42,8 +42,8 @@ def by_hand(one: Vip) -> Callable[[], None]:
 
 
 SITUATIONS: Mapping[str, Situation] = {
-    **{f"raise {one.text}": Situation(lambda one=one: NetlinkVip(one).assign(GUARD, lambda: 5.0), stands=(one,)) for one in VIPS},  # type: ignore[misc]
-    **{f"drop {one.text}": Situation(lambda one=one: NetlinkVip(one).remove(), by_hand(one), others=(one,)) for one in VIPS},  # type: ignore[misc]
+    **{f"assign {one.text}": Situation(lambda one=one: NetlinkVip(one).assign(GUARD, lambda: 5.0), stands=(one,)) for one in VIPS},  # type: ignore[misc]
+    **{f"remove {one.text}": Situation(lambda one=one: NetlinkVip(one).remove(), by_hand(one), others=(one,)) for one in VIPS},  # type: ignore[misc]
     "run a hook": Situation(lambda: run_hook((sys.executable, "-c", "print(1)"), 20.0, OCCASION, GUARD)),
 }
 ALL = pytest.mark.parametrize("situation", SITUATIONS.values(), ids=SITUATIONS)

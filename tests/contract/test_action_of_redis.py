@@ -1,6 +1,6 @@
-"""What every action keeps, for those on Redis: doing it twice is harmless, and dying in it is mended by doing it again.
+"""The contract of Redis actions: they are idempotent, and an interrupted action is completed by running it again.
 
-A new action joins by one row in SITUATIONS; one without a row fails.
+Every action needs an entry in SCENARIOS, or the suite fails.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ async def let_go(world: World) -> None:
 
 @dataclass(frozen=True)
 class Situation:
-    """Where an action is wanted: on whom, made anew each time, what has to happen first, and the steps at which an agent may die."""
+    """A scenario that calls for an action: its member, a factory, the steps at which the agent may crash, and the preparation."""
 
     who: str
     make: Callable[[World], RedisAction[Any]]
@@ -66,7 +66,7 @@ DYING = [pytest.param(kind, step, id=f"{kind.__name__}-{step}") for kind, situat
 
 
 class Crash(BaseException):
-    """The agent died right before this step."""
+    """Simulates a crash of the agent immediately before a step."""
 
 
 @pytest.fixture

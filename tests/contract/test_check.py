@@ -1,4 +1,4 @@
-"""What every kind of check keeps, whatever it asks. A kind that asks a port joins by `options_at` in its own unit test."""
+"""The contract of every check type. A type that probes a port joins it by defining `options_at` in its unit test."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ OWN = tuple(kind for kind in known_kinds() if load_kind(kind).__module__.startsw
 
 
 def _options_at(kind: str) -> Callable[[str, int], dict[str, object]] | None:
-    """What the kind's own test says: `options_at(host, port)`; None: it asks this host, and no port."""
+    """Return `options_at(host, port)` from the type's unit test, or None if the type checks the local host and not a port."""
     module = load_kind(kind).__module__.rpartition(".")
     return getattr(importlib.import_module(f"tests.unit.{module[0]}.test_{module[2]}"), "options_at", None)
 
 
 OPTIONS = {kind: options for kind in OWN if (options := _options_at(kind)) is not None}
 ONLY_CONNECTS = {"tcp"}
-"""Kinds that say nothing and expect nothing to be said: for them a hung target is one that takes no connection."""
+"""Types that neither send nor expect data. For them, a hung target is one that accepts no connection."""
 CASES = [(kind, level) for kind in OPTIONS for level in sorted(load_kind(kind).levels)]
 
 
@@ -69,7 +69,7 @@ def assert_well_formed(result: Result) -> None:
 
 
 def descriptors() -> set[str]:
-    """This process's open sockets, by inode."""
+    """Return the open sockets of this process, identified by inode."""
     found = set()
     for entry in Path("/proc/self/fd").iterdir():
         try:
@@ -127,7 +127,7 @@ def test_options_do_not_change_and_show_no_secret(kind: str) -> None:
 
 @pytest.mark.parametrize(("kind", "level"), CASES)
 async def test_a_hung_target_is_unhealthy_at_the_deadline(kind: str, level: Level) -> None:
-    """On a busy machine there may be no time to ask in."""
+    """The timeout is raised step by step, because on a busy machine a short one may expire before the probe is sent."""
     async with hung_target(kind) as port:
         for timeout_s in (0.3, 3.0, 30.0):
             began = time.monotonic()
@@ -171,7 +171,7 @@ async def test_nonsense_and_silence_are_the_targets_fault(kind: str, level: Leve
     assert words in result.sentence
 
 
-@pytest.mark.parametrize("every_byte", b"\x00\n\x15$*+-:EHNRS{\x80\xff")  # those that mean something in one of the protocols
+@pytest.mark.parametrize("every_byte", b"\x00\n\x15$*+-:EHNRS{\x80\xff")  # bytes that have a meaning in one of the protocols
 @pytest.mark.parametrize("kind", sorted(set(OPTIONS) - ONLY_CONNECTS))
 async def test_whatever_the_first_byte_there_is_a_result_in_time(kind: str, every_byte: int) -> None:
     async with answering(bytes([every_byte]) * 64) as port:
@@ -193,7 +193,7 @@ async def test_a_cancelled_probe_ends_at_once_and_leaves_nothing_behind(kind: st
         began = time.monotonic()
         with pytest.raises(asyncio.CancelledError):
             await running
-        assert time.monotonic() - began < PATIENCE_S, "it would have asked for 200 s"
+        assert time.monotonic() - began < PATIENCE_S, "without the cancellation the probe would run for 200 s"
         await check.close()
         del running
         await eventually_async(lambda: len(descriptors() - before) <= served(kind), what="sockets closed")
@@ -201,7 +201,7 @@ async def test_a_cancelled_probe_ends_at_once_and_leaves_nothing_behind(kind: st
 
 
 def served(kind: str) -> int:
-    """How many sockets (and tasks) the hung server itself holds for one client."""
+    """Return how many sockets (and tasks) the hung server holds for one client."""
     return 0 if kind in ONLY_CONNECTS else 1
 
 
@@ -222,7 +222,7 @@ async def test_a_check_may_be_used_again_after_a_failure_and_closed_twice(kind: 
         ("checks, checks.base, checks.loading", "'agent', 'actions'"),
         ("checks.network, checks.secret_file, checks.tls_trust", ""),
     ],
-    ids=["what a plugin needs", "what checks share"],
+    ids=["plugin API", "shared helpers"],
 )
 def test_nobody_pays_for_what_is_not_used(loaded: str, ours: str) -> None:
     script = f"import sys, {loaded}; print(sorted({{'psycopg', 'aiohttp', 'redis', 'docker', {ours}}} & set(sys.modules)))"

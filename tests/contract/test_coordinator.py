@@ -1,4 +1,4 @@
-"""What every coordinator promises. Nothing here depends on which one runs. The lease's own transactions: test_lease_transactions.py."""
+"""The contract of every coordinator, independent of its backend. The lease transactions are in test_lease_transactions.py."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ async def test_all_clients_name_the_same_store(connect_client: Connect) -> None:
     one = await connect_client()
     two = await connect_client()
     assert await one.identity() == await two.identity() != ""
-    place = one.description.split(";")[0]  # what one of them has learnt about the servers beyond that, the other may not know yet
+    place = one.description.split(";")[0]  # the rest describes the servers, which the other client may not know yet
     assert place == two.description.split(";")[0] != ""
 
 
@@ -63,7 +63,7 @@ async def test_every_key_of_a_transaction_has_its_index_and_indexes_grow(coordin
 
 @pytest.mark.parametrize("verb", [Verb.SET, Verb.CAS, Verb.LOCK])
 async def test_a_write_of_what_is_there_already_has_a_new_index(coordinator: Coordinator, verb: Verb) -> None:
-    """Else a write that was decided upon the old index could still come: a vote after its withdrawal."""
+    """Otherwise a delayed write that is based on the old index could still succeed, such as a vote after its withdrawal."""
     session = await coordinator.open_session("one") if verb is Verb.LOCK else None
     index = await commit(coordinator, Operation(Verb.CAS, KEY, index=0, value=b"same"))
     if verb is Verb.LOCK:
@@ -293,7 +293,7 @@ async def test_a_killed_process_loses_its_session_and_its_locks(
     coordinator: Coordinator, coordinator_factory: CoordinatorFactory, start_client: StartClient
 ) -> None:
     if not coordinator_factory.kill_session:
-        does_not_apply("here a session outlives its process until its time to live is over")
+        does_not_apply("with this coordinator a session outlives its process until its TTL expires")
     child = await start_client("hold", KEY)
     session = await line_from(child)
     held = await entry_of(coordinator, KEY)
@@ -301,7 +301,7 @@ async def test_a_killed_process_loses_its_session_and_its_locks(
     assert await coordinator.session_is_alive(session)
     mine = await coordinator.open_session("mine")
     await refuse(coordinator, Operation(Verb.LOCK, KEY, session=mine, value=b"mine"))
-    child.kill()  # and nobody waits for it yet: a zombie holds nothing
+    child.kill()  # not reaped yet, because a zombie must not hold a session either
 
     async def has_ended() -> bool:
         return not await coordinator.session_is_alive(session)
@@ -319,7 +319,7 @@ async def test_a_lock_finds_a_dead_holder_by_itself(
     coordinator: Coordinator, coordinator_factory: CoordinatorFactory, start_client: StartClient
 ) -> None:
     if not coordinator_factory.kill_session:
-        does_not_apply("here a session outlives its process until its time to live is over")
+        does_not_apply("with this coordinator a session outlives its process until its TTL expires")
     child = await start_client("hold", KEY)
     await line_from(child)
     mine = await coordinator.open_session("mine")
@@ -364,7 +364,7 @@ async def test_wait_wakes_for_a_change_of_another_client(connect_client: Connect
 
 
 async def test_wait_wakes_for_a_change_of_its_own_client(coordinator: Coordinator) -> None:
-    await put(coordinator, "pg/stays")  # in Consul any change may end the wait for an empty folder
+    await put(coordinator, "pg/stays")  # in Consul, any change may end a wait on an empty prefix
     before = await coordinator.read("pg/", TIMEOUT_S)
     waiting = await begin_wait(coordinator, "pg/", before.index)
     await put(coordinator, KEY)
@@ -380,7 +380,7 @@ async def test_wait_sleeps_through_changes_of_other_folders(connect_client: Conn
     waiting = await begin_wait(waiter, "pg/", before.index)
     await put(writer, "redis/key")
     done, _ = await asyncio.wait({waiting}, timeout=0.3)
-    assert not done, "it woke for a change of another folder"
+    assert not done, "the wait returned for a change under another prefix"
     assert await waiter.read("pg/", TIMEOUT_S) == before
     await put(writer, KEY, b"2")
     assert (await waiting).entries[KEY].value == b"2"

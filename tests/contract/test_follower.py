@@ -1,6 +1,7 @@
-"""What everything keeps that follows the leader on its host, whoever moves it: this agent by netlink, a real keepalived, commands.
+"""The contract of every VIP driver: netlink, a real keepalived, and external commands.
 
-Raised it points here, twice is harmless, renewed it stays, dropped it is gone from the host, without permission nothing happens.
+Assigning and removing are idempotent, a renewed address stays, a removed one is gone from the host, and nothing is assigned if the guard
+refuses.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ MODES: Mapping[str, Make] = {
 
 @pytest.fixture(params=MODES.values(), ids=MODES)
 def followers(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[VipDriver, ...]]:
-    """All that one entry of `follows_leader` makes, in a network of its own. Here everybody waits for what takes its time."""
+    """The drivers for one `follows_leader` entry, in a private network namespace. Their timeouts are raised for slow machines."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 20.0)
     monkeypatch.setattr(vip_exec, "CHECK_WAIT_S", 20.0)
     with wired(), ExitStack() as stack:

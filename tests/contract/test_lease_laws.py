@@ -1,4 +1,4 @@
-"""The laws of the lease, tried by hypothesis with clocks of different rates: sent <= committed <= seen, so the holder is over first."""
+"""Property tests of the lease with drifting clocks. Since sent <= committed <= seen, the holder's deadline always passes first."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PLAIN = LeaseRecord("pg", "a", "boot-1", 3, 7, "n7", Terms(5.0, 0.5), LeaseState
 
 @dataclass(frozen=True)
 class DriftingClocks:
-    """Two clocks of one machine: they start anywhere, and each goes at its own constant rate within RATE_ERROR."""
+    """The two clocks of one machine. Each starts at an arbitrary value and runs at its own constant rate within RATE_ERROR."""
 
     boot_start_ns: int
     raw_start_ns: int
@@ -39,7 +39,7 @@ class DriftingClocks:
         return Instant(self.boot_start_ns + int(real_s * 1e9 * self.boot_rate), self.raw_start_ns + int(real_s * 1e9 * self.raw_rate))
 
     def moment_after_s(self, real_s: float, wait_s: float) -> float:
-        """The real time at which both clocks have counted `wait_s` since `real_s`."""
+        """Return the real time at which both clocks have advanced by `wait_s` since `real_s`."""
         return real_s + wait_s / min(self.boot_rate, self.raw_rate) + TOLERANCE_S
 
 
@@ -70,7 +70,7 @@ def test_at_the_moment_a_lease_expires_its_holder_is_over_and_fenced(
 
 @dataclass
 class World:
-    """One holder, one store, one observer. Renewals commit, get lost, or lose their answer; the terms change between them."""
+    """A holder, a store and an observer. Renewals commit, get lost or lose their response, and the terms change between them."""
 
     holder: DriftingClocks
     observer: DriftingClocks
@@ -106,13 +106,13 @@ class World:
             self.stored = (record, over + 1)
 
     def land(self) -> None:
-        """A write that was held up on its way arrives."""
+        """Deliver the oldest delayed write."""
         if self.in_flight:
             self.commit(*self.in_flight.pop(0))
 
     def read_back(self) -> None:
         settled = reconcile(self.held_lease, *self.stored)
-        assert settled is not None, "nobody else writes here"
+        assert settled is not None, "the model has no other writer"
         self.held_lease = settled
 
     def observe(self) -> None:
@@ -122,9 +122,9 @@ class World:
             self.seen_s = self.now_s
 
     def check(self) -> None:
-        """If nothing more happens: at the first moment at which the lease could be taken over, its holder is over."""
+        """Assert that, if nothing else happens, the holder's deadline has passed by the earliest moment of a takeover."""
         if self.observed_lease is None or self.observed_lease.index != self.stored[1]:
-            return  # a takeover would fail: the lease has moved since it was seen
+            return  # a takeover would fail, because the lease has changed since it was observed
         expires_s = max(self.now_s, self.observer.moment_after_s(self.seen_s, self.observed_lease.wait_s))
         assert is_expired(self.observed_lease, Terms(0.1, 0.0), self.observer.at(expires_s))
         deadline = self.held_lease.deadline

@@ -33,7 +33,7 @@ async def votes_of(coordinator: Coordinator, *voters: str) -> tuple[CountedVote,
 
 
 async def form(coordinator: Coordinator, session: str) -> Entry:
-    """Node a holds epoch 1."""
+    """Bootstrap the group with node a as the holder of epoch 1, and return the lease entry."""
     await commit(coordinator, *bootstrap_transaction(record_of("a", 1), session, ()))
     return await entry_of(coordinator, LEASE)
 
@@ -224,5 +224,5 @@ async def test_of_two_processes_that_race_for_epochs_one_wins_each(
         said = [(await racer.communicate())[0].decode().split("\n") for racer in racers]
     won = [[int(line.split()[1]) for line in lines if line.startswith("won")] for lines in said]
     assert sorted(won[0] + won[1]) == list(range(1, epochs + 1))
-    assert sum(int(line.split()[1]) for lines in said for line in lines if line.startswith("refused")) > 0, "they never met"
+    assert sum(int(line.split()[1]) for lines in said for line in lines if line.startswith("refused")) > 0, "the processes never conflicted"
     assert decode_record((await entry_of(coordinator, LEASE)).value).epoch == epochs

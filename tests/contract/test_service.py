@@ -1,6 +1,6 @@
-"""What every engine's service keeps (agent/engines/contract.py), on real processes: the core relies on it, whatever runs.
+"""The contract of every engine's service (agent/engines/contract.py), tested on real processes. The decision core relies on it.
 
-A new engine joins by one entry in SERVICES; one without fails.
+Every engine needs an entry in SERVICES, or the suite fails.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from tests.servers.redis_member import RedisMember
 pytestmark = pytest.mark.slow
 
 Docker = Callable[[], DockerServer]
-"""Begins one only where it is asked for."""
+"""Starts a Docker server on demand, so that only the tests that need one start it."""
 Make = Callable[[Path, Docker], AbstractContextManager[Service]]
 
 VERSION = min(all_bin_dirs(), default="")
@@ -109,8 +109,8 @@ async def service(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterat
 
 
 async def state(service: Service) -> ServiceState:
-    """Once it has been looked at: what another program has to tell may take a moment."""
-    return await eventually_async(lambda: _known(service), 20, "it is known what it is")
+    """Return the service's state once it is known. An external program may take a moment to report it."""
+    return await eventually_async(lambda: _known(service), 20, "the service's state is known")
 
 
 async def _known(service: Service) -> ServiceState | None:
@@ -139,14 +139,14 @@ async def test_it_is_fenced_whatever_it_does(service: Service) -> None:
         await service.fence(GUARD)
         assert await state(service) is ServiceState.DOWN
     await service.start(GUARD)
-    assert await state(service) is ServiceState.STANDBY, "whoever starts it, it does not lead"
+    assert await state(service) is ServiceState.STANDBY, "a fenced service must restart as a standby"
 
 
 async def test_stopped_cleanly_it_says_where_it_ended(service: Service) -> None:
     await service.start(GUARD)
     await service.promote(None, (), GUARD)
     if isinstance(service, ServiceAdapter) and service._container is not None:
-        await eventually_async(lambda: len(service._pids()) == 2, what="its trap is set")
+        await eventually_async(lambda: len(service._pids()) == 2, what="the shell's signal trap is set")
     assert await service.stop(GUARD) is not None
     assert await state(service) is ServiceState.DOWN
 

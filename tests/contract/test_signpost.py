@@ -1,4 +1,4 @@
-"""What every signpost keeps, whoever keeps the names: it turns, says so, mends what is half done, gives way to a newer epoch."""
+"""The contract of DNS endpoints: they update the name, report its state, repair partial updates and yield to a newer epoch."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.polling import PATIENCE_S, eventually_async
 KEEPERS: Keepers = {
     name: keeper
     for provider in known_kinds(Package.DNS)
-    for name, keeper in import_module(f"tests.unit.actions.dns.test_{provider}").KEEPERS.items()
+    for name, keeper in import_module(f"tests.unit.actions.dns.test_{provider}").HARNESSES.items()
 }
 FAST = "cloudflare"
 FIRST, SECOND, THIRD = (Leader("pg-main", 9_999_999_996 + n, f"pg{n}", f"192.0.2.{n + 10}", 5432) for n in (1, 2, 3))
@@ -46,7 +46,7 @@ def test_every_provider_is_in_this_suite() -> None:
 
 
 async def arrives(endpoint: LeaderEndpoint, leader: Leader) -> EndpointState:
-    """Wait until every server says it: a secondary hears of a change a little later."""
+    """Wait until every name server points to the leader. A secondary learns of a change slightly later."""
 
     async def here() -> EndpointState | None:
         direction = await endpoint.read_state(leader)
@@ -79,7 +79,7 @@ async def test_to_repeat_it_writes_nothing(endpoint: LeaderEndpoint) -> None:
 
 
 async def test_the_next_leader_leaves_nothing_of_the_last(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
-    """pg1 has an IPv6 address and pg2 has none: it must go."""
+    """The IPv6 address of pg1 must be removed, because pg2 has none."""
     await endpoint.update(FIRST, GUARD)
     await endpoint.update(SECOND, GUARD)
     await arrives(endpoint, SECOND)
@@ -89,7 +89,7 @@ async def test_the_next_leader_leaves_nothing_of_the_last(keeper: Keeper, endpoi
 async def test_addresses_and_aliases_replace_each_other_in_one_write(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
     """pg1 and pg3 have their own entries, which win over those of their sites."""
     if not keeper.has_aliases:
-        does_not_apply("it has no CNAME records")
+        does_not_apply("this provider has no CNAME records")
     path = [("e1", "east"), ("pg1", "east"), ("w1", "west"), ("e2", "east"), ("w1", "west"), ("pg3", "west")]
     writes: list[None] = []
     for epoch, (node, site) in enumerate(path, 1):
@@ -122,9 +122,9 @@ async def test_an_old_leader_gives_way(keeper: Keeper, endpoint: LeaderEndpoint)
 
 
 async def test_of_two_at_the_same_moment_the_newer_wins(keeper: Keeper, endpoint: LeaderEndpoint) -> None:
-    """The newer one writes after the older one has read, and right before it writes."""
+    """The newer leader writes between the older leader's read and its write."""
     if not keeper.compares:
-        does_not_apply("it changes without comparing; the next look of the newer leader turns it back")
+        does_not_apply("this provider has no compare-and-set; the newer leader's next poll repairs the name")
     await endpoint.update(FIRST, GUARD)
     meanwhile = Guard(lambda: keeper.by_hand("192.0.2.13", f"{THIRD.epoch} pg3"), no_step)
     with pytest.raises(Superseded, match=f"epoch {THIRD.epoch}"):

@@ -1,6 +1,7 @@
-"""What every signpost keeps, whatever it turns: clients reach the leader, a newer leader wins, half a turn is mended, nothing hangs.
+"""The contract of proxy endpoints: clients reach the leader, a newer epoch wins, partial updates are repaired, and nothing hangs.
 
-Asked is always a client that finds its way through the real server. A kind joins by a `Scene` in its own unit test.
+Each result is verified by a client that connects through the real proxy. A proxy type joins the contract by defining a `ProxyHarness` in
+its unit test.
 """
 
 from __future__ import annotations
@@ -26,11 +27,11 @@ from tests.polling import PATIENCE_S, eventually
 pytestmark = pytest.mark.slow
 
 DEADLINE_S = 3.0
-"""For one look or turn whose servers are given up after 0.7 s: the rest is room for a busy machine."""
+"""The limit for one poll or update with a timeout of 0.7 s. The rest is a margin for a busy machine."""
 
 
 def scenes() -> list[type[Scene]]:
-    """Those that stand in the unit tests of the proxies."""
+    """Return the harness classes that the unit tests of the proxies define."""
     names = {module.replace("proxies.", "proxies.test_") for module in known_kinds(Package.PROXIES).values()}
     modules = [import_module(f"tests.unit.{name}") for name in sorted(names)]
     found = {value: None for module in modules for value in vars(module).values() if isinstance(value, type) and issubclass(value, Scene)}
@@ -41,7 +42,7 @@ SCENES = scenes()
 
 
 class Permits:
-    """A guard that ends after so many permits."""
+    """A guard that refuses after `limit` permits."""
 
     def __init__(self, most: int) -> None:
         self.most = most
@@ -54,19 +55,19 @@ class Permits:
         self.given += 1
 
 
-@pytest.fixture(scope="module", params=SCENES, ids=lambda kind: kind.__name__.removesuffix("Scene"))
+@pytest.fixture(scope="module", params=SCENES, ids=lambda kind: kind.__name__.removesuffix("Harness"))
 def standing(request: pytest.FixtureRequest) -> Iterator[Scene]:
-    """One scene for all tests of a kind: starting its servers takes longer than they do."""
+    """One harness for all tests of a proxy type, because starting its servers takes longer than the tests."""
     with ExitStack() as stack:
         scene = request.param(stack)
-        for node in ("pg1", "pg2"):  # what began with nobody may take clients for a moment after the first turn
+        for node in ("pg1", "pg2"):  # a proxy that started without a backend may need a moment after the first update
             asyncio.run(turned(scene, node))
         yield scene
 
 
 @pytest.fixture
 async def scene(standing: Scene) -> Scene:
-    """Clients are sent to pg1."""
+    """The shared harness, with clients routed to pg1."""
     await turned(standing, "pg1")
     return standing
 
@@ -124,9 +125,9 @@ async def test_a_turn_that_was_cut_off_anywhere_is_mended_by_the_next(scene: Sce
             assert await is_here(scene.endpoint(), leader)
             await arrived(scene, leader.node)
         else:
-            assert most > 0, "it writes without asking for permission"
+            assert most > 0, "the update wrote without consulting the guard"
             return
-    pytest.fail("it never comes to an end")
+    pytest.fail("the update never completed")
 
 
 async def test_clients_are_served_all_the_while(scene: Scene) -> None:
@@ -164,7 +165,7 @@ async def test_what_was_undone_by_hand_is_seen_and_mended(scene: Scene) -> None:
 
 async def test_an_older_epoch_loses(scene: Scene) -> None:
     if not scene.compares:
-        does_not_apply("this system keeps no epoch")
+        does_not_apply("this proxy does not store the epoch")
     older = scene.leader("pg1")
     newer = await turned(scene, "pg2")
     with pytest.raises(Superseded, match=f"epoch {newer.epoch}, which is newer than epoch {older.epoch}"):

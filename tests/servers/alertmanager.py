@@ -1,4 +1,4 @@
-"""A real Alertmanager on loopback, for tests: what it hears of alerts it sends to one webhook within a second.
+"""A real Alertmanager on loopback, for tests. It forwards every alert to one webhook within a second.
 
 with Alertmanager(binary) as alertmanager:
     alertmanager.start("http://127.0.0.1:8480/api/v1/alerts")
@@ -21,7 +21,7 @@ ROUTE = {"receiver": "quorate", "group_by": ["..."], "group_wait": "100ms", "gro
 
 
 class Alertmanager(OneProcess):
-    """One that is no cluster."""
+    """A single Alertmanager without clustering."""
 
     def __init__(self, binary: Path) -> None:
         super().__init__("alertmanager")
@@ -55,12 +55,12 @@ class Alertmanager(OneProcess):
         return True
 
     def tell(self, labels: dict[str, str], *, is_over: bool = False) -> None:
-        """As Prometheus does, of one alert."""
+        """Post one alert, as Prometheus does."""
         ends = datetime.now(UTC) + (timedelta(seconds=-1) if is_over else timedelta(hours=1))
         self.request("/api/v2/alerts", [{"labels": labels, "endsAt": ends.isoformat()}])
 
     def silence(self, alertname: str) -> None:
-        """As a person does, for an hour."""
+        """Silence the alert for an hour, as an operator would."""
         now = datetime.now(UTC)
         matcher = {"name": "alertname", "value": alertname, "isRegex": False, "isEqual": True}
         times = {"startsAt": now.isoformat(), "endsAt": (now + timedelta(hours=1)).isoformat()}

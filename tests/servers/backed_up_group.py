@@ -34,7 +34,7 @@ class BackedUpGroup:
         return self.repositories.directory / f"{name}.conf"
 
     async def run(self, *words: str, code: int = 0) -> str:
-        """A command that must end with this exit code; its output."""
+        """Run a quorate command, assert its exit code, and return its output."""
         actual, output = await quorate(self.group, *words)
         assert actual == code, f"{output}\n{self.group.logs()}"
         return output
@@ -66,7 +66,7 @@ class BackedUpGroup:
         return seen[0]
 
     def restored_rows(self, number: int = 1, label: str | None = None) -> str:
-        """The rows of `t` after a restore to the latest timeline with pgBackRest alone."""
+        """Restore to the latest timeline with pgBackRest alone, and return the rows of `t`."""
         with PostgresServer(bin_dir=self.group.cluster.bin_dir) as copy:
             config = self.repositories.write_config("restored", copy.data_dir, copy.socket_dir, copy.port)
             self.repositories.run(config, "restore", f"--repo={number}", *([f"--set={label}"] if label else []))
@@ -82,7 +82,10 @@ class BackedUpGroup:
 async def backed_up_group(
     bin_dir: Path, repositories: Repositories, backups: Mapping[str, object] | None = None, *, has_templates: bool = False, **more: object
 ) -> AsyncIterator[BackedUpGroup]:
-    """The stanza exists, but has no backup. `backups` is added to that section, and `more` to the group's."""
+    """Run a group whose stanza exists but has no backup.
+
+    `backups` is merged into the `backups` section, and `group_options` into the group's configuration.
+    """
 
     def adjust(name: str, server: DemoServer) -> None:
         config = repositories.write_config(name, server.data_dir, server.socket_dir, server.port)

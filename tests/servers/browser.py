@@ -1,4 +1,4 @@
-"""A headless Chromium that looks at a page as people do, by the few words of WebDriver that this takes. Nothing leaves this machine."""
+"""A headless Chromium, driven by a minimal WebDriver client. It makes no connections outside this machine."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ARGUMENTS = (
 
 
 class Browser:
-    """One window."""
+    """One browser window."""
 
     def __init__(self, chromium: Path) -> None:
         self._chromium = chromium
@@ -61,7 +61,7 @@ class Browser:
         def opened() -> str:
             try:
                 return str(self._send("POST", "/session", wish)["sessionId"])
-            except OSError:  # it does not listen yet
+            except OSError:  # chromedriver is not listening yet
                 return ""
 
         return eventually(opened, READY_S, f"chromedriver opens a window; see {self._folder / 'log'}")
@@ -80,10 +80,10 @@ class Browser:
         assert not (isinstance(said, dict) and "error" in said), said
         return said
 
-    # ------------------------------------------------------------ looking
+    # ------------------------------------------------------------ interaction
 
     def size(self, width: int, height: int) -> None:
-        """As large as a device's screen."""
+        """Emulate a device with this screen size."""
         metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600}
         self._ask("POST", "/goog/cdp/execute", {"cmd": "Emulation.setDeviceMetricsOverride", "params": metrics})
 
@@ -91,15 +91,15 @@ class Browser:
         self._ask("POST", "/url", {"url": url})
 
     def run(self, script: str, *arguments: object) -> Any:
-        """What the script returns."""
+        """Run JavaScript in the page and return its result."""
         return self._ask("POST", "/execute/sync", {"script": script, "args": list(arguments)})
 
     def text(self, selector: str) -> str:
-        """What can be read there; empty: nothing is there."""
+        """Return the element's visible text, or an empty string if there is no such element."""
         return str(self.run("return document.querySelector(arguments[0])?.innerText ?? ''", selector))
 
     def click(self, selector: str) -> None:
-        """As a person does: it has to be there, and nothing in front of it."""
+        """Click the element as a user would. It must exist and must not be covered."""
         (found,) = self._ask("POST", "/element", {"using": "css selector", "value": selector}).values()
         self._ask("POST", f"/element/{found}/click")
 
@@ -109,7 +109,7 @@ class Browser:
         self._ask("POST", "/actions", {"actions": [{"type": "key", "id": "keyboard", "actions": actions}]})
 
     def is_in_sight(self, selector: str) -> bool:
-        """Whether it is there whole, without scrolling."""
+        """Return whether the whole element is visible without scrolling."""
         script = """
             const box = document.querySelector(arguments[0])?.getBoundingClientRect();
             return box !== undefined && box.height > 0 && box.top >= 0 && box.left >= 0
@@ -118,14 +118,14 @@ class Browser:
         return bool(self.run(script, selector))
 
     def picture(self, file: Path) -> None:
-        """What is in sight, as WebP, twice as sharp, without the empty rest below."""
+        """Save the viewport as WebP at twice the resolution, without the empty space below the content."""
         width, height = self.run("return [innerWidth, Math.min(innerHeight, Math.ceil(document.body.getBoundingClientRect().bottom))]")
         clip = {"x": 0, "y": 0, "width": width, "height": height, "scale": 2}
         shot = {"cmd": "Page.captureScreenshot", "params": {"format": "webp", "quality": 70, "clip": clip}}
         file.write_bytes(base64.b64decode(self._ask("POST", "/goog/cdp/execute", shot)["data"]))
 
     def errors(self) -> list[str]:
-        """What the page's console complains of."""
+        """Return the errors in the browser's console."""
         return [entry["message"] for entry in self._ask("POST", "/se/log", {"type": "browser"}) if entry["level"] == "SEVERE"]
 
 
@@ -146,15 +146,15 @@ class Page:
         return [" ".join(text.split()) for text in found]
 
     async def says(self, selector: str, words: str) -> None:
-        """Wait until the first such element contains these words."""
+        """Wait until the first matching element contains the expected text."""
 
         async def is_shown() -> bool:
             return words in await self.text(selector)
 
-        await eventually_async(is_shown, SHOWN_S, f"{selector} says {words}")
+        await eventually_async(is_shown, SHOWN_S, f"{selector} contains {words}")
 
     async def lists(self, selector: str, expected: list[str]) -> None:
-        """Wait until these are the texts of all such elements."""
+        """Wait until the texts of all matching elements equal `expected`."""
 
         async def is_shown() -> bool:
             return await self.texts(selector) == expected
@@ -165,7 +165,7 @@ class Page:
             assert await self.texts(selector) == expected, await self.texts(selector)
 
     async def tab(self) -> tuple[str, str]:
-        """The level of the banner, which the icon must match, and the title."""
+        """Return the banner's level and the page title, and assert that the tab's icon matches the level."""
         level, icon, title = await self.run("return [window.banner.dataset.level, window.icon.getAttribute('href'), document.title]")
         assert icon == f"/static/{level}.svg"
         return level, title

@@ -1,6 +1,6 @@
-"""As much of Cloudflare's API as a name needs, over real HTTP: records of one zone, a batch in one transaction, tokens, a rate limit.
+"""A fake of Cloudflare's DNS API over real HTTP: the records of one zone, atomic batches, tokens and a rate limit.
 
-Built from its documentation (api.cloudflare.com/client/v4): what it refuses, this refuses. In the test's own event loop.
+It follows the documentation of api.cloudflare.com/client/v4 and rejects the same requests. It runs in the test's event loop.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ ZONE_ID = "0123456789abcdef0123456789abcdef"
 
 
 class Cloudflare:
-    """The zone's records by id. `busy`: so many of the next questions are one too many."""
+    """The zone's records by id. The next `busy` requests are rejected by the rate limit."""
 
     def __init__(self, token: str) -> None:
         self.token = token
@@ -47,7 +47,7 @@ class Cloudflare:
         return self._batch(await request.json())
 
     def _batch(self, wanted: dict[str, Any]) -> web.StreamResponse:
-        """Deletes, then posts; all or nothing."""
+        """Apply the deletes and then the posts, atomically."""
         before = dict(self.records)
         for each in wanted.get("deletes", ()):
             if self.records.pop(each["id"], None) is None:
@@ -72,7 +72,7 @@ def _said(status: int, result: object = None, error: str = "") -> web.Response:
 
 @asynccontextmanager
 async def cloudflare(token: str) -> AsyncIterator[Cloudflare]:
-    """It answers, at `url`."""
+    """Run the fake, which listens at its `url`."""
     one = Cloudflare(token)
     app = web.Application()
     app.router.add_route("*", "/{rest:.*}", one.answer)

@@ -1,4 +1,4 @@
-"""Asks Consul's DNS as a client does: where an instance of a service is, by its SRV record and the address that comes with it."""
+"""A DNS client for Consul that locates the instances of a service by their SRV records and the accompanying addresses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _A = 1
 
 
 def instances(server: str, port: int, name: str) -> list[tuple[str, int]]:
-    """Address and port of every instance behind a name; none when Consul knows none, or does not answer."""
+    """Return the address and port of every instance of `name`, or an empty list if there is none or Consul does not respond."""
     question = b"".join(bytes([len(part)]) + part.encode() for part in name.split(".")) + b"\0" + struct.pack("!HH", _SRV, 1)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
         asking.settimeout(2)
@@ -26,7 +26,7 @@ def instances(server: str, port: int, name: str) -> list[tuple[str, int]]:
 
 
 def _records(answer: bytes, at: int) -> list[tuple[int, bytes]]:
-    """Type and data of every record behind the question."""
+    """Return the type and data of every record after the question section."""
     found = []
     for _ in range(sum(struct.unpack("!3H", answer[6:12]))):
         while answer[at] and answer[at] < 0xC0:

@@ -1,4 +1,4 @@
-"""A real Docker Engine of a test's own, without a network and without a registry: its one image is made of this machine's shell.
+"""A real, private Docker Engine without a network or a registry. Its only image is built from this machine's shell.
 
 with DockerServer(require_part("Docker")) as docker:
     docker.start()
@@ -22,7 +22,7 @@ LIBRARY = re.compile(r"/\S+\.so\S*")
 
 
 class DockerServer(OneProcess):
-    """One engine in a folder of its own. Needs root."""
+    """A Docker Engine in its own directory. Needs root."""
 
     def __init__(self, daemon: Path) -> None:
         super().__init__("docker")
@@ -30,7 +30,7 @@ class DockerServer(OneProcess):
         self.host = f"unix://{self.directory}/docker.sock"
 
     def start(self) -> None:
-        """Start it, also again, and wait until it answers."""
+        """Start or restart the engine, and wait until it responds."""
         folders = (f"--data-root={self.directory}/data", f"--exec-root={self.directory}/exec", f"--pidfile={self.directory}/pid")
         self.run(self._daemon, *folders, f"--host={self.host}", "--bridge=none", "--iptables=false", "--ip6tables=false")
         eventually(self._answers, 30.0, f"the engine answers; see {self.log_file}")
@@ -51,28 +51,28 @@ class DockerServer(OneProcess):
         return image
 
     def tell(self, *words: str) -> str:
-        """What Docker's own command line says."""
+        """Run the `docker` command against this engine and return its output."""
         command = ("docker", f"--host={self.host}", *words)
         return subprocess.run(command, check=True, capture_output=True, text=True, timeout=240).stdout.strip()
 
     def create(self, name: str, script: str, *options: str) -> None:
-        """Make a container that runs `script` in a shell, in the place of one of that name; it does not start."""
+        """Create a container that runs `script` in a shell, replacing any container of that name. It is not started."""
         self.remove(name)
         self.tell("create", f"--name={name}", "--network=none", *options, IMAGE, "/bin/sh", "-c", script)
 
     def remove(self, name: str) -> None:
-        """Whatever it does."""
+        """Remove the container, even if it is running."""
         with contextlib.suppress(subprocess.CalledProcessError):
             self.tell("rm", "--force", name)
 
     @property
     def own_containerd(self) -> int | None:
-        """The pid of what tells it of a container's end; None: it uses the machine's."""
+        """The pid of the engine's private containerd, which reports container exits, or None if it uses the machine's."""
         file = self.directory / "exec" / "containerd" / "containerd.pid"
         return int(file.read_text(encoding="ascii")) if file.exists() else None
 
     def kill(self) -> None:
-        """End it with all of its containers: without them it ends at once, and takes its helpers along."""
+        """Remove all containers and stop the engine. Without containers it exits immediately and stops its helper processes."""
         if self._process is not None and self._process.poll() is None:
             self.thaw()
             for container in self.tell("ps", "--all", "--quiet").split():

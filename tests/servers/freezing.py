@@ -1,4 +1,4 @@
-"""Stop a process so that it is stopped: SIGSTOP returns before the last of its threads has noticed."""
+"""Freezes a process and waits until it has stopped. Sending SIGSTOP returns before all threads have stopped."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.polling import eventually
 
 
 def freeze(pid: int) -> None:
-    """SIGSTOP, and wait until every thread stands still. Its kernel goes on taking connections."""
+    """Send SIGSTOP and wait until every thread has stopped. The kernel still accepts connections for the process."""
     os.kill(pid, signal.SIGSTOP)
     eventually(lambda: all(_stands_still(thread) for thread in Path(f"/proc/{pid}/task").iterdir()), what=f"{pid} is stopped")
 

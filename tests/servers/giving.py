@@ -1,4 +1,4 @@
-"""A whole folder of a test's for another user. The product gives away one file at a time."""
+"""Changes the owner of a whole test directory. The product itself only does so for one file at a time."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from actions.ownership import set_owner
 
 
 def give_tree(folder: Path, uid: int, gid: int = -1) -> None:
-    """A folder with all that is in it. Of a link itself the owner is changed, never of what it leads to."""
+    """Change the owner of a directory and its contents. Symbolic links are changed themselves and never followed."""
     for _, folders, files, handle in os.fwalk(folder):
         set_owner(handle, uid, gid)
         for name in (*files, *folders):

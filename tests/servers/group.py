@@ -1,4 +1,4 @@
-"""A whole group on loopback for tests: the demo's cluster, with wires that can be cut and a sampler that sees two primaries."""
+"""A complete group on loopback for tests: the demo's cluster, with relays that can be cut and a sampler that detects split brain."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ from tests.servers.sampler import Sampler
 
 @dataclass(slots=True)
 class ClusterOptions:
-    """What differs between a demo and the tests that use the same group."""
+    """The settings in which a test's cluster differs from the demo's."""
 
     bin_dir: Path
     lease: Mapping[str, str] = field(default_factory=lambda: {"ttl": "5s", "renew": "400ms", "fence_budget": "300ms"})
-    """Longer than the demo's: nobody takes over because the machine is busy."""
+    """Longer than the demo's, so that a busy machine does not cause a failover."""
     group: Mapping[str, object] = field(default_factory=dict)
-    """Further keys of the group."""
+    """Additional configuration keys of the group."""
     environment: Mapping[str, str] = field(default_factory=dict)
-    """For the agents."""
+    """Environment variables for the agents."""
     addresses: Mapping[str, str] = field(default_factory=dict)
-    """Where the others reach a member's Postgres, on its own port, when not directly (a relay)."""
+    """The address at which the others reach a member's Postgres, if they do so through a relay. The port is the same."""
     adjust_server: Callable[[str, PostgresServer], None] = lambda _name, _server: None
     """Called for each member's stopped server, before the agents start."""
     has_templates: bool = False
@@ -43,7 +43,7 @@ class ClusterOptions:
 
 
 class Cluster(demo_cluster.Cluster):
-    """The demo's, with what a test wants otherwise."""
+    """The demo's cluster, adjusted by ClusterOptions."""
 
     def __init__(self, options: ClusterOptions) -> None:
         super().__init__(options.bin_dir, lambda _: None, place_for_servers())
@@ -66,7 +66,7 @@ class Cluster(demo_cluster.Cluster):
 
 @dataclass(slots=True)
 class TestGroup:
-    """A running group. `leader` is who led when it was whole first."""
+    """A running group. `leader` is the node that led when the group first became healthy."""
 
     __test__ = False
 
@@ -86,7 +86,7 @@ class TestGroup:
         assert self.cluster.supervisor.send_signal(f"agent {name}", number), f"the agent of {name} does not run"
 
     async def freeze_agent(self, name: str) -> None:
-        """Stop an agent, but not within a write to the file that all of them share: it would hold its lock, and nobody could lead."""
+        """Freeze an agent, but not while it writes to the shared coordination file: it would keep the lock, and no node could lead."""
 
         def frozen() -> bool:
             self.signal_agent(name, signal.SIGSTOP)
@@ -106,7 +106,7 @@ class TestGroup:
             return True
 
     def signal_watchdog(self, name: str, number: signal.Signals) -> None:
-        """To whichever watchdog holds the lock: the supervisor's, or one that an agent started."""
+        """Signal the watchdog that holds the lock, whether the supervisor or an agent started it."""
         os.kill(int((self.state_dir(name) / "watchdog.lock").read_text().split()[0]), number)
 
     async def status(self, name: str) -> GroupStatus | None:
@@ -114,7 +114,7 @@ class TestGroup:
         return document.groups[0] if document is not None and document.groups else None
 
     async def leads(self, *, but: str) -> str | None:
-        """Who leads and takes writes, if it is somebody else."""
+        """Return the leader if its server is the primary and it is not `other_than`, or else None."""
         for name in MEMBERS:
             seen = None if name == but else await self.status(name)
             if seen is None or seen.leader in (None, but):
@@ -125,25 +125,25 @@ class TestGroup:
         return None
 
     async def new_leader(self, within_s: float = 20.0) -> str:
-        """Wait until somebody else than the first leader leads."""
+        """Wait until a node other than the first leader leads, and return its name."""
 
         async def somebody() -> str | None:
             return await self.leads(but=self.leader)
 
         try:
-            return str(await eventually_async(somebody, within_s, f"somebody else than {self.leader} leads"))
+            return str(await eventually_async(somebody, within_s, f"a node other than {self.leader} leads"))
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
     async def whole(self, within_s: float = PATIENCE_S) -> str:
-        """Wait until there is one primary with two streaming standbys; its name."""
+        """Wait until there is one primary with two streaming standbys, and return the primary's name."""
         try:
             return await client.wait_for_group(self.cluster.api, within_s)
         except client.NotReady:
-            raise AssertionError(f"the group is not whole within {within_s} s\n{self.logs()}") from None
+            raise AssertionError(f"the group is not healthy within {within_s} s\n{self.logs()}") from None
 
     def logs(self) -> str:
-        """The end of every log, for whoever reads a failure."""
+        """Return the last lines of every log, for failure messages."""
         folder = self.cluster.directory
         files = [file for name in MEMBERS for file in (folder / f"{name}.agent.log", folder / name / "data.quorate.log") if file.exists()]
         return "\n".join(f"---- {f.parent.name}/{f.name}\n" + "\n".join(f.read_text(errors="replace").splitlines()[-40:]) for f in files)
@@ -151,7 +151,7 @@ class TestGroup:
 
 @asynccontextmanager
 async def running_group(options: ClusterOptions, *, cuttable: bool = False) -> AsyncIterator[TestGroup]:
-    """A whole group, sampled from the beginning. `cuttable`: other members reach a member's Postgres through a relay only."""
+    """Run a healthy group that is sampled from the start. With `cuttable`, members reach each other's Postgres only through relays."""
     if cuttable:
         options.addresses = {name: f"127.0.{number}.1" for number, name in enumerate(MEMBERS, start=77)}
     cluster = Cluster(options)

@@ -1,4 +1,4 @@
-"""A real HAProxy on loopback, for tests: one backend `app` behind one port, and its runtime socket, both kinds.
+"""A real HAProxy on loopback, for tests: one backend `app` behind one port, with its runtime API on a Unix and a TCP socket.
 
 with HAProxyServer(binary, {"pg1": 5001, "pg2": 5002}) as haproxy:
     haproxy.start()
@@ -35,9 +35,9 @@ backend app
 
 
 class HAProxyServer(OneProcess):
-    """One instance in a folder of its own. `servers`: name to port on 127.0.0.1; `settings`: more of each server's line.
+    """An HAProxy instance in its own directory.
 
-    `servers` may be set until it is started.
+    `servers` maps names to ports on 127.0.0.1 and may be changed before the start. `settings` is appended to each server line.
     """
 
     def __init__(self, binary: Path, servers: Mapping[str, int], settings: str = "") -> None:
@@ -47,18 +47,18 @@ class HAProxyServer(OneProcess):
         self.servers = servers
         self.mode = "tcp"
         self.backend = ""
-        """`backend`: further lines of the backend."""
+        """Additional lines for the backend section."""
         self._binary = binary
         self._settings = settings
 
     @property
     def socket(self) -> str:
-        """Its runtime socket as a path."""
+        """The path of the runtime API's Unix socket."""
         return str(self.directory / "admin.sock")
 
     @property
     def address(self) -> str:
-        """Its runtime socket over TCP."""
+        """The TCP address of the runtime API."""
         return f"127.0.0.1:{self.admin_port}"
 
     def start(self) -> None:
@@ -71,7 +71,7 @@ class HAProxyServer(OneProcess):
         eventually(lambda: self.said("show version"), what=f"HAProxy answers; see {self.log_file}")
 
     def said(self, command: str) -> str:
-        """Its answer to one line; empty: there is none."""
+        """Send one command to the runtime API and return the reply, or an empty string if there is none."""
         try:
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.settimeout(PATIENCE_S)

@@ -1,4 +1,4 @@
-"""An HTTP server on loopback that gives everybody the same answer."""
+"""An HTTP server on loopback that sends the same response to every request."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from aiohttp import web
 
 @asynccontextmanager
 async def answering_http(status: int, text: str = "") -> AsyncIterator[str]:
-    """Gives its address."""
+    """Run the server and yield its URL."""
 
     async def answer(_: web.BaseRequest) -> web.Response:
         return web.Response(status=status, text=text)

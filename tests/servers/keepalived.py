@@ -1,4 +1,4 @@
-"""A real keepalived that holds one VIP as its file lets it, with adverts a tenth of a second apart.
+"""A real keepalived that holds one VIP while its track file allows it, and sends advertisements every 0.1 s.
 
 with Keepalived(require_part("keepalived"), "near", "192.0.2.100/24") as keepalived:
     keepalived.start()
@@ -37,7 +37,7 @@ vrrp_instance db {{
 
 
 class Keepalived(OneProcess):
-    """One instance in a folder of its own, in the network of whoever starts it."""
+    """A keepalived instance in its own directory, in the caller's network namespace."""
 
     def __init__(self, binary: Path, interface: str, address: str) -> None:
         super().__init__("keepalived")
@@ -51,7 +51,7 @@ class Keepalived(OneProcess):
 
     @property
     def _child(self) -> Path:
-        """Where the process that does all of it leaves its number."""
+        """The pid file of the VRRP child process, which does the actual work."""
         return self.directory / "child"
 
     def start(self) -> None:
@@ -63,7 +63,7 @@ class Keepalived(OneProcess):
         eventually(lambda: "Startup complete" in self.log_file.read_text() and self._child.exists(), what=f"see {self.log_file}")
 
     def kill(self) -> None:
-        """SIGKILL to both of its processes: the address stays."""
+        """Send SIGKILL to both processes, which leaves the address assigned."""
         super().kill()
         with suppress(FileNotFoundError, ProcessLookupError):
             os.kill(int(self._child.read_text()), signal.SIGKILL)

@@ -1,10 +1,10 @@
-"""A real Kubernetes control plane on loopback, for tests: API server, etcd and scheduler. Nodes are objects that a test puts there.
+"""A real Kubernetes control plane on loopback, for tests: API server, etcd and scheduler. Nodes are only objects that a test creates.
 
 with KubernetesServer(binary) as kubernetes:
     kubernetes.start()
     kubernetes.add_node("one")
 
-Nobody runs pods, so a pod that was placed stays Pending, and nobody but the test changes a node.
+There is no kubelet, so a scheduled pod stays Pending and only the test changes a node.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from tests.servers.one_process import OneProcess
 ADMIN = "admin-hunter2"
 READER = "reader-hunter2"
 STRANGER = "stranger-hunter2"
-"""Tokens: of who may do anything, of who may see nodes and pods, of who may see nothing."""
+"""Tokens: ADMIN may do anything, READER may list nodes and pods, and UNPRIVILEGED may do nothing."""
 MANIFESTS = Path(__file__).parents[2] / "config" / "kubernetes"
-"""What users install in their clusters. READER has exactly the rights of account.yaml."""
+"""The manifests that users install in their clusters. READER has exactly the privileges in account.yaml."""
 RIGHTS = "/apis/rbac.authorization.k8s.io/v1"
 PLACES = {
     "ServiceAccount": "/api/v1/namespaces/kube-system/serviceaccounts",
@@ -48,12 +48,12 @@ POOL = "example.test/pool"
 
 
 def manifests(*files: str) -> list[dict[str, Any]]:
-    """The objects in these files of config/kubernetes."""
+    """Return the objects in these files of config/kubernetes."""
     return [thing for file in files for thing in yaml.safe_load_all((MANIFESTS / file).read_text(encoding="utf-8"))]
 
 
 class KubernetesServer:
-    """One cluster in a folder of its own. `authority` signs the server's certificate, and is believed for those of clients."""
+    """A cluster in its own directory. The CA `authority` signs the server's certificate and is trusted for client certificates."""
 
     def __init__(self, binary: Path) -> None:
         self.directory = Path(tempfile.mkdtemp(prefix="q-kubernetes-"))
@@ -81,7 +81,7 @@ class KubernetesServer:
                 all_of_them.push(each)
 
     def start(self) -> None:
-        """Start it, and wait until it takes objects and its scheduler has begun."""
+        """Start the API server, wait until it accepts objects, and start the scheduler."""
         etcd_port = free_port()
         etcd = f"http://127.0.0.1:{etcd_port}"
         client = ("--listen-client-urls", etcd, "--advertise-client-urls", etcd)
@@ -116,7 +116,7 @@ class KubernetesServer:
             "--service-account-issuer=https://accounts.example.test",
             f"--token-auth-file={tokens}",
             "--authorization-mode=RBAC",
-            "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",  # nobody would make accounts, or take the taint away
+            "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",  # no controller creates accounts or removes taints
         )
 
     def _is_ready(self) -> bool:
@@ -133,37 +133,37 @@ class KubernetesServer:
                 self.ask("POST", PLACES[each["kind"]], {**each, "metadata": {"name": "reader"}, "subjects": [reader]})
 
     def account_token(self) -> str:
-        """One of the account that users install. Only a controller, which is not here, would put one into its secret."""
+        """Return a token of the service account that users install. There is no controller here to put one into its secret."""
         made = self.ask("POST", f"{PLACES['ServiceAccount']}/quorate/token", {"spec": {"expirationSeconds": 3600}})
         return str(made["status"]["token"])
 
-    # ------------------------------------------------------------ its objects
+    # ------------------------------------------------------------ objects
 
     def ask(self, method: str, path: str, body: object = None) -> Any:
-        """One request as admin. Raises urllib's HTTPError for a refusal."""
+        """Send one request as the administrator and return its JSON. Raises urllib's HTTPError if it is rejected."""
         return json.loads(self._request(method, path, None if body is None else json.dumps(body).encode()))
 
     def pods_read_from_etcd(self) -> int:
-        """How many pods the API server has fetched from etcd in order to answer list requests."""
+        """Return how many pods the API server has fetched from etcd to answer list requests."""
         metrics = self._request("GET", "/metrics", None).decode()
         return sum(map(int, re.findall(r'^apiserver_storage_list_fetched_objects_total\{.*"pods".*\} (\d+)$', metrics, re.MULTILINE)))
 
     def _request(self, method: str, path: str, data: bytes | None) -> bytes:
         headers = {"Authorization": f"Bearer {ADMIN}", "Content-Type": "application/json"}
-        request = urllib.request.Request(f"{self.url}{path}", data, headers, method=method)  # noqa: S310 (it is our own)
+        request = urllib.request.Request(f"{self.url}{path}", data, headers, method=method)  # noqa: S310 (a local test server)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=self._context))
         with opener.open(request, timeout=240) as answer:
             return bytes(answer.read())
 
     def clear(self) -> None:
-        """No nodes and no pods."""
+        """Delete all nodes and pods."""
         self.ask("DELETE", "/api/v1/namespaces/default/pods", {"gracePeriodSeconds": 0})
         self.ask("DELETE", "/api/v1/nodes")
 
     def add_node(
         self, name: str, pool: str = "", *, label: str = POOL, ready: str = "True", since: datetime | None = None, **spec: object
     ) -> None:
-        """A node as its kubelet reports it. `ready`: True, False or Unknown; `spec`: such as taints."""
+        """Create a node as its kubelet would report it. `ready` is True, False or Unknown, and `spec` holds fields such as taints."""
         at = (since or datetime.now(UTC)).strftime("%Y-%m-%dT%H:%M:%SZ")
         conditions = [{"type": kind, "status": "False"} for kind in ("MemoryPressure", "DiskPressure")]
         room = {"cpu": "4", "memory": "8Gi", "pods": "10"}
@@ -181,20 +181,20 @@ class KubernetesServer:
         self.ask("POST", "/api/v1/namespaces/default/pods", {"metadata": {"name": name}, "spec": {"containers": [container], **spec}})
 
     def node_of(self, pod: str) -> str:
-        """Where it was placed; empty: nowhere yet."""
+        """Return the node on which the pod was scheduled, or an empty string if it has not been yet."""
         return str(self.ask("GET", f"/api/v1/namespaces/default/pods/{pod}")["spec"].get("nodeName", ""))
 
-    # ------------------------------------------------------------ ways in
+    # ------------------------------------------------------------ access
 
     def kubeconfig(self, name: str, user: dict[str, object], **cluster: object) -> Path:
-        """A kubeconfig in its folder. JSON is YAML, too."""
+        """Write a kubeconfig into the cluster's directory and return its path. It is written as JSON, which is valid YAML."""
         path = self.directory / name
         path.write_text(json.dumps(kubeconfig(self.url, user, **{"certificate-authority": "ca.pem", **cluster})), encoding="utf-8")
         return path
 
 
 def kubeconfig(server: str, user: dict[str, object], **cluster: object) -> dict[str, object]:
-    """The content of a kubeconfig with one context."""
+    """Return the content of a kubeconfig with one context."""
     return {
         "apiVersion": "v1",
         "kind": "Config",

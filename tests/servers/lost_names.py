@@ -1,4 +1,4 @@
-"""A name service that can be away, for the looks at leaders: what they knew before is forgotten first."""
+"""A fake DNS resolver that can fail, for tests of how leaders are probed. It starts by clearing the cached addresses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from checks.network import LAST_KNOWN
 
 
 class NameService:
-    """Every name leads to loopback, until it `is_away`: then none can be resolved."""
+    """Resolves every name to loopback, or fails to resolve any while `is_away` is set."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.is_away = False

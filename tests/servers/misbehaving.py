@@ -1,4 +1,4 @@
-"""Servers on loopback that behave badly on purpose, for whatever must not hang or break on them."""
+"""Servers on loopback that misbehave on purpose, to verify that clients neither hang nor crash."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ GARBAGE = b"\x00\xffGARBAGE\r\n" * 50
 
 @asynccontextmanager
 async def hung() -> AsyncIterator[int]:
-    """Takes connections and never answers. Gives its port."""
+    """Run a server that accepts connections and never responds, and yield its port."""
     ended = asyncio.Event()
 
     async def handle(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -29,7 +29,7 @@ async def hung() -> AsyncIterator[int]:
 
 @asynccontextmanager
 async def answering(data: bytes, *, after_bytes: int = 1) -> AsyncIterator[int]:
-    """Answers the first `after_bytes` bytes of everybody with `data` and hangs up; empty data: just hangs up."""
+    """Run a server that reads `after_bytes` bytes, sends `data` (which may be empty) and closes the connection. Yield its port."""
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, asyncio.IncompleteReadError):
@@ -44,7 +44,7 @@ async def answering(data: bytes, *, after_bytes: int = 1) -> AsyncIterator[int]:
 
 @contextmanager
 def blackhole() -> Iterator[int]:
-    """A port that neither takes nor refuses a connection: its queue is full and the kernel drops what else comes."""
+    """Yield a port that neither accepts nor refuses connections. Its backlog is full, so the kernel drops further attempts."""
     with socket.socket() as listener, contextlib.ExitStack() as waiting:
         listener.bind(("127.0.0.1", 0))
         listener.listen(0)
@@ -58,7 +58,7 @@ def blackhole() -> Iterator[int]:
 
 @contextmanager
 def refused() -> Iterator[int]:
-    """A port that is bound, so that nobody else gets it, and refuses everybody."""
+    """Yield a port that refuses all connections. It stays bound, so that no other process can use it."""
     with socket.socket() as holder:
         holder.bind(("127.0.0.1", 0))
         yield holder.getsockname()[1]

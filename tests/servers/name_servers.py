@@ -1,9 +1,9 @@
-"""Real name servers on loopback, for tests: BIND with its secondaries, and PowerDNS with its HTTP API. Both take dynamic updates.
+"""Real name servers on loopback, for tests: BIND with its secondaries, and PowerDNS with its HTTP API. Both accept dynamic updates.
 
 with BindServer(binary) as primary, BindServer(binary, primary=primary) as secondary:
     secondary.start(); primary.start(also_notify=[secondary])
 
-The lab runs the same servers on a host of its own: `at` says where, and `prepare` gives the command.
+The lab runs the same servers on a separate host: `at` gives the location, and `prepare` returns the command.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ ns2 IN AAAA ::1
 
 @dataclass(frozen=True)
 class At:
-    """Where a server stands that somebody else starts."""
+    """The location of a server that is started by the lab."""
 
     directory: Path
     address: str
@@ -50,14 +50,14 @@ class At:
 
 
 def write_key(folder: Path, name: str, secret: str) -> Path:
-    """A file as tsig-keygen writes it."""
+    """Write a key file in the format of tsig-keygen and return its path."""
     file = folder / f"{name}-{secret[:6].replace('/', '_')}.key"
     file.write_text(f'key "{name}" {{\n\talgorithm hmac-sha256;\n\tsecret "{secret}";\n}};\n', encoding="ascii")
     return file
 
 
 def answers(address: str, port: int, name: str, kind: str, timeout_s: float = 2.0) -> dict[str, int]:
-    """What a client is told: each value with its TTL. Over UDP, as resolvers ask."""
+    """Query the server over UDP, as resolvers do, and return each value with its TTL."""
     said = dns.query.udp(dns.message.make_query(name, kind), address, timeout=timeout_s, port=port)
     return {
         record.to_text(): records.ttl for records in said.answer for record in records if records.rdtype == dns.rdatatype.from_text(kind)
@@ -72,7 +72,7 @@ def _is_there(address: str, port: int) -> bool:
 
 
 class BindServer(OneProcess):
-    """The zone's primary on 127.0.0.1, or a secondary of `primary` on ::1 and the same port: so the zone's NS records find both."""
+    """The zone's primary on 127.0.0.1, or a secondary of `primary` on ::1 with the same port, so that the NS records lead to both."""
 
     def __init__(self, binary: Path, primary: BindServer | PowerDnsServer | None = None, at: At | None = None) -> None:
         super().__init__("bind", at and at.directory)
@@ -90,7 +90,7 @@ class BindServer(OneProcess):
             self.wait()
 
     def prepare(self, also_notify: Sequence[BindServer] = ()) -> list[str | Path]:
-        """Write what it reads; the command that starts it."""
+        """Write the configuration and the zone, and return the command that starts the server."""
         (self.directory / "zone").write_text(ZONE_TEXT, encoding="ascii")
         notified = "".join(f"{each.address} port {each.port}; " for each in also_notify)
         role = f"""type primary; file "zone"; allow-transfer {{ any; }}; notify explicit; notify-delay 0; also-notify {{ {notified} }};
@@ -116,18 +116,18 @@ class BindServer(OneProcess):
         return [self._binary, "-g", "-n", "1", "-c", self.directory / "named.conf"]
 
     def wait(self) -> None:
-        """Until it answers for the zone."""
+        """Wait until the server answers for the zone."""
         eventually(lambda: _is_there(self.address, self.port), what=f"BIND answers; see {self.log_file}")
 
     def update(self, *lines: str) -> None:
-        """Another hand: nsupdate with the same key."""
+        """Change the zone as an operator would, with nsupdate and the same key."""
         text = "\n".join([f"server {self.address} {self.port}", f"zone {ZONE}", *lines, "send", ""])
         command = [find_program("nsupdate") or "nsupdate", "-v", "-k", self.key_file]
         subprocess.run(command, input=text, text=True, check=True, capture_output=True, timeout=240)
 
 
 class PowerDnsServer(OneProcess):
-    """One server with an SQLite file behind it, and its API."""
+    """A PowerDNS server with an SQLite backend and its HTTP API."""
 
     def __init__(self, binary: Path, at: At | None = None) -> None:
         super().__init__("pdns", at and at.directory)
@@ -154,7 +154,7 @@ class PowerDnsServer(OneProcess):
         eventually(lambda: _is_there(self.address, self.port), what=f"PowerDNS answers; see {self.log_file}")
 
     def prepare(self) -> list[str | Path]:
-        """Write what it reads, and its zone if it has none yet; the command that starts it."""
+        """Write the configuration, create the zone if it is missing, and return the command that starts the server."""
         backend = powerdns_file(SQLITE_BACKEND)
         schema = powerdns_file(SQLITE_SCHEMA)
         assert backend is not None

@@ -1,4 +1,4 @@
-"""A web server on loopback that answers everybody with its own name: behind a proxy it tells where a client's request went."""
+"""A web server on loopback that responds with its own name, which shows where a proxy sent a request."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from threading import Thread
 
 @contextmanager
 def named_backend(name: str) -> Iterator[int]:
-    """Serves until the end; gives its port."""
+    """Run the server for the duration of the block and yield its port."""
 
     class Named(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
         def do_GET(self) -> None:
-            with suppress(ConnectionError):  # a client that was cut off
+            with suppress(ConnectionError):  # the client has disconnected
                 self.send_response(200)
                 self.send_header("Content-Length", str(len(name)))
                 self.end_headers()
                 self.wfile.write(name.encode())
 
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002 (the base class names it so)
-            """Says nothing."""
+            """Suppress the access log."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Named)
     thread = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True)
@@ -38,7 +38,7 @@ def named_backend(name: str) -> Iterator[int]:
 
 
 def name_behind(host: str, port: int) -> str | None:
-    """Whose answer a new client gets there; None: nobody's."""
+    """Return the name of the backend that a new client reaches at this address, or None if it reaches none."""
     connection = http.client.HTTPConnection(host, port, timeout=10)
     try:
         connection.request("GET", "/")

@@ -40,7 +40,7 @@ TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
 
 class NginxServer(OneProcess):
-    """One instance in a folder of its own, which is its prefix."""
+    """An nginx instance whose prefix is its own directory."""
 
     def __init__(self, binary: Path, block: str) -> None:
         super().__init__("nginx")
@@ -57,7 +57,7 @@ class NginxServer(OneProcess):
 
     @property
     def workers(self) -> tuple[int, ...]:
-        """Their processes."""
+        """The pids of the worker processes."""
         assert self._process is not None
         pid = self._process.pid
         return tuple(int(each) for each in Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="ascii").split())
@@ -68,7 +68,7 @@ class NginxServer(OneProcess):
         eventually(lambda: len(self.workers) == 2, what=f"nginx has its workers; see {self.log_file}")
 
     def reload(self) -> None:
-        """By hand."""
+        """Reload as an operator would, and wait for the new workers."""
         before = self.workers
         assert self._process is not None
         self._process.send_signal(signal.SIGHUP)
@@ -83,10 +83,10 @@ class NginxServer(OneProcess):
             os.kill(worker, signal.SIGCONT)
 
     def kill(self) -> None:
-        """With its workers: they outlive their master."""
+        """Kill the master and also its workers, which would otherwise outlive it."""
         workers = () if self._process is None else self.workers
         super().kill()
         for worker in workers:
             with suppress(ProcessLookupError):
                 os.kill(worker, signal.SIGKILL)
-        eventually(lambda: not any(Path(f"/proc/{worker}").exists() for worker in workers), what="its workers are gone")
+        eventually(lambda: not any(Path(f"/proc/{worker}").exists() for worker in workers), what="the nginx workers have exited")

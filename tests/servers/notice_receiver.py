@@ -1,4 +1,4 @@
-"""Whoever is told: an HTTP server on loopback that keeps what it gets, and answers as a test wants."""
+"""A webhook receiver for notifications: an HTTP server on loopback that records requests and responds as the test specifies."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from aiohttp import web
 
 @dataclass
 class Receiver:
-    """`status`: what it answers now; `bodies`: what it got, also what it refused."""
+    """`status` is the current response status. `bodies` holds every request body, and `accepted` those answered with success."""
 
     port: int = 0
     status: int = 200
@@ -29,13 +29,13 @@ class Receiver:
         return f"http://127.0.0.1:{self.port}/hooks/hunter2"
 
     def told(self) -> list[dict[str, Any]]:
-        """All notices that were taken."""
+        """Return the notices in all accepted requests."""
         return [notice for body in self.taken for notice in body.get("notices", ())]
 
 
 @asynccontextmanager
 async def receiving() -> AsyncIterator[Receiver]:
-    """One that runs."""
+    """Run a receiver for the duration of the block."""
     one = Receiver()
 
     async def answer(request: web.BaseRequest) -> web.Response:

@@ -1,4 +1,4 @@
-"""A server of one process in a folder of its own, for a test: started with a log beside it, frozen, killed; nothing stays of it."""
+"""The base of single-process test servers: each has its own directory and log, can be frozen or killed, and leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ STOP_TIMEOUT_S = 15.0
 
 
 class OneProcess:
-    """What every such server shares: its folder and its process' life."""
+    """Manages a test server's directory and process."""
 
     def __init__(self, name: str, directory: Path | None = None) -> None:
         self.directory = directory or Path(tempfile.mkdtemp(prefix=f"q-{name}-"))
@@ -36,28 +36,28 @@ class OneProcess:
         return self.directory / "log"
 
     def run(self, *command: str | Path, user: str | None = None) -> None:
-        """Start the process, as another user if need be. What it prints goes into its log."""
+        """Start the process, as `user` if given. Its output goes to the log file."""
         arguments: Sequence[str | Path] = command
         with self.log_file.open("ab") as log:
             self._process = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, user=user)
 
     def freeze(self) -> None:
-        """It takes connections (its kernel does) and never answers."""
+        """Freeze the process. The kernel still accepts its connections, but it never responds."""
         assert self._process is not None
         freeze(self._process.pid)
 
     def thaw(self) -> None:
-        """It goes on."""
+        """Resume the frozen process."""
         assert self._process is not None
         self._process.send_signal(signal.SIGCONT)
 
     def ask_to_stop(self) -> None:
-        """SIGTERM; it goes on for its grace time."""
+        """Send SIGTERM without waiting. The process keeps running for its grace period."""
         assert self._process is not None
         self._process.terminate()
 
     def kill(self) -> None:
-        """SIGKILL, and wait until it is gone."""
+        """Send SIGKILL and wait until the process has exited."""
         if self._process is not None:
             with suppress(ProcessLookupError):
                 self._process.kill()

@@ -1,6 +1,6 @@
-"""A network namespace of the test's own, around the test's own thread: what it does to the packet filter, nobody else feels.
+"""A private network namespace for the test's thread, so that its changes to the packet filter affect nothing else.
 
-Only the calling thread moves, and threads that it starts while it is inside. Needs root.
+Only the calling thread enters it, along with the threads that it starts while inside. Needs root.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ CLONE_NEWNET = 0x40000000
 
 
 def ruleset() -> str:
-    """The packet filter as the program `nft` shows it: another reader than ours. The test is left out without it."""
+    """Return the packet filter's rules as `nft` shows them, independently of our own code. Skips the test if `nft` is missing."""
     program = shutil.which("nft")
     if program is None:
         left_out("no nft: what the packet filter's own program says of our rules", "apt-get install nftables")
@@ -27,7 +27,7 @@ def ruleset() -> str:
 
 @contextmanager
 def own_loopback(*addresses: str) -> Iterator[None]:
-    """Inside: a network with only a loopback interface, which is up and also has these addresses."""
+    """Enter a network namespace with only a loopback interface, which is up and also has these addresses."""
     ip = require_part("iproute2")
     with own_network():
         subprocess.run([ip, "link", "set", "lo", "up"], check=True, timeout=240)
@@ -38,7 +38,7 @@ def own_loopback(*addresses: str) -> Iterator[None]:
 
 @contextmanager
 def own_network() -> Iterator[None]:
-    """Inside: an empty network, with no interface but a loopback that is down."""
+    """Enter an empty network namespace, whose only interface is a loopback that is down."""
     if os.geteuid() != 0:
         left_out("no root: the kernel's lease of a port", "run the tests as root")
     libc = ctypes.CDLL(None, use_errno=True)

@@ -28,7 +28,7 @@ from tests.servers.postgres import server_folder
 
 
 def program(part: str = "pgBackRest") -> Path:
-    """The part's program where the servers' user can run it. Its directory is put first on PATH, where quorate looks for it."""
+    """Return the path of the part's program, executable by the servers' user. Put its directory first on PATH, where quorate searches."""
     found = debian.for_all_users(require_part(part)).resolve()
     if shutil.which(found.name) != str(found):
         os.environ["PATH"] = f"{found.parent}{os.pathsep}{os.environ['PATH']}"
@@ -49,7 +49,7 @@ class Repositories:
 
     @property
     def version(self) -> tuple[int, ...]:
-        """The tests use another release than Debian's if it is first on PATH."""
+        """The version of pgBackRest. It is not Debian's if another release comes first on PATH."""
         output = subprocess.run([self.program, "version"], check=True, capture_output=True, text=True, timeout=PATIENCE_S).stdout
         return tuple(map(int, output.split()[1].split(".")[:2]))
 
@@ -57,11 +57,11 @@ class Repositories:
         return self.directory / f"repo{number}"
 
     def archived(self, name: str, number: int = 1) -> list[Path]:
-        """The files in a directory repository whose names begin with `name`."""
+        """Return the files in a directory repository whose names begin with `name`."""
         return sorted(path for path in (self.path(number) / "archive").rglob(f"{name}*") if path.is_file())
 
     def write_config(self, name: str, data_dir: Path, socket_dir: Path, port: int, more: Mapping[str, str] | None = None) -> Path:
-        """The configuration of the member `name`. `more` is added to the stanza's section."""
+        """Write the configuration of the member `name` and return its path. `extra_options` is added to the stanza's section."""
         path = self.directory / f"{name}.conf"
         shared = self.options | {"lock-path": str(self.directory / f"{name}.lock"), "spool-path": str(self.directory / f"{name}.spool")}
         stanza = {"pg1-path": data_dir, "pg1-socket-path": socket_dir, "pg1-port": port, "pg1-user": "postgres", **(more or {})}
@@ -72,7 +72,7 @@ class Repositories:
         return path
 
     def settings(self, config: Path) -> dict[str, str]:
-        """What postgresql.conf needs."""
+        """Return the postgresql.conf settings that archive WAL with this configuration."""
         command = f"{self.program} --config={config} --stanza={self.stanza} archive-push %p"
         return {"archive_mode": "on", "archive_command": command, "archive_timeout": "60", "wal_keep_size": "1GB"}
 
@@ -91,7 +91,7 @@ class Repositories:
 
     @contextlib.contextmanager
     def outage(self, number: int, fault: str) -> Iterator[None]:
-        """A directory repository is `down`, `read-only`, or `frozen`: its first file is then a pipe without a writer."""
+        """Make a directory repository `down`, `read-only` or `frozen`. When it is frozen, archive.info is a pipe without a writer."""
         archive = self.path(number) / "archive" / self.stanza
         if fault == "frozen":
             info = archive / "archive.info"
@@ -106,7 +106,7 @@ class Repositories:
                 yield
             finally:
                 kept.rename(info)
-                os.close(os.open(pipe, os.O_RDWR))  # those that wait read an empty file, and then its copy
+                os.close(os.open(pipe, os.O_RDWR))  # blocked readers see an empty file and fall back to its copy
             return
         directories = [archive, *(path for path in archive.rglob("*") if path.is_dir())]
         for directory in reversed(directories):
@@ -119,7 +119,7 @@ class Repositories:
 
     @contextlib.contextmanager
     def tls_server(self, config: Path) -> Iterator[tuple[subprocess.Popen[bytes], dict[str, object]]]:
-        """pgBackRest's server on loopback, and the options for reaching it, without their prefix (`repo1-` or `pg2-`)."""
+        """Run pgBackRest's TLS server on loopback. Yield the process and the options to reach it, without `repo1-` or `pg2-`."""
         authority = trustme.CA()
         port = free_port()
         issued = authority.issue_cert("localhost", common_name="member")
@@ -142,7 +142,7 @@ class Repositories:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """pgBackRest outlives a killed agent or server while it waits for a repository."""
+        """Kill leftover pgBackRest processes, which outlive a killed agent or server while they wait for a repository."""
         for config in self.directory.glob("*.conf"):
             for pid in find_leftovers("pgbackrest", f"--config={config}") + find_leftovers(
                 "pgbackrest", f"--lock-path={config.with_suffix('.lock')}"

@@ -1,4 +1,4 @@
-"""A real PgBouncer on loopback, for tests, before throwaway Postgres servers. As root it runs as the user that Postgres runs as.
+"""A real PgBouncer on loopback, for tests, in front of throwaway Postgres servers. Under root it runs as the same user as Postgres.
 
 with PgBouncerServer(binary, {"pg1": primary.port, "pg2": standby.port}) as pgbouncer:
     pgbouncer.start()
@@ -31,9 +31,9 @@ server_login_retry = 1
 
 
 class PgBouncerServer(OneProcess):
-    """One instance in a folder of its own, with a configuration for each leader (`leader-NODE.ini`) and one that includes `leader.ini`.
+    """A PgBouncer instance with one configuration for each leader (`leader-NODE.ini`) and one that includes `leader.ini`.
 
-    `ports` may be set until it is started.
+    `ports` may be changed before the start.
     """
 
     def __init__(self, binary: Path, ports: Mapping[str, int], *, mode: str = "transaction", including: bool = False) -> None:
@@ -74,7 +74,7 @@ class PgBouncerServer(OneProcess):
         eventually(self._answers, what=f"PgBouncer answers; see {self.log_file}")
 
     def _write_configurations(self) -> Path:
-        """All of them; the one that it begins with."""
+        """Write all configuration files and return the one to start with."""
         self._write("users.txt", "".join(f'"{user}" "{PASSWORDS[user]}"\n' for user in ("quorate", "postgres")))
         base = self._write("base.ini", CONFIG.format(port=self.port, folder=self.directory, mode=self._mode))
         including = self._write("including.ini", f"%include {base}\n%include {self.include}\n")
@@ -92,18 +92,18 @@ class PgBouncerServer(OneProcess):
         return True
 
     def connect(self, user: str = "postgres", database: str = DATABASE) -> psycopg.Connection[tuple[object, ...]]:
-        """A client of it."""
+        """Return a new client connection through PgBouncer."""
         where = f"host=127.0.0.1 port={self.port} dbname={database} user={user} password={PASSWORDS[user]} connect_timeout=5"
         return psycopg.connect(where, autocommit=True, prepare_threshold=None)
 
     def console(self, command: str) -> None:
-        """One command of its administrator's."""
+        """Run one command in the admin console."""
         with self.connect("quorate", "pgbouncer") as connection:
             connection.execute(command.encode())
 
 
 def port_behind(client: psycopg.Connection[tuple[object, ...]]) -> int | None:
-    """The port of the Postgres that answers this client; None: none does."""
+    """Return the port of the Postgres server that serves this client, or None if none does."""
     try:
         row = client.execute("SELECT inet_server_port()").fetchone()
     except psycopg.OperationalError:

@@ -1,7 +1,7 @@
-"""The throwaway Postgres of the demo, for tests: one implementation for both, and what only tests want of it.
+"""The demo's throwaway Postgres server, with the additions that only tests need.
 
 with PostgresServer() as primary, PostgresServer() as standby:
-    copy_new_cluster(primary)           # or primary.initdb(), for an identity of its own
+    copy_new_cluster(primary)           # or primary.initdb(), for a unique system identifier
     primary.start()
     standby.base_backup_from(primary)
     standby.start()
@@ -33,17 +33,17 @@ from tests.polling import PATIENCE_S
 from tests.servers.giving import give_tree
 
 ROOM_BYTES = 8 << 30
-"""In memory, for the servers of all tests that run at once."""
+"""The free memory that the servers of all concurrent tests need."""
 WITHOUT_SPARE_DATABASES = (
     "UPDATE pg_database SET datistemplate = false WHERE datname IN ('template0', 'template1')",
     "DROP DATABASE template0",
     "DROP DATABASE template1",
 )
-"""Two thirds of a cluster's thousand files, which every copy, backup and rewind would go through."""
+"""The templates are two thirds of a cluster's thousand files, which every copy, backup and rewind would have to process."""
 
 
 def all_bin_dirs() -> dict[str, Path]:
-    """Every Postgres of this machine by major version, for what must hold on all of them."""
+    """Return the bin directory of every Postgres on this machine, by major version."""
     candidates = [find_bin_dir(), *(path.parent for path in Path("/usr/lib/postgresql").glob("*/bin/initdb"))]
     candidates += [usable_bin_dir(folder) for name in ("pginstall", "pginstall18") if (folder := pypi_bin_dir(name))]
     return {major_version(folder): folder for folder in candidates if folder is not None}
@@ -51,30 +51,33 @@ def all_bin_dirs() -> dict[str, Path]:
 
 @functools.cache
 def major_version(bin_dir: Path) -> str:
-    """`15`, `16`, `18`."""
+    """Return the major version, such as `15` or `18`."""
     answer = subprocess.run([bin_dir / "postgres", "--version"], check=True, capture_output=True, text=True, timeout=PATIENCE_S)
     return answer.stdout.split()[2].split(".")[0]
 
 
 @functools.cache
 def place_for_servers() -> str:
-    """Memory, where there is enough. On a disk a test of copies waits two thirds of its time, and holds up the fsyncs of all others."""
+    """Return /dev/shm if it has enough space, or else /tmp.
+
+    On a disk, a test that copies data spends two thirds of its time waiting, and delays the fsyncs of all other tests.
+    """
     memory = "/dev/shm"
     is_usable = os.access(memory, os.W_OK) and not os.statvfs(memory).f_flag & os.ST_NOEXEC
     return memory if is_usable and shutil.disk_usage(memory).free > ROOM_BYTES else "/tmp"
 
 
 def server_folder(prefix: str = "q-pg-") -> Path:
-    """A fresh short folder that OS_USER owns and can reach (pytest's own are 0700); the caller removes it."""
+    """Create a directory with a short path that OS_USER owns and can reach (pytest's have mode 0700). The caller removes it."""
     folder = Path(tempfile.mkdtemp(prefix=prefix, dir=place_for_servers()))
     chown_to_os_user(folder)
     return folder
 
 
 class PostgresServer(throwaway_postgres.PostgresServer):
-    """The demo's with a port and settings of its own, in a folder of its own that goes with it.
+    """The demo's server with a configurable port and settings, by default in a temporary directory that `close` removes.
 
-    `config_inside`: the configuration stands in the data directory.
+    With `config_inside`, the configuration files are in the data directory.
     """
 
     def __init__(
@@ -97,22 +100,22 @@ class PostgresServer(throwaway_postgres.PostgresServer):
         self.os_user = OS_USER
 
     def psql(self, sql: str, *, user: str = "postgres", timeout_s: float = 2 * PATIENCE_S) -> str:
-        """As the demo's, with a test's patience: a large INSERT that takes seconds elsewhere takes a minute on a busy machine."""
+        """Run SQL with a longer timeout than the demo's. A large INSERT that usually takes seconds can take a minute on a busy machine."""
         return super().psql(sql, user=user, timeout_s=timeout_s)
 
     def signal_postmaster(self, number: signal.Signals) -> None:
-        """Send a signal to the first process only (SIGSTOP: it hangs; SIGKILL: it crashes and its children follow)."""
+        """Signal only the postmaster. SIGSTOP makes it hang, and SIGKILL makes it crash, after which its children exit."""
         if (pid := self.pid()) is not None:
             os.kill(pid, number)
 
     def wait_streaming(self, standbys: int = 1, timeout_s: float = PATIENCE_S) -> None:
-        """Wait until so many standbys stream from this primary."""
+        """Wait until exactly `standbys` standbys stream from this primary."""
         wanted = str(standbys)
         query = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
         wait_until(lambda: self.psql(query) == wanted, f"{standbys} streaming standby(s)", timeout_s)
 
     def close(self) -> None:
-        """As the demo's; the folder goes, too, if it was made here."""
+        """Stop the server, and remove its directory if this object created it."""
         super().close()
         if self._made:
             shutil.rmtree(self.directory, ignore_errors=True)
@@ -134,7 +137,7 @@ def _template(bin_dir: Path) -> Path:
 
 
 def copy_new_cluster(server: throwaway_postgres.PostgresServer) -> None:
-    """As its initdb, many times faster: a copy of a cluster that is made once. All copies have the same system identifier."""
+    """Initialise the server from a cached cluster, which is much faster than initdb. All copies have the same system identifier."""
     shutil.copytree(_template(server.bin_dir), server.data_dir, symlinks=True)
     if OS_USER is not None:
         give_tree(server.data_dir, pwd.getpwnam(OS_USER).pw_uid)
@@ -142,13 +145,13 @@ def copy_new_cluster(server: throwaway_postgres.PostgresServer) -> None:
 
 
 def oldest_and_newest() -> list[str]:
-    """The versions that most tests of several run on: what changed between two of them shows at the ends."""
+    """Return the oldest and the newest installed version. Testing these two reveals most differences between versions."""
     versions = sorted(all_bin_dirs(), key=int)
     return sorted({*versions[:1], *versions[-1:]}, key=int)
 
 
 def initdb_with_tls(server: PostgresServer, authority: trustme.CA) -> None:
-    """A new cluster, and from its next start on it offers TLS with a certificate of `authority`."""
+    """Initialise a new cluster that offers TLS, with a certificate signed by `authority`, from its next start."""
     copy_new_cluster(server)
     issued = authority.issue_cert(server.host)
     issued.cert_chain_pems[0].write_to_path(str(server.data_dir / "server.crt"))

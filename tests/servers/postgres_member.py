@@ -1,4 +1,4 @@
-"""A test's Postgres as the actions see it: its settings, its session, a guard that notes the steps.
+"""A test's Postgres server as the actions see it: its settings, its session, and a guard that records the steps.
 
 async with member(server, "n1") as n1:
     await n1.do(Start(n1.instance, n1.session))
@@ -26,7 +26,7 @@ from tests.servers.postgres import PASSWORDS, PostgresServer, all_bin_dirs, copy
 
 ResultT = TypeVar("ResultT")
 PATIENT: dict[str, Any] = dict.fromkeys(("query_timeout_s", "follow_timeout_s", "stop_receiving_timeout_s", "promote_timeout_s"), 60.0)
-"""A busy machine is no fault. A test of a timeout sets its own."""
+"""A busy machine must not look like a fault. A test of a timeout sets its own value."""
 RECEIVERS = "SELECT 1 FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
 
 
@@ -67,13 +67,13 @@ class Member:
         self.steps.append(step)
 
     async def do(self, action: PostgresAction[ResultT]) -> ResultT:
-        """Apply, and have the server itself say that it is so."""
+        """Apply the action, assert that the server is in the resulting state, and return the action's result."""
         result = await action.apply(self.guard)
         assert await self.has(action)
         return result
 
     async def has(self, action: PostgresAction[ResultT]) -> bool:
-        """Whether the wanted state is there, by the server's own word, its processes and its files."""
+        """Return whether the action's target state is reached, judged by queries, processes and files."""
         is_sealed = (self.server.data_dir / "standby.signal").is_file()
         match action:
             case Stop() | Fence():
@@ -102,13 +102,13 @@ class Member:
         return bool(in_recovery)
 
     async def timed(self, action: PostgresAction[ResultT]) -> tuple[ResultT, float]:
-        """The result, and the milliseconds that applying took."""
+        """Apply the action and return its result and its duration in milliseconds."""
         began = time.perf_counter()
         result = await action.apply(self.guard)
         return result, (time.perf_counter() - began) * 1000
 
     def with_settings(self, **changes: object) -> Member:
-        """The same server with other settings."""
+        """Return a member for the same server with changed instance settings."""
         instance = replace(self.instance, **changes)  # type: ignore[arg-type]
         return Member(self.server, instance, PostgresSession(instance))
 
@@ -124,17 +124,17 @@ async def member(server: PostgresServer, node: str, *, config_inside: bool = Fal
 
 
 def hurry(action: PostgresAction[Any], within_s: float) -> None:
-    """From now on it has so much time. A short timeout from its beginning could run out before it gets to what a test is about."""
+    """Give a running action `within_s` seconds from now. A short timeout from the start could expire before the step under test."""
     action.timeout_s = within_s
     action.extend_deadline()
 
 
 class Crash(BaseException):
-    """What a test throws where an agent would be killed."""
+    """Raised by a test to simulate that the agent is killed."""
 
 
 def crash_at(step: str) -> tuple[Guard, list[str]]:
-    """A guard under which the agent dies right after noting `step`, and the steps that it noted."""
+    """Return a guard that raises Crash right after it records `step`, and the list of recorded steps."""
     noted: list[str] = []
 
     async def note(name: str) -> None:
@@ -146,7 +146,7 @@ def crash_at(step: str) -> tuple[Guard, list[str]]:
 
 
 def new_server(version: str, *, config_inside: bool = False, settings: Mapping[str, str] | None = None) -> PostgresServer:
-    """A cluster that is not started; the caller closes it."""
+    """Return an initialised server that is not started. The caller closes it."""
     server = PostgresServer(bin_dir=all_bin_dirs()[version], config_inside=config_inside, settings=settings)
     copy_new_cluster(server)
     return server
@@ -155,7 +155,7 @@ def new_server(version: str, *, config_inside: bool = False, settings: Mapping[s
 def standby_of(
     primary: PostgresServer, node: str, *, config_inside: bool = False, settings: Mapping[str, str] | None = None
 ) -> PostgresServer:
-    """A started standby; the caller closes it."""
+    """Return a running standby of `primary`. The caller closes it."""
     server = PostgresServer(bin_dir=primary.bin_dir, config_inside=config_inside, settings=settings)
     server.base_backup_from(primary, name=node)
     server.start()

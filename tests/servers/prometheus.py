@@ -32,7 +32,7 @@ class Prometheus(OneProcess):
         self.port = free_port()
 
     def start(self, targets: Sequence[str], rules: Mapping[str, str], alertmanagers: Sequence[str]) -> None:
-        """Start it. `rules`: by the name of each alert its expression."""
+        """Start the server. `rules` maps the name of each alert to its expression."""
         alerts = [{"alert": name, "expr": expression} for name, expression in rules.items()]
         self.start_with_groups(targets, [{"name": "a test's", "rules": alerts}], alertmanagers)
 
@@ -59,7 +59,7 @@ class Prometheus(OneProcess):
         eventually(self._is_ready, what=f"Prometheus answers; see {self.log_file}")
 
     def get(self, path: str, **parameters: object) -> Any:
-        """The `data` of a successful request to /api/v1/PATH."""
+        """Return the `data` of a successful request to /api/v1/PATH."""
         with closing(HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)) as connection:
             connection.request("GET", f"/api/v1/{path}?{urlencode(parameters)}")
             response = connection.getresponse()

@@ -16,7 +16,7 @@ from tests.servers.one_process import OneProcess
 
 
 class RedisServer(OneProcess):
-    """One instance in a folder of its own. `settings` are lines of redis.conf by name; `tls_port` instead of the plain port with `tls`."""
+    """A Redis instance in its own directory. `settings` are redis.conf directives. With `tls`, it listens only on a TLS port."""
 
     def __init__(self, binary: Path, *, password: str | None = None, tls: bool = False, settings: Mapping[str, str] | None = None) -> None:
         super().__init__("redis")
@@ -42,7 +42,7 @@ class RedisServer(OneProcess):
         return self.directory / "redis.sock"
 
     def start(self, *, wait: bool = True) -> None:
-        """Start it, and wait until it answers anything at all."""
+        """Start the server and wait until it sends any reply."""
         config = self.directory / "redis.conf"
         config.write_text("".join(f"{name} {value}\n" for name, value in self.settings.items()), encoding="utf-8")
         self.run(self._binary, config)
@@ -50,7 +50,7 @@ class RedisServer(OneProcess):
             eventually(lambda: self.said("PING") is not None, what=f"Redis answers; see {self.log_file}")
 
     def said(self, *command: str) -> str | None:
-        """The raw beginning of its answer, over the local socket; None: there is none."""
+        """Send a command over the Unix socket and return the start of the raw reply, or None if there is none."""
         try:
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.settimeout(5)
@@ -64,7 +64,7 @@ class RedisServer(OneProcess):
             return None
 
     def do(self, *command: str) -> str:
-        """The same; AssertionError when it answers with an error."""
+        """Like `raw_reply`, but raise AssertionError if there is no reply or it is an error."""
         answer = self.said(*command)
         assert answer is not None, "no answer"
         assert not answer.startswith("-"), answer
@@ -72,7 +72,7 @@ class RedisServer(OneProcess):
 
 
 def replica_of(master: RedisServer) -> dict[str, str]:
-    """Settings of a replica that retries at once."""
+    """Return the settings of a replica of `master` that reconnects quickly."""
     return {"replicaof": f"127.0.0.1 {master.port}", "repl-timeout": "5"}
 
 

@@ -1,4 +1,4 @@
-"""A whole group of Redis servers on loopback for tests: three agents with their watchdogs, ACL users, and a local coordinator.
+"""A complete group of Redis servers on loopback for tests: three agents with their watchdogs, ACL users, and a local coordinator.
 
 async with running_redis_group(binary) as group:
     leader = await group.leader()
@@ -38,7 +38,7 @@ READY_S = 45.0
 
 
 class RedisGroup:
-    """Three members. `settings` are further lines of each redis.conf, `keys` further keys of the group, `sections` of the file."""
+    """Three members. `settings` are added to each redis.conf, `keys` to the group's configuration, and `sections` to quorate.yaml."""
 
     def __init__(
         self,
@@ -112,7 +112,7 @@ class RedisGroup:
             self.start_agent(name)
 
     def start_by_hand(self, name: str) -> None:
-        """The server alone, with its file as it is: what ran before quorate came."""
+        """Start only the server, with its unchanged configuration, as it ran before quorate was installed."""
         command = [self._binary, str(self.config_file(name)), "--daemonize", "yes"]
         subprocess.run(command, check=True, timeout=240, stdout=subprocess.DEVNULL)
 
@@ -130,10 +130,10 @@ class RedisGroup:
         log = self.folder / f"{program.replace(' ', '.')}.log"
         self.supervisor.start(Program(program, [sys.executable, "-m", "agent", *words], log))
 
-    # ------------------------------------------------------------------ as a client and as a witness
+    # ------------------------------------------------------------------ clients and observation
 
     def said(self, name: str, *command: str) -> str:
-        """The raw beginning of this member's answer to a client; empty when there is none."""
+        """Send a command as a client and return the start of the raw reply, or an empty string if there is none."""
         packed = "".join(f"${len(part)}\r\n{part}\r\n" for part in command)
         try:
             with socket.create_connection(("127.0.0.1", self.ports[name]), 10) as connection:
@@ -143,12 +143,12 @@ class RedisGroup:
             return ""
 
     async def ask(self, name: str, *words: str | int) -> object:
-        """The answer to one command of the administrator's."""
+        """Run one command as the administrator and return the reply."""
         async with connected(Address(LOOPBACK, self.ports[name], Login("quorate-admin", PASSWORD))) as session:
             return await session.execute(*words)
 
     async def fill(self, name: str, keys: int, save_s: float) -> None:
-        """Write so many keys, and have the server take so long when it saves them."""
+        """Write `keys` keys, and slow the server down so that saving them takes `save_s` seconds."""
         await self.ask(name, "EVAL", "for i = 1, ARGV[1] do redis.call('SET', i, i) end", 0, keys)
         await self.ask(name, "CONFIG", "SET", "rdb-key-save-delay", int(save_s / keys * 1e6))
 
@@ -159,7 +159,7 @@ class RedisGroup:
         return tuple(name for name in NAMES if self.facts(name).get("role") == "master")
 
     async def leader(self, but: str = "", within_s: float = READY_S) -> str:
-        """Wait until one member is master and it is not `but`."""
+        """Wait until exactly one member is master and it is not `other_than`, and return its name."""
 
         def found() -> str:
             masters = self.masters()
@@ -171,7 +171,7 @@ class RedisGroup:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
     async def whole(self) -> str:
-        """Wait until one member is master and the others' links to it are up; its name."""
+        """Wait until one member is master and the replication links of the others are up, and return the master's name."""
 
         def found() -> str:
             masters = self.masters()
@@ -184,21 +184,21 @@ class RedisGroup:
             raise AssertionError(f"{error}\n{self.logs()}") from None
 
     def kill(self, name: str) -> None:
-        """SIGKILL to this member's Redis."""
+        """Send SIGKILL to this member's Redis."""
         for pid in service_pids(str(self.data_dir(name)), os.geteuid()):
             os.kill(pid, signal.SIGKILL)
 
     async def power_cut(self) -> str:
-        """SIGKILL to all agents and servers at once; who led at that moment. On a busy machine it need not be who led at first."""
+        """Kill all agents and servers at once and return the last leader. On a busy machine it may differ from the first."""
         servers = [pid for name in NAMES for pid in service_pids(str(self.data_dir(name)), os.geteuid())]
         last = await self.leader()
         for name in NAMES:
             self.end_agent(name)
-        self._kill_watchdogs()  # else one whose lease still lasts would hand over, because its service died
+        self._kill_watchdogs()  # otherwise a node whose lease is still valid would hand over because its service died
         for pid in servers:
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        for name in NAMES:  # one that was started anew in between
+        for name in NAMES:  # in case a server was restarted in the meantime
             self.kill(name)
         return last
 
@@ -213,7 +213,7 @@ class RedisGroup:
         self._kill_watchdogs()
 
     def _kill_watchdogs(self) -> None:
-        """Those that the agents started outlive them by design."""
+        """Kill the watchdogs, including those that the agents started, which outlive them by design."""
         for lock in (self.folder / "state").glob("*/watchdog.lock"):
             with suppress(OSError, ValueError):
                 pid = int(lock.read_text(encoding="ascii").split()[0])
@@ -229,7 +229,7 @@ async def running_redis_group(
     keys: Mapping[str, object] | None = None,
     sections: Mapping[str, object] | None = None,
 ) -> AsyncIterator[RedisGroup]:
-    """A whole group; everything that runs is ended afterwards."""
+    """Run a healthy group, and stop all of its processes afterwards."""
     group = RedisGroup(binary, folder, settings or {}, keys or {}, sections)
     try:
         group.start()

@@ -1,4 +1,4 @@
-"""A test's Redis as the actions see it: a redis.conf of its own, its settings, a guard that notes the steps. The actions start it.
+"""A test's Redis server as the actions see it: a redis.conf, its settings, and a guard that records the steps. The actions start it.
 
 with RedisMember(binary, "n1") as n1:
     await n1.do(Start(n1.instance))
@@ -32,7 +32,7 @@ from tests.polling import eventually_async
 
 ResultT = TypeVar("ResultT")
 ON_BOTH = pytest.mark.parametrize("redis_binary", ["Redis", "Valkey"], indirect=True)
-"""For a test of what differs between the two, or would cost the most."""
+"""Runs a test on both Redis and Valkey. Use it where the two differ, or where a difference would be most costly."""
 
 
 class RedisMember:
@@ -78,13 +78,13 @@ class RedisMember:
         self.steps.append(step)
 
     async def do(self, action: RedisAction[ResultT]) -> ResultT:
-        """Apply, and have the server itself say that it is so."""
+        """Apply the action, assert that the server is in the resulting state, and return the action's result."""
         result = await action.apply(self.guard)
         assert await self.has(action)
         return result
 
     async def has(self, action: RedisAction[ResultT]) -> bool:
-        """Whether the wanted state is there, by the server's own word, its processes and its files."""
+        """Return whether the action's target state is reached, judged by INFO, processes and files."""
         is_sealed = files.is_sealed(self.instance.config_file)
         match action:
             case Stop() | Fence():
@@ -115,17 +115,17 @@ class RedisMember:
             return await session.info()
 
     async def becomes(self, **facts: str) -> None:
-        """Wait until INFO says all this."""
+        """Wait until INFO reports all of these values."""
 
         async def so() -> bool:
-            with suppress(ActionError):  # one that is just being started takes no connection yet
+            with suppress(ActionError):  # a server that is starting does not accept connections yet
                 return facts.items() <= (await self.info()).items()
             return False
 
         await eventually_async(so, 15, f"{self.instance.node}: {facts}")
 
     def start_by_hand(self) -> None:
-        """What systemd, Docker or a person does: the server with its file, and nothing of quorate's."""
+        """Start the server with its configuration file and without quorate, as systemd, Docker or an operator would."""
         command = [self.instance.program, str(self.instance.config_file), "--daemonize", "yes"]
         subprocess.run(command, check=True, timeout=240, stdout=subprocess.DEVNULL)
 

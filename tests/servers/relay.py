@@ -1,4 +1,4 @@
-"""A wire that a test can cut: forwards TCP from one loopback address to another, same port."""
+"""A TCP relay that a test can cut. It forwards from one loopback address to the same port on another."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import contextlib
 
 
 class Relay:
-    """Listens on `host` and forwards to 127.0.0.1 on the same port. Cut: what is open stands still for ever, what is new gets no answer."""
+    """Listens on `host` and forwards to the same port on 127.0.0.1. While it is cut, open and new connections hang."""
 
     def __init__(self, host: str, port: int) -> None:
         self.host = host
@@ -25,11 +25,11 @@ class Relay:
         self._server = await asyncio.start_server(self._accept, self.host, self.port)
 
     def cut(self) -> None:
-        """No byte passes any more, in either direction."""
+        """Stop forwarding in both directions."""
         self._open.clear()
 
     def cut_after(self, words: bytes, size: int) -> None:
-        """Cut by itself, once: when somebody has said `words` and about `size` bytes have passed since."""
+        """Cut the relay once, when about `size` bytes have passed after the bytes `trigger`."""
         self._words = words
         self._left = size
 

@@ -31,7 +31,7 @@ class ResticRepositories:
         self.env_file.write_text(f"RESTIC_PASSWORD='{password}'\n", encoding="utf-8")
 
     def keys(self, **more: object) -> dict[str, object]:
-        """The group's `backups` section, without schedules. `more` is added to `restic`."""
+        """Return the group's `backups` section, without schedules. `restic_options` is added to `restic`."""
         return {
             "backups": {"restic": {"repositories": list(map(str, self.paths)), "env_file": str(self.env_file), **more}, "schedules": []}
         }
@@ -50,7 +50,7 @@ class ResticRepositories:
         return done.stdout
 
     def labels(self, number: int = 1) -> list[str]:
-        """Of the snapshots that contain data, oldest first."""
+        """Return the labels of the snapshots that contain data, oldest first."""
         listing = json.loads(self.run("snapshots", "--json", "--no-lock", "--path=/dump.rdb", number=number))
         return [each["id"][:8] for each in sorted(listing, key=lambda each: each["time"])]
 
@@ -58,7 +58,7 @@ class ResticRepositories:
         return {file for path in self.paths for file in path.rglob("*")}
 
     def store_as_first_release(self, content: bytes, time: str) -> str:
-        """A snapshot of one key in repository 1, with the tags of release 0.2.0. Returns its label."""
+        """Store a snapshot of one key in repository 1, with the tags of release 0.2.0, and return its label."""
         before = self.labels()
         tags = f"--tag=quorate,keys=1,bytes={len(content)},memory=1"
         self.run("backup", "--stdin", "--stdin-filename=dump.rdb", "--host=cache", tags, f"--time={time}", stdin=content)
@@ -74,7 +74,7 @@ class ResticRepositories:
 
 
 async def quorate(group: RedisGroup, *words: str, code: int = 0) -> str:
-    """A command that must end with this exit code; its output."""
+    """Run a quorate command, assert its exit code, and return its output."""
     command = (sys.executable, "-m", "agent", *words, "--config", str(group.folder / "quorate.yaml"))
     process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE)
     try:

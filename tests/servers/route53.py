@@ -1,7 +1,7 @@
-"""Route 53 over HTTP: moto, with the batches that Amazon documents. `python -m tests.servers.route53 PORT` is the server.
+"""Route 53 over HTTP: moto, patched to apply batches as Amazon documents. `python -m tests.servers.route53 PORT` runs the server.
 
-moto alone deletes what has other values, does half a batch, and takes no record back that was there once. Here, as documented, a batch is
-done in its order and as a whole or not at all; DELETE must name the very values and TTL that stand there, CREATE must find nothing.
+Unpatched, moto deletes records whose values differ, applies partial batches, and cannot recreate a record that existed before. Here a batch
+is applied in order and atomically, DELETE must match the current values and TTL exactly, and CREATE fails if the record exists.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Route53Server(OneProcess):
 
 
 def change_as_documented(backend: Any, zone_id: str, changes: list[dict[str, Any]]) -> None:
-    """In place of moto's own."""
+    """Apply a change batch. This replaces moto's implementation."""
     from moto.route53.exceptions import Route53ClientError  # noqa: PLC0415 - only in the server's process
     from moto.route53.models import RecordSet  # noqa: PLC0415
 

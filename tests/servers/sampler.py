@@ -1,7 +1,7 @@
-"""Sees two primaries if there ever are two: asks every member, over TCP, to take a write, again and again, all members side by side.
+"""Detects split brain by attempting writes on all members continuously and concurrently, over TCP.
 
-A write counts even when no standby acknowledged it (synchronous_commit = local): whoever takes it is writable. A member's writable time
-runs from the first write that it took to the last one before it refused; an overlap is time in which two members were writable.
+A write counts even if no standby acknowledged it (synchronous_commit = local), because a member that accepts it is writable. A member is
+writable from the first write that it accepts to the last one before a failure. An overlap is a period in which two members were writable.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from agent.toolkit.instant import NANOSECONDS
 
 EVERY_S = 0.02
 TIMEOUT_S = 10.0
-"""A slow write is no refusal: it would end a span, and could hide an overlap."""
+"""Generous, because a slow write that counted as a failure would end a span and could hide an overlap."""
 
 
 @dataclass(slots=True)
 class Taken:
-    """Spans in which a member took every write asked of it: [first acknowledged, last acknowledged], in seconds of CLOCK_BOOTTIME."""
+    """The periods in which a member accepted every write: [first acknowledged, last acknowledged], in seconds of CLOCK_BOOTTIME."""
 
     spans: list[list[float]] = field(default_factory=list)
     running: bool = False
@@ -40,7 +40,7 @@ class Taken:
 
 
 class Sampler:
-    """Samples until stopped. `conninfos`: by member, as a user that may write into `quorate_demo`."""
+    """Samples until it is stopped. `conninfos` maps each member to a login that may update `quorate_sampler`."""
 
     def __init__(self, conninfos: Mapping[str, str]) -> None:
         self._conninfos = conninfos
@@ -70,7 +70,7 @@ class Sampler:
                         await connection.execute("UPDATE quorate_sampler SET n = n + 1")
                     self.members[name].took(self._clock.now().boot_ns / NANOSECONDS)
                 except psycopg.errors.ReadOnlySqlTransaction:
-                    self.members[name].refused()  # the session stays: after a promotion it takes writes, and a new one is dear
+                    self.members[name].refused()  # keep the session: it becomes writable on promotion, and reconnecting is expensive
                 except (psycopg.Error, TimeoutError, OSError):
                     self.members[name].refused()
                     if connection is not None:
@@ -85,7 +85,7 @@ class Sampler:
                     await connection.close()
 
     def overlap_s(self) -> float:
-        """Seconds in which two members were writable, the longest such time."""
+        """Return the longest time, in seconds, for which two members were writable at once."""
         worst = 0.0
         names = sorted(self.members)
         for i, first in enumerate(names):
@@ -96,6 +96,6 @@ class Sampler:
         return worst
 
     def wrote(self) -> tuple[str, ...]:
-        """The members that ever took a write, in the order of their first."""
+        """Return the members that ever accepted a write, in the order of their first write."""
         firsts = {name: taken.spans[0][0] for name, taken in self.members.items() if taken.spans}
         return tuple(sorted(firsts, key=lambda name: firsts[name]))

@@ -97,7 +97,7 @@ class SeaweedFS:
         return f"https://{self.host}:{self.port}"
 
     def repository_options(self, number: int) -> dict[str, str]:
-        """The options of pgbackrest.conf for an encrypted repository in the bucket."""
+        """Return the pgbackrest.conf options for an encrypted repository in the bucket."""
         options = {
             "type": "s3",
             "path": "/pgbackrest",

@@ -18,11 +18,11 @@ from tests.servers.redis import RedisServer, replica_of
 
 MASTER = "mymaster"
 DOWN_AFTER_MS = 3000
-"""Long enough that no failover comes because the machine is busy."""
+"""Long enough that a busy machine does not cause a failover."""
 
 
 class SentinelServer(RedisServer):
-    """One Sentinel. It rewrites its own configuration file, so it is written once."""
+    """One Sentinel. Its configuration file is written only once, because Sentinel rewrites it."""
 
     def __init__(self, binary: Path, master: RedisServer, quorum: int, *, password: str | None = None) -> None:
         super().__init__(binary, password=password)
@@ -42,7 +42,7 @@ class SentinelServer(RedisServer):
         )
 
     def start(self, *, wait: bool = True) -> None:
-        """Start it, or start it again with what it knew."""
+        """Start the Sentinel. After a restart it keeps its saved state."""
         config = self.directory / "sentinel.conf"
         if not config.exists():
             config.write_text(self._text, encoding="utf-8")
@@ -52,13 +52,13 @@ class SentinelServer(RedisServer):
 
     @property
     def master_port(self) -> int | None:
-        """Where it sends clients."""
+        """The port of the master to which this Sentinel sends clients."""
         found = re.findall(r"\r\n(\d+)\r\n$", self.said("SENTINEL", "GET-MASTER-ADDR-BY-NAME", MASTER) or "")
         return int(found[0]) if found else None
 
     @property
     def epoch(self) -> int:
-        """Of the failover that made this master. An election that nobody won has used up one before."""
+        """The epoch of the failover that promoted the current master. An election without a winner also uses up an epoch."""
         found = re.search(r"\r\nconfig-epoch\r\n\$\d+\r\n(\d+)\r\n", self.said("SENTINEL", "MASTER", MASTER) or "")
         return int(found[1]) if found else 0
 
@@ -80,7 +80,7 @@ class SentinelGroup:
                 stack.push(each)
 
     def start(self) -> None:
-        """Start all of it, and wait until every Sentinel knows everybody: before that there is no failover."""
+        """Start all servers and wait until each Sentinel has discovered the others and the replicas. No failover happens before that."""
         for each in (*self.servers, *self.sentinels):
             each.start()
         self.wait_until_whole()
@@ -93,7 +93,7 @@ class SentinelGroup:
 
     @property
     def master(self) -> RedisServer:
-        """Who is master by what most Sentinels say."""
+        """The master according to a majority of the Sentinels."""
         ports = [sentinel.master_port for sentinel in self.sentinels]
         return next(server for server in self.servers if ports.count(server.port) > len(ports) // 2)
 

@@ -1,7 +1,7 @@
-"""As much of Rackspace Spot's API as a cloudspace needs, over real HTTP: the exchange of tokens, organisations, cloudspaces and node pools.
+"""A fake of the Rackspace Spot API over real HTTP: token exchange, organisations, cloudspaces and node pools.
 
-Built from what its OpenAPI says: Kubernetes-like objects below the organisation's namespace, lists in pages, a Status for a refusal, and no
-body for a 500. In the test's own event loop. `trouble` makes it fail: a status, HALF (the answer breaks off) or HANGS.
+It follows the OpenAPI specification: Kubernetes-like objects in the organisation's namespace, paginated lists, a Status object for a
+rejection, and no body for a 500. It runs in the test's event loop. Set `fault` to an HTTP status, TRUNCATED or HANGS to make it fail.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ OBJECTS = f"/apis/ngpc.rxt.io/v1/namespaces/{NAMESPACE}"
 
 
 def ago(minutes: float) -> str:
-    """A timestamp as it writes them."""
+    """Return the time `minutes` ago in the API's format."""
     return (datetime.now(UTC) - timedelta(minutes=minutes)).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 class Spot:
-    """One cloudspace and its pools. `asked`: the paths that were asked for, in order."""
+    """One cloudspace and its pools. `requested_paths` lists the paths of all requests in order."""
 
     def __init__(self) -> None:
         self.url = ""
@@ -41,7 +41,7 @@ class Spot:
         self._over = asyncio.Event()
 
     def put(self, phase: str = "Ready", *, minutes: float = 90000, was_ready: bool = True, **status: object) -> None:
-        """The cloudspace alpha-east, so old; `status`: more of it."""
+        """Create the cloudspace alpha-east with an age of `minutes`. `status` holds additional status fields."""
         ready = {"firstReadyTimestamp": ago(minutes - 10)} if was_ready else {}
         self.cloudspaces["alpha-east"] = {
             "apiVersion": "ngpc.rxt.io/v1",
@@ -52,7 +52,7 @@ class Spot:
         }
 
     def put_pool(self, name: str, desired: int = 3, minutes: float = 90000, cloudspace: str = "alpha-east", **status: object) -> None:
-        """A pool of servers that are bid for; with reservedStatus in `status` one on demand."""
+        """Add a spot pool, or an on-demand pool if `status` has reservedStatus."""
         kind = "ondemandnodepools" if "reservedStatus" in status else "spotnodepools"
         spec = {"serverClass": "gp.vs1.medium-iad", "desired": desired, "cloudSpace": cloudspace, "autoscaling": {"enabled": False}}
         made = {"name": name, "namespace": NAMESPACE, "creationTimestamp": ago(minutes)}
@@ -95,7 +95,7 @@ class Spot:
         return web.json_response({"metadata": {"continue": more}, "items": self.pools[kind][start : start + 1]})
 
     def end(self) -> None:
-        """Whoever still waits is answered."""
+        """Release the requests that are still hanging."""
         self._over.set()
 
 
@@ -105,7 +105,7 @@ def _refused(code: int, message: str, headers: dict[str, str] | None = None) -> 
 
 @asynccontextmanager
 async def spot() -> AsyncIterator[Spot]:
-    """It answers, at `url`."""
+    """Run the fake, which listens at its `url`."""
     one = Spot()
     app = web.Application()
     app.router.add_route("*", "/{path:.*}", one.answer)

@@ -1,4 +1,4 @@
-"""A server on loopback of a few lines, of which nothing is left at its end: a connection that was just accepted is closed, too."""
+"""A minimal TCP server on loopback that leaves no socket open at its end, not even one that it has only just accepted."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from checks.network import abort
 
 Handle = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 ACCEPT_TURNS = 3
-"""Turns of the loop from an accepted socket to its handler: a server that is closed between them forgets the socket, open."""
+"""Event loop iterations between accepting a socket and calling its handler. A server that is closed in between leaks the socket."""
 END_S = 10.0
 
 
 @asynccontextmanager
 async def serving(handle: Handle) -> AsyncIterator[int]:
-    """Gives its port."""
+    """Serve connections with `handle` and yield the port."""
     writers: list[asyncio.StreamWriter] = []
     running: set[asyncio.Task[None]] = set()
 
@@ -44,4 +44,4 @@ async def serving(handle: Handle) -> AsyncIterator[int]:
             abort(writer.transport)
         if running:
             await asyncio.wait(running, timeout=END_S)
-        await asyncio.sleep(0)  # their transports close in the next turn
+        await asyncio.sleep(0)  # the transports close in the next loop iteration

@@ -1,9 +1,9 @@
-"""A real systemd of a test's own, in namespaces of its own: this machine's first process may be anything. Needs root.
+"""A real systemd in private namespaces, so that this machine's PID 1 does not have to be systemd. Needs root.
 
 with SystemdServer() as host:
     host.start()
     host.write("job.service", "[Service]\nExecStart=/bin/sleep 60\n")
-    host.tell("start", "job.service")
+    host.systemctl("start", "job.service")
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ NAMESPACES = ("--pid", "--mount", "--uts", "--ipc", "--cgroup")
 
 
 class SystemdServer(OneProcess):
-    """One host. `folder`: has a `systemctl` that speaks to this systemd, to be put first on PATH."""
+    """One host. `folder` contains a `systemctl` that controls this systemd, and is meant to be put first on PATH."""
 
     def __init__(self) -> None:
         super().__init__("systemd")
@@ -36,18 +36,18 @@ class SystemdServer(OneProcess):
         eventually(lambda: self.tell("is-active", "only.target") == "active", 60, f"systemd has booted; see {self.log_file}")
 
     def _first(self) -> int:
-        """Its first process, as this machine counts."""
+        """Return the pid of this systemd as seen from outside its namespace."""
         assert self._process is not None
         children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children")
         return int(eventually(lambda: children.read_text(encoding="ascii").split(), 20, "unshare has a child")[0])
 
     def tell(self, *words: str) -> str:
-        """What `systemctl` says, whatever its exit code."""
+        """Run `systemctl` and return its output, whatever its exit code."""
         command = (self.folder / "systemctl", *words)
         return subprocess.run(command, capture_output=True, text=True, timeout=240, check=False).stdout.strip()
 
     def write(self, unit: str, text: str) -> None:
-        """Write a unit, and have it known."""
+        """Write a unit file and reload systemd."""
         given = f"[Unit]\nDefaultDependencies=no\n{text}"
         place = ("nsenter", "--target", str(self._first()), "--all", "tee", f"/run/systemd/system/{unit}")
         subprocess.run(place, input=given, text=True, check=True, capture_output=True, timeout=240)

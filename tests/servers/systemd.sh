@@ -1,5 +1,5 @@
 #!/bin/bash
-# Boots systemd as the first process of namespaces of its own, with nothing but the units that a test writes.
+# Boots systemd as PID 1 in private namespaces, with only the units that a test writes.
 set -eu
 [ "$$" = 1 ] || { echo "this is for a namespace of its own" >&2; exit 1; }
 mount --make-rprivate /

@@ -16,9 +16,10 @@ from tests.servers.one_process import OneProcess
 
 
 class TraefikServer(OneProcess):
-    """One instance in a folder of its own. `dynamic`: what its file provider serves, YAML. `arguments`: more of its command line.
+    """A Traefik instance in its own directory.
 
-    `watches_folder`: the file provider reads every .yaml in `directory`, not this one alone.
+    `dynamic` is the YAML for its file provider, and `arguments` are added to its command line. With `watches_folder`, the provider reads
+    every .yaml file in `directory` instead of only that one.
     """
 
     def __init__(
@@ -48,12 +49,12 @@ class TraefikServer(OneProcess):
         return f"http://127.0.0.1:{self.port}"
 
     def start(self) -> None:
-        """Start it, and wait until its API answers (without one: until it answers anything at all)."""
+        """Start Traefik and wait until its API responds or, without an API, until it sends any response."""
         self.run(*self._command)
         eventually(self._answers, 30.0, what="Traefik answers")
 
     def change(self, dynamic: str) -> None:
-        """Serve something else from now on. Replaced as a whole: of a file written in place Traefik may take the empty beginning."""
+        """Replace the dynamic configuration atomically. If the file were written in place, Traefik could read it while it is empty."""
         new = self.dynamic_file.with_suffix(".new")
         new.write_text(dynamic, encoding="utf-8")
         new.replace(self.dynamic_file)

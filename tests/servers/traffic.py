@@ -31,7 +31,7 @@ GREEN = {"blue": 0, "green": 100}
 
 
 class Shop:
-    """The nodes' files differ only in the addresses of their proxy, which would be the same on separate hosts."""
+    """A running traffic split. The nodes' files differ only in their proxy's addresses, which would be the same on separate hosts."""
 
     def __init__(self, folder, consul, sides, proxies):
         self.folder = folder
@@ -45,7 +45,7 @@ class Shop:
         self._tasks = set()
 
     def configure(self, split, checks=None):
-        """In `checks`, {blue} and {green} stand for the ports of the sides' /health."""
+        """Write each node's configuration. In `checks`, {blue} and {green} are replaced with the sides' health ports."""
         text = json.dumps(checks or {name: {"type": "http", "url": f"http://127.0.0.1:{{{name}}}/health"} for name in SIDES})
         for name, side in self.sides.items():
             text = text.replace(f"{{{name}}}", str(side.health_port))
@@ -72,7 +72,7 @@ class Shop:
         await self.supervisor.stop(node, signal.SIGKILL)
 
     async def run(self, *words, node="ops"):
-        """The exit code, standard output and standard error of a command."""
+        """Run a quorate command and return its exit code, standard output and standard error."""
         command = (sys.executable, "-m", "agent", *words, "--config", str(self.file(node)), "--node", node)
         process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE)
         try:
@@ -85,7 +85,7 @@ class Shop:
         return process.returncode, out.decode(), err.decode()
 
     async def rollout(self, *words, node="ops"):
-        """The exit code and the job."""
+        """Run a rollout and return the exit code and the job."""
         code, out, _ = await self.run("rollout", "shop", *words, "--output", "json", node=node)
         return code, json.loads(out or "null")
 
@@ -109,7 +109,7 @@ class Shop:
         return await self.until(lambda split: all(proxy.weights == weights and not proxy.problem for proxy in split.proxies), node)
 
     async def served_by(self):
-        """What each proxy answers to 20 requests."""
+        """Return, for each proxy, the distinct results of 20 requests."""
         return [set(await answers(proxy.clients, 20)) for proxy in self.proxies.values()]
 
     def spawn(self, work):
@@ -119,7 +119,7 @@ class Shop:
         return task
 
     def send_traffic(self, timeout_s=30, headers=None, sticky_every=10):
-        """Every `sticky_every`-th request comes from one of 20 clients that keep their cookies."""
+        """Start steady client traffic. Every `sticky_every`-th request comes from one of 20 clients that keep their cookies."""
 
         async def one(session, url):
             sent_s = time.monotonic()
@@ -153,7 +153,7 @@ class Shop:
 
 @contextlib.asynccontextmanager
 async def shop_behind(kind: str, folder: Path, checks=None, *, is_sticky=False, has_own_check=False, **split) -> AsyncIterator[Shop]:
-    """Yields once every agent finds both sides healthy and both proxies configured."""
+    """Run a traffic split, and yield it once every agent finds both sides healthy and both proxies configured."""
     async with contextlib.AsyncExitStack() as stack:
         consul = stack.enter_context(loopback_cluster(require_part("Consul"), servers=1))
         sides = await stack.enter_async_context(two_sides())

@@ -1,4 +1,4 @@
-"""A watchdog of a test's own: the real process, spoken to without the agent's client."""
+"""A real watchdog process for a test, which talks to it directly instead of through the agent's client."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ PROGRAM = ROOT / "agent" / "__main__.py"
 UID = os.getuid()
 BUDGET_S = 0.5
 OWN_DELAY_S = 1.5
-"""How long a test on a busy machine may itself take to see what was done in time; the exact figures: tests/integration."""
+"""How late a test on a busy machine may notice something that happened in time. tests/integration measures the exact timing."""
 
 
 class Running:
-    """A watchdog of this test's own, which ends with `stack`."""
+    """A watchdog process that is killed when `stack` closes."""
 
     def __init__(self, state: Path, stack: ExitStack, **options: object) -> None:
         self.state = state
@@ -38,7 +38,7 @@ class Running:
         stack.callback(self.end)
         self.client = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
         self.client.settimeout(5)
-        eventually(self._connected, what="it answers")
+        eventually(self._connected, what="the watchdog accepts connections")
 
     def _connected(self) -> bool:
         assert self.process.poll() is None, self.log.read_text()
@@ -60,7 +60,7 @@ class Running:
 
 @contextlib.contextmanager
 def sleeper(folder: Path, title: str = "/bin/sleep") -> Iterator[subprocess.Popen[bytes]]:
-    """A process that works in a folder, and ends with the test."""
+    """Run a sleeping process with this working directory for the duration of the block."""
     with subprocess.Popen([title, "60"], executable="/bin/sleep", cwd=folder) as process:
         try:
             yield process
@@ -69,7 +69,7 @@ def sleeper(folder: Path, title: str = "/bin/sleep") -> Iterator[subprocess.Pope
 
 
 def in_production(data: Path, pid: int) -> None:
-    """Have a data directory say that the server of this pid takes writes."""
+    """Write the files that make a data directory look like that of a running primary with this pid."""
     (data / "global").mkdir(exist_ok=True)
     (data / "global" / "pg_control").write_bytes(struct.pack("=QIIi", 7, 1300, 1, 6))
     (data / "postmaster.pid").write_text("\n".join([str(pid), "d", "1", "2", "s", "l", "1 2", "ready   "]) + "\n")

@@ -137,7 +137,7 @@ class WeightedHAProxy(HAProxyServer):
 
 
 class WeightedNginx(NginxServer):
-    """It cannot start before quorate has written the file, so it starts with an empty upstream that quorate may replace."""
+    """An nginx that starts with an empty upstream, which quorate may replace, because nginx cannot start without that file."""
 
     kind = "nginx"
 
@@ -168,7 +168,7 @@ def running(kind: str, sides: Mapping[str, Side], **settings: bool) -> Iterator[
 
 
 async def fetch(session: aiohttp.ClientSession, url: str, timeout_s: float = 30) -> str:
-    """The side that answered, or what went wrong."""
+    """Return the name of the side that responded, or else the HTTP status or the error."""
     try:
         async with asyncio.timeout(timeout_s), session.get(url) as response:
             return await response.text() if response.status == 200 else str(response.status)
@@ -182,6 +182,6 @@ def browser(*, is_sticky: bool = False, headers: Mapping[str, str] | None = None
 
 
 async def answers(url: str, count: int) -> Counter[str]:
-    """Of so many requests on one connection, without cookies."""
+    """Send `count` requests on one connection, without cookies, and count their results."""
     async with browser() as session:
         return Counter([await fetch(session, url) for _ in range(count)])

@@ -14,11 +14,11 @@ _EXAMPLE = PostgresInstance(
 
 
 def instance(**changes: object) -> PostgresInstance:
-    """An instance that does not exist."""
+    """Return a Postgres instance that does not exist on disk."""
     return replace(_EXAMPLE, **changes)  # type: ignore[arg-type]
 
 
 def redis(folder: Path, **more: object) -> RedisInstance:
-    """One whose server does not run."""
+    """Return a Redis instance whose server is not running."""
     places = {"data_dir": folder / "data", "log_file": folder / "log", "config_file": folder / "redis.conf"}
     return RedisInstance(**{"node": "n1", "local": Address("127.0.0.1", 1), **places, **more})  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Two interfaces that are wired to each other, in a network of the test's own: what stands on one answers to the other."""
+"""A veth pair in a private network namespace, so that an address on one interface is reachable from the other."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ case "$1" in
   check) ip -o addr show to "$QUORATE_ADDRESS" | grep -qF "$QUORATE_ADDRESS" ;;
 esac
 """
-"""A script for a VIP that commands move: `up`, `down` or `check`."""
+"""A script that manages a VIP in exec mode. Its argument is `up`, `down` or `check`."""
 
 
 def ip(*words: str) -> str:
@@ -32,9 +32,10 @@ def ip(*words: str) -> str:
 
 @contextmanager
 def wired() -> Iterator[None]:
-    """`near` has 192.0.2.1/24 and 2001:db8::1/64; its neighbour `far` has nothing yet.
+    """Enter a namespace in which `near` has 192.0.2.1/24 and 2001:db8::1/64, and its peer `far` has no address.
 
-    An agent that the kernel lets wait asks again at its next look. A test asks once, while others take their networks down beside it.
+    The netlink timeout is raised. An agent retries a slow request at its next poll, but a test sends it only once, while other tests keep
+    the kernel busy by deleting their namespaces.
     """
     with own_network(), mock.patch.object(vip_netlink, "TIMEOUT_S", 10.0):
         ip("link", "set", "lo", "up")
@@ -47,6 +48,6 @@ def wired() -> Iterator[None]:
         try:
             yield
         finally:
-            if vip_link._sender.cache_info().currsize:  # a socket stays in the network that it was opened in
+            if vip_link._sender.cache_info().currsize:  # a socket stays in the namespace in which it was opened
                 vip_link._sender().close()
             vip_link._sender.cache_clear()

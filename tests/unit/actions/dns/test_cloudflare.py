@@ -1,4 +1,4 @@
-"""Cloudflare's API, emulated over HTTP. What all providers share is in tests/contract/test_signpost.py."""
+"""Tests against a fake of Cloudflare's API. The behaviour common to all providers is in tests/contract/test_signpost.py."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def test_a_name_behind_cloudflare_has_its_automatic_ttl(server: Cloudflare
     server.put("A", f"db.{ZONE}", "192.0.2.11")
     server.put("MX", f"db.{ZONE}", "left.alone.test")
     behind = dns_cloudflare.Cloudflare(options(server, proxied=True))
-    assert not (await behind.read_state(LEADER)).is_current, "it is not behind Cloudflare yet"
+    assert not (await behind.read_state(LEADER)).is_current, "the record is not proxied yet"
     await behind.update(LEADER, GUARD)
     assert (await behind.read_state(LEADER)).is_current
     kept = {(record["type"], record["content"], record["ttl"], record["proxied"]) for record in server.records.values()}
@@ -66,11 +66,11 @@ async def test_without_a_token_nobody_is_asked(server: Cloudflare, monkeypatch: 
     assert server.asked == []
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class CloudflareKeeper(Keeper):
-    """The emulator."""
+    """The fake Cloudflare API."""
 
     compares = False
 

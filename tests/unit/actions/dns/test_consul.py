@@ -1,4 +1,4 @@
-"""Names that a real Consul answers for. What all providers share is in tests/contract/test_signpost.py."""
+"""DNS names served by a real Consul. The behaviour common to all providers is in tests/contract/test_signpost.py."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ConsulServer]:
-    """One server that answers DNS, too."""
+    """One Consul server with its DNS interface enabled."""
     folder = tmp_path_factory.mktemp("consul")
     (plan,) = plans_of(("consul1",), free_loopback_addresses(1), folder, require_part("Consul"))
     server = ConsulServer(replace(plan, dns_port=free_port()))
@@ -78,7 +78,7 @@ async def test_a_query_of_another_hand_is_mended(consul: ConsulServer) -> None:
 
 
 async def test_instances_of_others_are_left_alone(consul: ConsulServer) -> None:
-    """A service of the same name that runs on a node of Consul's own is somebody else's."""
+    """A service of the same name on one of Consul's own nodes does not belong to quorate."""
     consul.ask("/v1/agent/service/register", "PUT", json.dumps({"Name": "shared", "Address": "203.0.113.9"}))
     eventually(lambda: json.loads(consul.ask("/v1/catalog/service/shared")))
     one = dns_consul.ConsulName(options(consul, "shared"))
@@ -87,7 +87,7 @@ async def test_instances_of_others_are_left_alone(consul: ConsulServer) -> None:
     there = {each["ServiceAddress"] for each in json.loads(consul.ask("/v1/catalog/service/shared"))}
     assert there == {"203.0.113.9", "192.0.2.12"}
     told = await asyncio.to_thread(answers, consul.plan.address, consul.plan.dns_port, "shared.query.consul", "A")
-    assert told == {"192.0.2.12": 3}, "clients are sent to the leader alone"
+    assert told == {"192.0.2.12": 3}, "clients are sent only to the leader"
     await one.close()
 
 
@@ -102,7 +102,7 @@ async def test_what_is_no_consul(tmp_path: Path) -> None:
     await one.close()
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class ConsulKeeper(Keeper):

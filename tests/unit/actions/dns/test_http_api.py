@@ -1,4 +1,4 @@
-"""The care that is taken with HTTP APIs, against a real server."""
+"""The error handling of the HTTP API client, tested against a real server."""
 
 from __future__ import annotations
 

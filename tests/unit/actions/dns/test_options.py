@@ -45,7 +45,7 @@ def test_a_whole_name_is_no_part_below_its_zone(name: str, below: str) -> None:
 @pytest.mark.parametrize("name", ["", "db..x", "-db", "db-", "*.db", "d" * 64, ()])
 def test_what_is_no_name(name: object) -> None:
     with pytest.raises(ValidationError):
-        ConsulOptions(provider="consul", name=name)  # type: ignore[arg-type]  # that is the test
+        ConsulOptions(provider="consul", name=name)  # type: ignore[arg-type]  # invalid on purpose
 
 
 @pytest.mark.parametrize("url", ["192.0.2.53:8081", "ftp://x", "http://u:p@x", "http://x?a=b", "http://", "http://x:99999", "http://[::1"])

@@ -1,4 +1,4 @@
-"""PowerDNS' API on a real server. What all providers share is in tests/contract/test_signpost.py."""
+"""Tests against the API of a real PowerDNS. The behaviour common to all providers is in tests/contract/test_signpost.py."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ async def test_the_zones_own_name_keeps_its_other_records(server: PowerDnsServer
     assert len(answers("127.0.0.1", server.port, ZONE, "NS")) == 2
 
 
-@pytest.mark.parametrize("counts", ["", "DEFAULT"], ids=["serials by hand", "serials by itself"])
+@pytest.mark.parametrize("counts", ["", "DEFAULT"], ids=["manual serials", "automatic serials"])
 async def test_a_secondary_hears_of_a_turn(counts: str) -> None:
-    """It takes nothing without a higher serial, and is told at once."""
+    """A secondary transfers the zone only if its serial has increased, and it must be notified immediately."""
     with PowerDnsServer(require_part("PowerDNS")) as primary, BindServer(require_part("BIND"), primary) as secondary:
         primary.start()
         primary.tell("set-kind", ZONE, "primary")
@@ -59,7 +59,9 @@ async def test_a_secondary_hears_of_a_turn(counts: str) -> None:
         for node in (11, 12):
             await one.update(Leader("pg-main", node, f"pg{node}", f"192.0.2.{node}"), GUARD)
             wanted = {f"192.0.2.{node}": 5}
-            await eventually_async(lambda wanted=wanted: answers("::1", secondary.port, f"rw.{ZONE}", "A") == wanted, 15, "it is told")
+            await eventually_async(
+                lambda wanted=wanted: answers("::1", secondary.port, f"rw.{ZONE}", "A") == wanted, 15, "the secondary is updated"
+            )
         await one.close()
 
 
@@ -79,11 +81,11 @@ async def test_the_key_may_come_from_the_environment(server: PowerDnsServer, mon
     await keeper.close()
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class PowerDnsKeeper(Keeper):
-    """PowerDNS, by its API."""
+    """PowerDNS, updated through its HTTP API."""
 
     compares = False
 
@@ -114,7 +116,7 @@ class PowerDnsKeeper(Keeper):
 
 
 class UpdatedPowerDnsKeeper(PowerDnsKeeper):
-    """The same server by dynamic updates: these compare."""
+    """PowerDNS, updated through RFC 2136 dynamic updates, which support compare-and-set."""
 
     compares = True
 

@@ -1,4 +1,4 @@
-"""Dynamic updates on a real BIND with a real secondary. What all providers share is in tests/contract/test_signpost.py."""
+"""Dynamic updates on a real BIND with a secondary. The behaviour common to all providers is in tests/contract/test_signpost.py."""
 
 from __future__ import annotations
 
@@ -60,11 +60,11 @@ async def test_a_secondary_that_is_away_keeps_it_from_counting_as_done(servers: 
     assert direction.sentence == "cannot query 127.0.0.1: Connection refused"
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class Rfc2136Keeper(Keeper):
-    """BIND, and a secondary of it."""
+    """A BIND primary with one secondary."""
 
     def __init__(self, primary: BindServer, secondary: BindServer) -> None:
         self.primary = primary

@@ -1,4 +1,4 @@
-"""What a real BIND refuses, and says so."""
+"""Requests that a real BIND refuses, and how they are reported."""
 
 from __future__ import annotations
 

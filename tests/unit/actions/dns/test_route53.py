@@ -1,4 +1,4 @@
-"""Route 53, emulated over HTTP by moto. What all providers share is in tests/contract/test_signpost.py."""
+"""Route 53, emulated over HTTP by moto. The behaviour common to all providers is in tests/contract/test_signpost.py."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ async def test_a_name_that_is_of_another_kind_is_said(keeper: Route53Keeper) -> 
 
 
 def _blind(keeper: Route53Keeper) -> dns_route53.Route53:
-    """A signpost that does not see the addresses which stand there."""
+    """Return an endpoint that does not see the existing address records."""
 
     class Blind(dns_route53.Route53):
         async def _read_record_set(self, key: dns_route53.RecordKey) -> dns_route53.Records | None:
@@ -79,11 +79,11 @@ def _blind(keeper: Route53Keeper) -> dns_route53.Route53:
     return Blind(options)
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class Route53Keeper(Keeper):
-    """moto, with the batches that Amazon documents."""
+    """A moto server, patched to apply batches as Amazon documents."""
 
     def __init__(self, server: Route53Server) -> None:
         self._server = server

@@ -23,7 +23,7 @@ def somebody(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 async def throttling() -> AsyncIterator[str]:
-    """An API that says in Amazon's own words that it is asked too often."""
+    """The URL of an API that responds with Amazon's throttling error."""
 
     async def answer(_: web.Request) -> web.StreamResponse:
         error = "<Error><Type>Sender</Type><Code>Throttling</Code><Message>Rate exceeded</Message></Error>"

@@ -26,7 +26,10 @@ MARK = RecordKey("_quorate.db.example.test", RecordType.TXT)
 
 
 class Kept(DnsEndpoint[ZonedOptions]):
-    """A zone in memory, with a second server that has heard of nothing. `meanwhile`: what another hand writes right before a change."""
+    """A zone in memory.
+
+    `secondary_records` adds a second server that lags behind. Another client writes `concurrent_writes` right before each change.
+    """
 
     def __init__(self, found: RecordSets, **more: object) -> None:
         super().__init__(ZonedOptions.model_validate({"provider": "memory", "name": ("db", "rw"), "zone": "example.test", **more}))

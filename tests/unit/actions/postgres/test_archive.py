@@ -22,7 +22,7 @@ async def test_the_latest_timeline_is_the_last_before_a_gap(
 ) -> None:
     monkeypatch.setattr(postgres_archive, "START_RESTORE_TIMEOUT_S", PATIENCE_S)
     assert await latest_timeline(instance(data_dir=tmp_path), command, 10) == latest
-    assert not list(tmp_path.iterdir()), "what was fetched is discarded"
+    assert not list(tmp_path.iterdir()), "the fetched files are discarded"
 
 
 async def test_an_archive_that_hangs_is_not_waited_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,7 +16,7 @@ NAME = segment_name(1, 5, SIZE)
     [
         pytest.param(5, False, History(1), 6 * SIZE, True, id="replayed"),
         pytest.param(5, False, History(1), 6 * SIZE - 1, False, id="half received"),
-        pytest.param(5, False, History(2, ((1, 5 * SIZE + 99),)), 9 * SIZE, False, id="its timeline ended in it on this member"),
+        pytest.param(5, False, History(2, ((1, 5 * SIZE + 99),)), 9 * SIZE, False, id="the member switched timelines in this segment"),
         pytest.param(2, False, History(1), 9 * SIZE, False, id="recycled"),
         pytest.param(5, True, History(0), 0, True, id="left for the archiver of a stopped server"),
     ],

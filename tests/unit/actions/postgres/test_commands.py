@@ -12,7 +12,7 @@ from tests.unit.actions.examples import instance
 
 
 def with_program(folder: Path, script: str) -> PostgresInstance:
-    """An instance whose `tool` is this shell script."""
+    """Return an instance whose program `tool` is this shell script."""
     path = folder / "tool"
     path.write_text(f"#!/bin/sh\n{script}\n")
     path.chmod(path.stat().st_mode | stat.S_IXUSR)

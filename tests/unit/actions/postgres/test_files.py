@@ -102,7 +102,7 @@ def test_the_seal_is_put_back_when_it_is_taken_away(data_dir: Path) -> None:
     (data_dir / "standby.signal").unlink()
     eventually(lambda: files.is_sealed(data_dir), within_s=2)
     watching.join(timeout=2)
-    assert not watching.is_alive(), "it looks after it once"
+    assert not watching.is_alive(), "the watcher exits after restoring the seal once"
 
 
 def test_whoever_looks_after_the_seal_ends_when_told_to(data_dir: Path) -> None:
@@ -207,7 +207,7 @@ OLD = os.urandom(SWITCH % SEGMENT) + b"what came after the switch".ljust(SEGMENT
 
 
 def begin_timeline(data_dir: Path, there: bytes, *, name: str = f"00000003{PLACE}", history: str = "1\t0/400000\tx\n2\t{}\tx\n") -> Path:
-    """Timeline 3 left 2 at SWITCH; of its first segment, `there` was received."""
+    """Write timeline 3, which forked from 2 at SWITCH_LSN, with only `received` of its first segment. Return that segment's path."""
     wal = data_dir / "pg_wal"
     (wal / f"00000002{PLACE}").write_bytes(OLD)
     (wal / "00000003.history").write_text(history.format(format_lsn(SWITCH)))
@@ -222,11 +222,11 @@ def test_what_was_not_received_of_a_new_timeline_comes_from_the_old_one(data_dir
     path = begin_timeline(data_dir, there)
     files.complete_first_segment(data_dir, SWITCH)
     before = SWITCH % SEGMENT
-    assert path.read_bytes() == OLD[:before].ljust(SEGMENT, b"\0"), "and nothing beyond the switch"
+    assert path.read_bytes() == OLD[:before].ljust(SEGMENT, b"\0"), "nothing after the switch is copied"
 
 
 def test_wal_that_is_not_the_old_one_stays(data_dir: Path) -> None:
-    """An archive had all of the new file, and the old one was never received whole."""
+    """The new segment came complete from an archive, and the parent's segment was never received completely."""
     there = bytes(8192) + os.urandom(SEGMENT - 8192)
     path = begin_timeline(data_dir, there)
     files.complete_first_segment(data_dir)
@@ -258,7 +258,7 @@ def test_a_later_segment_is_no_first_one(data_dir: Path) -> None:
 
 
 def test_a_parent_that_wrote_nothing_is_passed_over(data_dir: Path) -> None:
-    """Two promotions at the same place: of the second timeline there is no file here."""
+    """After two promotions at the same LSN, this member has no segment of the intermediate timeline."""
     path = begin_timeline(data_dir, b"", history="2\t{0}\tx\n3\t{0}\tx\n")
     path.with_name("00000003.history").rename(path.with_name("00000004.history"))
     path = path.rename(path.with_name(f"00000004{PLACE}"))

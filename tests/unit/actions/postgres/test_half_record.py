@@ -24,7 +24,7 @@ def wal_file(data_dir: Path, timeline: int) -> Path:
 
 
 def receive(data_dir: Path, switch: int, length: int, pages: int = 8) -> None:
-    """Timeline 1's file: its first `pages`, and at `switch` the beginning of a record that is `length` long."""
+    """Write the first `pages` pages of timeline 1's segment, with the start of a record of `length` bytes at `switch`."""
     content = bytearray(SIZE)
     for page in range(pages):
         struct.pack_into("=HHIQI4x", content, page * PAGE, 0xD118, 2 * (page == 0), 1, BEGIN + page * PAGE, 0)
@@ -35,7 +35,7 @@ def receive(data_dir: Path, switch: int, length: int, pages: int = 8) -> None:
 
 MIDDLE = BEGIN + 5 * PAGE + 800
 ROOM = 3 * PAGE - 800 - 2 * HEAD
-"""What fits after MIDDLE: two more pages begin with a head."""
+"""The record bytes that fit after MIDDLE. The two pages that follow each start with a header."""
 
 
 @pytest.mark.parametrize(

@@ -26,11 +26,13 @@ def test_primary_conninfo_names_the_passfile_and_no_password() -> None:
 
 
 def test_the_name_that_commits_wait_for_stands_in_no_file() -> None:
-    """A copy of a standby's data would stream under it, and its acknowledgement count: that lost a third of the writes in `sync`."""
+    """A copy of the standby's data would stream under that name and acknowledge commits. That once lost a third of the writes in `sync`."""
     own = instance()
     old = replace(UPSTREAM, supports_stream_names=False)
     assert "application_name" not in conninfo_to_dict(own.primary_conninfo(UPSTREAM))
-    assert conninfo_to_dict(own.primary_conninfo(old))["application_name"] == "n1", "an agent of an older version knows it by that alone"
+    assert conninfo_to_dict(own.primary_conninfo(old))["application_name"] == "n1", (
+        "an older agent identifies the standby only by this name"
+    )
 
 
 def test_every_node_has_a_stream_of_its_own_name() -> None:
@@ -38,11 +40,11 @@ def test_every_node_has_a_stream_of_its_own_name() -> None:
     names = [stream_name(node) for node in nodes]
     assert names[0] == "quorate/n1"
     assert len(set(names)) == len(nodes)
-    assert all(len(name) <= 63 for name in names), "Postgres cuts the rest off"
+    assert all(len(name) <= 63 for name in names), "Postgres truncates longer names"
 
 
 def test_a_connection_never_bears_its_nodes_name() -> None:
-    """A base copy that bore it was the standby that commits waited for, with half of the data. (Measured on Postgres 15.)"""
+    """On Postgres 15, a base backup with that name counted as the synchronous standby while it had only half of the data."""
     own = instance()
     assert conninfo_to_dict(own.remote_conninfo(UPSTREAM, own.replication, None))["application_name"] == "quorate of n1"
 

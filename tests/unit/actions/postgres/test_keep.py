@@ -31,7 +31,7 @@ def test_what_is_kept_comes_back_and_what_was_not_there_goes(data_dir: Path) -> 
 
 
 def test_a_members_certificate_is_its_own(data_dir: Path) -> None:
-    """It names the host, and a key is for nobody else to read."""
+    """A certificate names its host, and the key must stay private."""
     files = [data_dir / name for name in ("server.crt", "server.key", "root.crt", "root.crl")]
     for file in files:
         file.write_text("mine")
@@ -43,7 +43,7 @@ def test_a_members_certificate_is_its_own(data_dir: Path) -> None:
 
 
 def test_what_the_configuration_names_is_its_own_wherever_it_stands(data_dir: Path) -> None:
-    """Settings in a conf.d were the source's after a rewind: its memory, its addresses, its certificates."""
+    """Otherwise a rewind would replace the settings in conf.d with the source's, such as its memory, addresses and certificates."""
     (data_dir / "conf.d" / "tls").mkdir(parents=True)
     (data_dir / "postgresql.conf").write_text("#include_dir = 'no'\nINCLUDE_DIR 'conf.d' # ours\ninclude_if_exists = 'absent.conf'\n")
     (data_dir / "conf.d" / "a.conf").write_text("ssl_key_file = 'conf.d/tls/our.key'\nhba_file = '/etc/hba'\ninclude 'more'\n")

@@ -18,7 +18,7 @@ def test_a_standby_of_nobody_and_of_somebody() -> None:
     settings = standby_settings(instance(), upstream, "slot")
     assert settings["primary_conninfo"] == instance().primary_conninfo(upstream)
     assert settings["primary_slot_name"] == "slot"
-    assert "synchronous_standby_names" not in settings, "they stay"
+    assert "synchronous_standby_names" not in settings, "this setting is left unchanged"
 
 
 @pytest.mark.parametrize("sign", ["'", '"', "\\", "$", "`", "\n"])

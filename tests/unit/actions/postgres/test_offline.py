@@ -63,10 +63,10 @@ def test_a_shutdown_record_that_is_gone_is_said_so(tmp_path: Path) -> None:
     ("lsn", "length", "end"),
     [
         (0x3000028, 114, 0x30000A0),  # rounded up to 8
-        (0x3002000 - 16, 114, 0x3002000 + 24 + 98 + 6),  # over a page: its header of 24 bytes comes between
-        (0x3000000 + SEGMENT - 40, 114, 0x3000000 + SEGMENT + 40 + 74 + 6),  # over a segment: 40 bytes
-        (0x3002000 - 120, 114, 0x3002000),  # ends with its page
-        (0x3002000 - 16, PAGE + 100, 0x3004000 + 24 + (PAGE + 100 - 16 - (PAGE - 24)) + 4),  # over two pages
+        (0x3002000 - 16, 114, 0x3002000 + 24 + 98 + 6),  # crosses a page boundary, which adds a 24-byte header
+        (0x3000000 + SEGMENT - 40, 114, 0x3000000 + SEGMENT + 40 + 74 + 6),  # crosses a segment boundary, which adds a 40-byte header
+        (0x3002000 - 120, 114, 0x3002000),  # ends exactly at the end of its page
+        (0x3002000 - 16, PAGE + 100, 0x3004000 + 24 + (PAGE + 100 - 16 - (PAGE - 24)) + 4),  # crosses two page boundaries
     ],
 )
 def test_where_a_record_ends(tmp_path: Path, lsn: int, length: int, end: int) -> None:

@@ -7,7 +7,7 @@ from actions.postgres import places
 
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Path:
-    """A cluster of version 16 with a tablespace and WAL elsewhere; others have files there, too."""
+    """A version 16 cluster whose tablespace and WAL are in other directories, which also contain unrelated files."""
     for name in ("fast/PG_16_202307071/1/1", "fast/PG_15_202209061/1", "fast/mine", "fast/quorate-n1-1/PG_16_202307071/1", "wal/0001"):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()

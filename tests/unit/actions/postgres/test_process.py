@@ -22,7 +22,7 @@ def data_dir(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def worker(data_dir: Path) -> Iterator[subprocess.Popen[bytes]]:
-    """A process that works in the data directory and is named as its server."""
+    """A process that runs in the data directory and is recorded in postmaster.pid."""
     child = subprocess.Popen(["/bin/sleep", "60"], cwd=data_dir)
     (data_dir / "postmaster.pid").write_text(f"{child.pid}\n{data_dir}\n")
     yield child
@@ -44,7 +44,7 @@ def test_a_stranger_with_the_noted_number_is_no_server(data_dir: Path) -> None:
 
 
 def test_somebody_elses_shell_is_none_of_the_servers_processes(data_dir: Path) -> None:
-    """Each fence failed, for it is not killed."""
+    """Such a shell is not killed, so counting it would make every fence fail."""
     folder = data_dir if os.geteuid() == 0 else Path("/usr")
     if folder == data_dir:
         set_path_owner(data_dir, 65534)
@@ -57,7 +57,7 @@ def test_somebody_elses_shell_is_none_of_the_servers_processes(data_dir: Path) -
 
 
 async def test_a_shell_of_the_servers_own_user_is_not_waited_for(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
-    """A clean stop took all of stop_timeout."""
+    """Otherwise a clean stop would take the whole stop_timeout."""
     server = process.current_postmaster(data_dir)
     assert server is not None
     shell = subprocess.Popen(["/bin/sleep", "60"], cwd=data_dir)  # noqa: ASYNC220
@@ -75,7 +75,7 @@ async def test_a_shell_of_the_servers_own_user_is_not_waited_for(data_dir: Path,
 def test_the_dead_count_for_nothing(data_dir: Path, worker: subprocess.Popen[bytes]) -> None:
     found = process.current_postmaster(data_dir)
     assert found is not None
-    worker.kill()  # and not reaped: a zombie
+    worker.kill()  # not reaped, so it becomes a zombie
     eventually(lambda: process.current_postmaster(data_dir) is None)
     assert process.processes_of(data_dir) == ()
     assert process.sleep_count(worker.pid) is None
@@ -94,7 +94,7 @@ def test_locks_of_the_dead_go_and_those_of_others_stay(data_dir: Path, tmp_path:
     own.write_text(f"{worker.pid}\n{data_dir}\n")
     other.write_text(f"{worker.pid}\n/somewhere/else\n")
     process.remove_stale_locks(data_dir, tmp_path, 5432)
-    assert lock.exists(), "it is alive"
+    assert lock.exists(), "the server is still alive"
     worker.kill()
     worker.wait()
     process.remove_stale_locks(data_dir, tmp_path, 5433)

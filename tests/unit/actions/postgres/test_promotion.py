@@ -10,7 +10,7 @@ from tests.unit.actions.examples import instance
 
 
 async def no_step(_: str) -> None:
-    raise AssertionError("nothing is begun")
+    raise AssertionError("no step may start")
 
 
 def test_nobody_can_be_called_nobody() -> None:

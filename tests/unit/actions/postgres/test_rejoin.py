@@ -103,7 +103,7 @@ async def test_a_rewind_that_broke_off_after_a_long_time_is_known_to_have_writte
 
 @pytest.mark.parametrize("mode", [rejoin.Rewind, rejoin.Copy])
 async def test_the_time_of_a_rejoin_counts_since_it_last_went_on(tmp_path: Path, mode: type[rejoin.Rewind | rejoin.Copy]) -> None:
-    """One that took longer than an hour was ended and begun anew, for ever."""
+    """Otherwise a rejoin that takes more than an hour would be cancelled and restarted forever."""
     made = instance(data_dir=tmp_path / "data", bin_dir=tmp_path, rejoin_timeout_s=0.0)
     made.data_dir.mkdir()
     for name in ("pg_rewind", "pg_basebackup"):
@@ -112,7 +112,7 @@ async def test_the_time_of_a_rejoin_counts_since_it_last_went_on(tmp_path: Path,
     heard = []
 
     class Heard(mode):  # type: ignore[valid-type, misc]
-        def goes_on(self) -> None:
+        def extend_deadline(self) -> None:
             heard.append(self.name)
 
     action = Heard(made, PostgresSession(made), Upstream("n2", "127.0.0.1", 1))

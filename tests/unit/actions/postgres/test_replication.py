@@ -41,7 +41,7 @@ def test_why_one_cannot_stream_from_the_other(own: FinalPosition, upstream: Upst
 
 
 async def test_half_a_record_of_before_does_not_count_once_a_receiver_has_begun(monkeypatch: pytest.MonkeyPatch) -> None:
-    """(On a busy host a standby that had nothing to take back was told to rewind.)"""
+    """Otherwise, on a busy host, a standby that has not diverged would be asked to rewind."""
 
     async def position(*_: object) -> FinalPosition:
         return FinalPosition(1, 0x5100)
@@ -52,6 +52,6 @@ async def test_half_a_record_of_before_does_not_count_once_a_receiver_has_begun(
     monkeypatch.setattr(postgres_replication, "final_position", position)
     monkeypatch.setattr(postgres_replication, "read_recovery_status", standing)
     follow = Follow(instance(), PostgresSession(instance()), N2)
-    assert await follow._position() == FinalPosition(1, 0x5100), "judged in full at first"
+    assert await follow._position() == FinalPosition(1, 0x5100), "at first, all received WAL counts"
     follow._timeline = 2
     assert await follow._position() == FinalPosition(1, 0x5000)

@@ -1,4 +1,4 @@
-"""The choice of a timeline and a backup, on archives that are written down as tables."""
+"""The choice of a timeline and a backup for a restore, tested on archives that are described by tables."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SIZE = 1 << 24
 
 
 def backup(segment: int, timeline: int = 1) -> Backup:
-    """Segment N is archived at 100 N + 50 s, and a backup within it ends at 100 N s."""
+    """Return a backup in this segment. Segment N is archived at 100 N + 50 s, and a backup within it ends at 100 N s."""
     start = segment * SIZE + 40
     return Backup(f"b{segment}", "full", segment * 100 - 5, segment * 100, segment_name(timeline, segment, SIZE), start, start + 200)
 

@@ -1,4 +1,4 @@
-"""Targets as operators write them."""
+"""Parsing of the restore targets that operators write."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from tests.unit.actions.examples import instance
 
 
 class Answers:
-    """A session that answers from a table: what a process of a real server does cannot be made to wait at will."""
+    """A session that answers from a table, because the processes of a real server cannot be made to wait on demand."""
 
     def __init__(self, **answers: object) -> None:
         self.answers = answers
@@ -58,7 +58,7 @@ async def test_what_stands_already_is_not_written_again(tmp_path: Path) -> None:
 
 
 async def test_the_checkpointer_is_asked_itself_and_waited_for_until_it_idles(tmp_path: Path) -> None:
-    """While it is busy (an fsync that takes seconds), nothing is called taken; only asleep in its main loop it has read the settings."""
+    """A busy checkpointer, such as one in a slow fsync, may not have reloaded yet. That is only certain once it sleeps in its main loop."""
     script = f"trap 'echo hup >> {tmp_path}/hups' HUP; touch {tmp_path}/ready; while :; do sleep 0.05; done"
     child = subprocess.Popen(["/usr/bin/env", "--default-signal=HUP", "/bin/sh", "-c", script], cwd=tmp_path)  # noqa: ASYNC220
     asked = 0

@@ -8,7 +8,7 @@ from tests.unit.actions.examples import instance
 
 
 async def test_a_leader_that_is_away_leaves_the_slots_as_they_are() -> None:
-    """What is kept on real servers: tests/integration/test_postgres_as_found.py."""
+    """Which slots are kept on real servers is tested in tests/integration/test_postgres_as_found.py."""
     own = instance(kept_slots=("dr_site",))
     with pytest.raises(ActionError, match="cannot connect to n2 at"):
         await maintain_kept_slots(own, PostgresSession(own), Upstream("n2", "127.0.0.1", 1))

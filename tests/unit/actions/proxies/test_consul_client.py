@@ -16,7 +16,7 @@ from tests.servers.misbehaving import answering, hung, refused
 
 @asynccontextmanager
 async def consul(status: int, text: str, seen: list[web.Request] | None = None) -> AsyncIterator[str]:
-    """A server that says the same to everybody."""
+    """Run a server that sends the same response to every request, and yield its URL."""
 
     async def answer(request: web.Request) -> web.Response:
         if seen is not None:

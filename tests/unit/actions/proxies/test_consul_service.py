@@ -49,11 +49,11 @@ def test_it_is_written_over_the_reading_it_rests_on() -> None:
     assert written["Meta"] == {"group": "pg-main", "epoch": "7", "node": "pg1"}
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class ConsulServiceScene(ConsulScene):
-    """Clients ask Consul's DNS."""
+    """Clients find the leader through Consul's DNS."""
 
     turned_by = ConsulServiceEndpoint
 

@@ -25,7 +25,7 @@ def endpoint(socket: str, **more: object) -> HAProxyEndpoint:
 
 
 def commands(servers: Mapping[str, tuple[int, int]], **more: object) -> list[str]:
-    """What is missing where these servers have this admin state and weight; configured is a weight of 10."""
+    """Return the commands needed for servers with these admin states and weights. Their configured weight is 10."""
     known = [Server(name, is_up=True, admin_state=state, weight=weight, configured_weight=10) for name, (state, weight) in servers.items()]
     return list(endpoint("/s", **more)._commands(known, "pg1"))
 
@@ -79,11 +79,11 @@ async def test_something_else_at_the_socket_is_one_sentence() -> None:
         await asyncio.wait_for(endpoint("/nowhere.sock").read_state(LEADER), 5)
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class HAProxyScene(Scene):
-    """Two HAProxy, one asked over its socket's path and one over TCP."""
+    """Two HAProxy instances, one controlled through its Unix socket and one over TCP."""
 
     turned_by = HAProxyEndpoint
     compares = False
@@ -99,11 +99,12 @@ class HAProxyScene(Scene):
         return {"sockets": [self.servers[0].socket, self.servers[1].address], "backend": BACKEND}
 
     def reached(self) -> str | None:
-        found = {name_behind("127.0.0.1", server.port) for server in self.servers for _ in NODES}  # it takes turns among them
+        # Repeated, because HAProxy uses round robin.
+        found = {name_behind("127.0.0.1", server.port) for server in self.servers for _ in NODES}
         return found.pop() if len(found) == 1 else None
 
     def is_served(self) -> bool:
-        """Whoever talks to the old leader is cut off, and comes again."""
+        """Return whether clients are served, allowing one retry because sessions with the former leader are closed."""
         return all(name_behind("127.0.0.1", server.port) or name_behind("127.0.0.1", server.port) for server in self.servers)
 
     def spoil(self) -> None:

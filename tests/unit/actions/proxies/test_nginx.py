@@ -30,7 +30,7 @@ def endpoint(**more: object) -> NginxEndpoint:
 
 
 def of(nginx: NginxServer, **more: object) -> NginxEndpoint:
-    """The signpost that turns this one."""
+    """Return an endpoint that controls this nginx."""
     own = {"path": str(nginx.file), "listen": nginx.told_at, "reload": (*nginx.command, "-s", "reload")}
     return endpoint(**{"upstream": UPSTREAM, "timeout": "20s", **own, **more})
 
@@ -95,7 +95,7 @@ async def test_one_that_does_not_run_begins_with_the_new_leader(tmp_path: Path) 
     assert "nginx is not running, or its stream block does not include" in (await one.read_state(LEADER)).sentence
 
 
-# ------------------------------------------------------------------ on a real one
+# ------------------------------------------------------------------ with a real nginx
 
 
 @pytest.fixture
@@ -132,10 +132,12 @@ async def test_what_nginx_refuses_is_told_and_does_not_stay(nginx: NginxServer) 
 
 @pytest.mark.slow
 async def test_once_it_is_turned_no_client_reaches_the_old_leader(nginx: NginxServer) -> None:
-    """Workers of before take clients for a tenth of a second after the new ones."""
+    """The old workers keep accepting clients for 0.1 s after the new ones start."""
     with named_backend("pg1") as first, named_backend("pg2") as second:
         await of(nginx).update(Leader("pg-main", 1, "pg1", "127.0.0.1", first), GUARD)
-        await eventually_async(lambda: name_behind("127.0.0.1", nginx.port) == "pg1", what="the workers that began with nobody are gone")
+        await eventually_async(
+            lambda: name_behind("127.0.0.1", nginx.port) == "pg1", what="the workers with the empty upstream have exited"
+        )
         for epoch in range(2, 12):
             node, port = ("pg1", first) if epoch % 2 else ("pg2", second)
             await of(nginx).update(Leader("pg-main", epoch, node, "127.0.0.1", port), GUARD)
@@ -174,11 +176,11 @@ async def test_an_older_leader_gives_way_to_what_runs_even_without_the_file(ngin
     assert nginx.file.read_text(encoding="utf-8") == NOBODY
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class NginxStreamScene(Scene):
-    """nginx has the upstream in its stream block."""
+    """An nginx with the upstream in its stream block."""
 
     turned_by = NginxEndpoint
     block = "stream"
@@ -218,6 +220,6 @@ class NginxStreamScene(Scene):
 
 
 class NginxHttpScene(NginxStreamScene):
-    """And in its http block."""
+    """An nginx with the upstream in its http block."""
 
     block = "http"

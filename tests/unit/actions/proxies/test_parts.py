@@ -46,7 +46,7 @@ def test_a_service_without_a_port_needs_one_of_the_signposts() -> None:
         port_of(portless, None)
 
 
-# ------------------------------------------------------------------ marks
+# ------------------------------------------------------------------ update marks
 
 
 def test_a_mark_is_read_as_it_was_written() -> None:
@@ -106,7 +106,7 @@ async def test_a_disk_that_hangs_costs_one_thread(tmp_path: Path) -> None:
         pass
 
 
-# ------------------------------------------------------------------ several as one
+# ------------------------------------------------------------------ several proxies as one endpoint
 
 
 async def direction(*, here: bool, sentence: str, epoch: int | None = None) -> EndpointState:

@@ -30,7 +30,7 @@ def test_the_include_names_the_leader_for_each_database() -> None:
 
 def test_all_that_is_not_right_is_said() -> None:
     assert DatabaseTargets({}, (), ()).is_current
-    assert DatabaseTargets({}, (), (), all_paused=None).is_current, "an old one does not tell"
+    assert DatabaseTargets({}, (), (), all_paused=None).is_current, "an old PgBouncer does not report this"
     assert DatabaseTargets({}, (), (), all_paused=True).sentence == "has all databases paused"
     for off in (
         DatabaseTargets({"app": "nowhere"}, (), ()),
@@ -44,21 +44,21 @@ def test_all_that_is_not_right_is_said() -> None:
 
 
 async def test_what_is_no_host_has_no_address() -> None:
-    """An old leader whose name is gone must not keep PgBouncer from the new one."""
+    """A former leader whose name no longer resolves must not block the switch to the new one."""
     assert await _resolve_or_empty("127.0.0.1", 1.0) == {"127.0.0.1"}
     for host in ("/run/postgresql", "a socket", "old..example"):
         assert await _resolve_or_empty(host, 1.0) == frozenset()
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 REFUSED_MOST = 3
-"""In a row, by a PgBouncer that logs in to the new leader: seen was 1."""
+"""The most consecutive clients that PgBouncer may refuse while it logs in to the new leader. The most observed is 1."""
 
 
 class PgBouncerScene(Scene):
-    """PgBouncer with a configuration for each leader, before two Postgres."""
+    """A PgBouncer with one configuration for each leader, in front of two Postgres servers."""
 
     turned_by = PgBouncerEndpoint
     compares = False
@@ -94,11 +94,14 @@ class PgBouncerScene(Scene):
         return next((node for node, own in self.ports.items() if own == port), None)
 
     def is_served(self) -> bool:
-        """It drops a login to the old leader that is not through yet, and refuses who comes until the next one is: they come again."""
+        """Return whether clients are served, allowing retries.
+
+        PgBouncer drops an unfinished login to the former leader, and refuses clients until the next login has succeeded.
+        """
         return any(self.reached() for _ in range(REFUSED_MOST + 1))
 
     def spoil(self) -> None:
-        """As it is left by an agent that died between KILL and RESUME."""
+        """Leave PgBouncer as an agent would that crashed between KILL and RESUME."""
         self.pgbouncer.console(f'KILL "{DATABASE}"')
 
     def restart(self) -> None:
@@ -115,7 +118,7 @@ class PgBouncerScene(Scene):
 
 
 class PgBouncerIncludeScene(PgBouncerScene):
-    """The same, but the databases stand in a file that the agent writes."""
+    """A PgBouncer whose databases are in an included file that the agent writes."""
 
     compares = True
     including = True

@@ -16,7 +16,7 @@ async def test_patience_that_ends_lets_go_of_what_only_waits() -> None:
     patience.cancel("a second time it says nothing")
     with pytest.raises(ActionAbandoned, match="pg2 leads no more"):
         async with patience.scope():
-            pytest.fail("nobody waits any more")
+            pytest.fail("a cancelled wait must not be entered")
 
 
 async def test_a_deadline_inside_is_not_taken_for_the_end_of_patience() -> None:

@@ -1,4 +1,4 @@
-"""Answers as a Docker Engine 20.10 gave them, and some that none should give. A real one: tests/integration/test_service_container.py."""
+"""Responses recorded from Docker Engine 20.10, and invalid ones. tests/integration/test_service_container.py uses a real engine."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A container that is killed, by an Engine's API over a real Unix socket or TCP."""
+"""Killing a container through the Docker Engine API, over a real Unix socket or TCP."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.unit.actions.web_servers import answering, never, served
 
 
 class Engine:
-    """As much of a Docker Engine as is asked: containers by name, and whether each runs. It knows no paths but those of its version."""
+    """A minimal Docker Engine that knows which containers are running. It accepts only the paths of its own API version."""
 
     def __init__(self) -> None:
         self.version = "1.41"

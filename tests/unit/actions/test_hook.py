@@ -1,4 +1,4 @@
-"""What a hook is told; how it runs: test_command.py."""
+"""The environment and the guard of a hook. How commands are run is tested in test_command.py."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def test_it_is_not_run_without_permission(tmp_path: Path) -> None:
 
 
 async def test_one_that_outlives_its_permission_is_ended(tmp_path: Path) -> None:
-    """(A slow hook of the old leader set the address back after the new one had set it.)"""
+    """Otherwise a slow hook of the former leader could reset an address that the new leader has already set."""
     over: list[bool] = []
 
     def permit() -> None:

@@ -37,7 +37,7 @@ def test_only_the_life_that_is_meant_gets_the_signal(child: subprocess.Popen[byt
     assert not signal_process(Process(found.pid, found.start_ticks - 1), signal.SIGKILL)
     assert child.poll() is None
     assert signal_process(found, signal.SIGTERM)
-    eventually(lambda: identify_process(child.pid) is None, what="a zombie is over")
+    eventually(lambda: identify_process(child.pid) is None, what="a zombie counts as exited")
     assert not signal_process(found, signal.SIGTERM)
     assert child.wait(5) == -signal.SIGTERM
     assert not signal_process(found, signal.SIGTERM)
@@ -61,7 +61,7 @@ ctypes.CDLL(None).syscall({"x86_64": 60, "aarch64": 93}[__import__("platform").m
 
 
 def test_a_process_is_there_until_its_last_thread_has_ended(tmp_path: Path) -> None:
-    """(A start right after a stop found its port taken.)"""
+    """Otherwise a start right after a stop would find its port still in use."""
     child = subprocess.Popen([sys.executable, "-c", FIRST_THREAD_ENDS], cwd=tmp_path)
     try:
         eventually(lambda: Path(f"/proc/{child.pid}/stat").read_text().rpartition(") ")[2][0] == "Z")

@@ -40,7 +40,7 @@ def test_its_example_has_every_key(folder: Package, kind: str) -> None:
 
 
 def test_to_judge_all_kinds_no_client_is_loaded() -> None:
-    """Nor is any kind to know their names."""
+    """Listing their names must not import the kinds themselves either."""
     script = (
         "import sys; from actions.loading import Package, known_kinds, load_kind\n"
         "kinds = [(folder, kind) for folder in Package for kind in known_kinds(folder)]\n"

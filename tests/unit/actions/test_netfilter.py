@@ -1,4 +1,4 @@
-"""Against the real kernel, in a network of the test's own; what the rules say is read back by the program `nft`."""
+"""Tests against the real kernel, in a private network namespace. The rules are read back with `nft`."""
 
 from __future__ import annotations
 

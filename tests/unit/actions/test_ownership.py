@@ -28,7 +28,7 @@ def test_a_file_and_a_folder_become_somebody_elses(tmp_path: Path) -> None:
 
 
 def test_what_a_link_leads_to_stays_whose_it_is(tmp_path: Path) -> None:
-    """A device that a careless `chown` reached was the machine's."""
+    """A `chown` that follows links could reach one of the machine's devices."""
     pipe = tmp_path / "pipe"
     outside = tmp_path / "outside"
     inside = tmp_path / "inside"

@@ -1,4 +1,4 @@
-"""The door in the real kernel, in a network of the test's own. What passes it: tests/integration/test_kernel_lease.py."""
+"""The port filter in the real kernel, in a private network namespace. tests/integration/test_kernel_lease.py tests real traffic."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_a_renewal_moves_the_end_in_both_directions(port: Port) -> None:
 
 def test_an_expired_lease_is_not_renewed(port: Port) -> None:
     port.open_for(MIN_LEASE_MS)
-    eventually(lambda: port.read().state is PortFilterState.CLOSED, 5, "it expires by itself")
+    eventually(lambda: port.read().state is PortFilterState.CLOSED, 5, "the port's lease expires")
     with pytest.raises(PortExpired, match=r"port 5432: it has expired"):
         port.renew(LONG_MS)
     assert port.read() == PortFilter(PortFilterState.CLOSED)
@@ -138,7 +138,7 @@ def test_undone_there_is_nothing_left(port: Port) -> None:
 
 
 def test_without_the_right_it_says_what_it_takes() -> None:
-    """In a process of its own, which gives its capabilities away for good."""
+    """This runs in a separate process, which drops its capabilities permanently."""
     root = Path(__file__).parents[3]
     program = f"""
 import os, sys

@@ -37,7 +37,7 @@ async def test_words_of_both_streams() -> None:
 
 
 async def test_after_the_deadline_nothing_of_it_lives(tmp_path: Path) -> None:
-    """Neither the program nor its children: they are one group. What it said until then is kept."""
+    """The program's children are killed with it, and the output so far is kept."""
     said = Tail(BOUND)
     with pytest.raises(TimeoutError):
         await run(f"sleep 60 & echo $! > {tmp_path}/child; echo working; wait", 0.5, said)
@@ -56,7 +56,7 @@ async def test_a_cancelled_one_is_ended_too(tmp_path: Path) -> None:
 
 
 async def test_what_it_leaves_running_does_not_hold_us(tmp_path: Path) -> None:
-    """As pg_ctl leaves a server: in a session of its own, with our pipe open."""
+    """This is how pg_ctl leaves a server: in its own session, with our pipe still open."""
     said = Tail(BOUND)
     leave = f"setsid sh -c 'echo $$ > {tmp_path}/left; exec sleep 60' &"
     assert await run(f"{leave} while [ ! -s {tmp_path}/left ]; do :; done; echo done", said=said) == 0
@@ -69,11 +69,11 @@ async def test_what_it_leaves_running_does_not_hold_us(tmp_path: Path) -> None:
 
 
 async def test_what_it_leaves_in_its_own_group_lives_on_too(tmp_path: Path) -> None:
-    """A program that ended by itself left it on purpose: its group is not killed after it."""
+    """A program that exits normally has left the process running on purpose, so its group is not killed."""
     assert await run(f"sleep 60 & echo $! > {tmp_path}/left") == 0
     left = int((tmp_path / "left").read_text())
     try:
-        await holds_async(lambda: lives(left), 0.2, "it lives")
+        await holds_async(lambda: lives(left), 0.2, "the background process is alive")
     finally:
         os.kill(left, 9)
 

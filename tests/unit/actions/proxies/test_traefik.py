@@ -23,7 +23,7 @@ SERVERS = "traefik/tcp/services/db/loadbalancer/servers"
 
 
 def missing(keys: dict[str, str], **more: object) -> list[tuple[str, str]]:
-    """Verb and key of what is written where these keys are."""
+    """Return the verb and key of each operation that is needed when Consul holds these keys."""
     endpoint = TraefikConsulEndpoint(TraefikConsulOptions.model_validate({"service": "db", **more}))
     return [(each["KV"]["Verb"], each["KV"]["Key"]) for each in endpoint._needed_operations(keys, LEADER)]
 
@@ -36,7 +36,7 @@ def test_the_leader_becomes_the_only_server() -> None:
 
 
 def test_great_letters_hide_no_server() -> None:
-    """Traefik reads them as small ones: it would see two."""
+    """Traefik ignores the case of keys, so it would otherwise see two servers."""
     spelt = "traefik/tcp/services/db/loadBalancer/servers/0/address"
     assert missing({spelt: "x"}) == [("delete", spelt), ("set", f"{SERVERS}/0/address")]
 
@@ -63,11 +63,11 @@ async def test_the_file_is_yaml_as_traefik_reads_it(tmp_path: Path, protocol: st
     assert yaml.safe_load(text) == {section: {"services": {"db": {"loadBalancer": {"strategy": "wrr", "servers": [server]}}}}}
 
 
-# ------------------------------------------------------------------ its part of tests/contract
+# ------------------------------------------------------------------ harness for tests/contract
 
 
 class TraefikConsulScene(ConsulScene):
-    """Traefik reads a TCP route in Consul."""
+    """A Traefik that reads a TCP route from Consul."""
 
     turned_by = TraefikConsulEndpoint
 
@@ -83,7 +83,7 @@ class TraefikConsulScene(ConsulScene):
         return {**super().options(), "service": "app"}
 
     def reached(self) -> str | None:
-        found = {name_behind("127.0.0.1", self.traefik.web_port) for _ in NODES}  # it takes turns among them
+        found = {name_behind("127.0.0.1", self.traefik.web_port) for _ in NODES}  # repeated, because Traefik uses round robin
         return found.pop() if len(found) == 1 else None
 
     def is_served(self) -> bool:
@@ -99,7 +99,7 @@ class TraefikConsulScene(ConsulScene):
 
 
 class TraefikFileScene(Scene):
-    """Traefik reads an HTTP route in files."""
+    """A Traefik that reads an HTTP route from files."""
 
     turned_by = TraefikFileEndpoint
 
@@ -128,7 +128,7 @@ class TraefikFileScene(Scene):
 
     @contextmanager
     def out_of_order(self) -> Iterator[None]:
-        """A pipe that nobody writes into: whoever reads it waits, as for a disk that hangs. Elsewhere, for Traefik would wait, too."""
+        """Simulate a hung disk with a pipe that has no writer. It is in another directory, because Traefik would block on it too."""
         kept = self.file
         with TemporaryDirectory(prefix="q-hung-") as folder:
             self.file = Path(folder) / kept.name
@@ -136,5 +136,5 @@ class TraefikFileScene(Scene):
             try:
                 yield
             finally:
-                os.close(os.open(self.file, os.O_RDWR))  # lets go whoever still waits
+                os.close(os.open(self.file, os.O_RDWR))  # unblocks any remaining reader
                 self.file = kept

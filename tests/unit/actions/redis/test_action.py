@@ -11,7 +11,7 @@ from tests.unit.actions.examples import redis
 
 
 async def test_a_server_that_went_elsewhere_is_killed_too(tmp_path: Path) -> None:
-    """(CONFIG SET dir takes it there.)"""
+    """CONFIG SET dir changes the server's working directory."""
     (tmp_path / "data").mkdir()
     server = subprocess.Popen(["/bin/sleep", "60"])  # noqa: ASYNC220
     try:

@@ -35,14 +35,18 @@ def test_a_file_that_lost_its_end_has_what_an_older_note_says(config: Path, tmp_
     for size, offset in ((100, 90), (200, 190)):
         grow(file, size)
         record_position(config, tmp_path, 3, offset, 5)
-    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 105, 3, 90), "what was not written yet is not counted on"
+    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 105, 3, 90), (
+        "data that has not been written yet does not count"
+    )
     grow(file, 205)
     assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 205, 3, 190)
     grow(file, 104)
     assert last_position(config, tmp_path) is None
     record_position(config, tmp_path, 4, 60, 0)
     grow(file, 300)
-    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 104, 4, 60), "notes of what was cut off hold no more"
+    assert last_position(config, tmp_path) == AofPosition(file.stat().st_ino, 104, 4, 60), (
+        "positions in the truncated part are no longer valid"
+    )
 
 
 def test_a_note_speaks_of_no_other_file(config: Path, tmp_path: Path) -> None:
@@ -54,7 +58,9 @@ def test_a_note_speaks_of_no_other_file(config: Path, tmp_path: Path) -> None:
     copy.rename(file)
     assert last_position(config, tmp_path) is None
     record_position(config, tmp_path, 4, 10, 0)
-    assert json.loads((tmp_path / POSITIONS_FILE).read_text()) == [[file.stat().st_ino, 100, 4, 10]], "those of the other one are gone"
+    assert json.loads((tmp_path / POSITIONS_FILE).read_text()) == [[file.stat().st_ino, 100, 4, 10]], (
+        "the positions of the replaced file are discarded"
+    )
 
 
 @pytest.mark.parametrize("text", ["", "{", "[1]", "[[1, 2]]", '[["a", 1, 1, 1]]', "7"])

@@ -15,7 +15,7 @@ NEW_GROUP = Search(is_new_group=True)
 
 
 def backed_up(catalog: Catalog, members: str, *days: int) -> Catalog:
-    """Without members, by release 0.2.0. The label is the day."""
+    """Return the catalog with a snapshot for each day, labelled with that day. Empty `members` means that release 0.2.0 made them."""
     lineage = catalog.lineage_of(frozenset(members)) if members else "first"
     assert lineage is not None
     return Catalog((*catalog.entries, *(Entry(Snapshot(day * DAY_S, 1, 1, 1, str(day)), frozenset(members), lineage) for day in days)))

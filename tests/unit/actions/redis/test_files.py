@@ -55,14 +55,14 @@ def test_a_seal_keeps_all_other_lines_and_the_files_mode_and_follows_its_link(tm
     assert link.stat().st_mode & 0o777 == 0o604
     before = link.stat().st_ino
     seal(link)
-    assert link.stat().st_ino == before, "what is right is not written again"
+    assert link.stat().st_ino == before, "a sealed file is not rewritten"
 
 
 SEAL = "import pathlib, sys; from actions.redis.files import seal; seal(pathlib.Path(sys.argv[1]))"
 
 
 def test_a_file_that_is_a_mount_of_its_own_is_sealed_in_place(tmp_path: Path) -> None:
-    """As a container's redis.conf is: nothing can be renamed over it."""
+    """A container's redis.conf is often a bind mount, which a rename cannot replace."""
     file = tmp_path / "redis.conf"
     file.write_bytes(b"# caf\xe9\nreplicaof 192.0.2.1 6379\nport 1\n# much that is no longer there afterwards")
     alone = ["/usr/bin/unshare", "--mount", *(() if os.geteuid() == 0 else ("--map-root-user",))]
@@ -89,7 +89,7 @@ def test_only_what_redis_left_half_written_is_deleted(tmp_path: Path) -> None:
 
 
 def test_who_writes_while_an_older_writer_hangs_comes_after_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An action that ran out of time leaves its thread behind; the next one's writing fails for it no more, and is the last."""
+    """An action that timed out leaves its thread behind. The next write must not fail because of that thread, and must come last."""
     file = tmp_path / "redis.conf"
     file.write_text("port 1\n")
     hangs = threading.Event()
@@ -118,7 +118,7 @@ def test_the_role_names_one_life(tmp_path: Path) -> None:
 
 
 def test_a_promotion_and_a_reader_that_write_at_once_do_not_lose_each_others_line(tmp_path: Path) -> None:
-    """A promotion whose note fails is undone: the server is killed, and with it what only its memory has."""
+    """A promotion that cannot record its entry is undone by killing the server, which loses the data that is only in memory."""
     lines = [HistoryEntry(f"{number:040x}", number, 0, 5) for number in range(MAX_HISTORY_ENTRIES)]
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda line: record_history_entry(tmp_path, line), lines))

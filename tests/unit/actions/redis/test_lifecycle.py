@@ -1,4 +1,4 @@
-"""Without a server; with one: tests/integration/test_action_redis.py."""
+"""Tests that need no server. Those with one are in tests/integration/test_action_redis.py."""
 
 from __future__ import annotations
 

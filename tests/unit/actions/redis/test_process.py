@@ -20,7 +20,7 @@ Run = Callable[[str], subprocess.Popen[bytes]]
 
 @pytest.fixture
 def run(tmp_path: Path) -> Iterator[Run]:
-    """Starts a program called redis-server in the data directory, which shows itself under this title."""
+    """A function that starts a program named redis-server in the data directory, with the given process title."""
     program = tmp_path / "redis-server"
     shutil.copy("/bin/sleep", program)
     (tmp_path / "data").mkdir()
@@ -47,11 +47,11 @@ def test_the_server_is_found_by_where_it_works_and_its_forks_are_not_it(tmp_path
     assert found.pid == server.pid
     assert find_server(tmp_path) is None
     record_role(data_dir, LEADER, Process(found.pid, found.start_ticks + 1))
-    assert find_server(data_dir) == found, "another life of that number is not believed"
+    assert find_server(data_dir) == found, "a record with the same pid but another start time is ignored"
     record_role(tmp_path, LEADER, found)
-    assert (find_server(tmp_path), processes_of(tmp_path)) == (found, (found.pid,)), "it may have gone elsewhere (CONFIG SET dir)"
+    assert (find_server(tmp_path), processes_of(tmp_path)) == (found, (found.pid,)), "CONFIG SET dir may have changed its directory"
     server.kill()
-    eventually(lambda: processes_of(tmp_path) == (), what="a zombie is over")
+    eventually(lambda: processes_of(tmp_path) == (), what="a zombie counts as exited")
 
 
 def test_somebody_elses_shell_is_none_of_its_processes_but_a_server_is_whoever_runs_it(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Without a server; with one: tests/integration/test_action_redis.py."""
+"""Tests that need no server. Those with one are in tests/integration/test_action_redis.py."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from agent.toolkit.resp import Reply
 
 
 class Title:
-    """A server's setting of its process title."""
+    """A session that stores only the server's process title setting."""
 
     said = "{title} {listen-addr} {server-mode}"
     role = "master"
@@ -38,7 +38,7 @@ async def test_a_timeline_is_said_in_the_title_and_read_again() -> None:
     await publish_timeline(session, line)
     assert await read_published_timeline(session) == line
     title.role = "slave"
-    assert await read_published_timeline(session) is None, "what a rewritten file gave to a later life says nothing"
+    assert await read_published_timeline(session) is None, "a title that a later run inherited from a rewritten file is ignored"
 
 
 async def test_who_does_not_answer_says_nothing() -> None:

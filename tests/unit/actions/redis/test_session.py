@@ -17,7 +17,7 @@ Heard = list[bytes]
 
 @asynccontextmanager
 async def answering(answer: bytes) -> AsyncIterator[tuple[Callable[[Login], Address], Heard]]:
-    """Somebody who says this to whatever he hears, and hangs up."""
+    """Run a server that sends this reply to any request and closes the connection."""
     heard: Heard = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -55,7 +55,7 @@ async def test_raised_renewed_and_dropped(vip: Vip) -> None:
 
 @pytest.mark.usefixtures("network")
 async def test_one_groups_address_does_not_take_anothers_along() -> None:
-    """Linux takes those off that came later in the same network, unless it is told not to."""
+    """Unless promote_secondaries is set, Linux removes the later addresses of a subnet together with the first."""
     Path("/proc/sys/net/ipv4/conf/near/promote_secondaries").write_text("0", encoding="ascii")
     first, second = (Vip(ip_interface(f"198.51.100.{number}/24"), "near") for number in (7, 8))
     for vip in (first, second):
@@ -74,7 +74,7 @@ async def test_the_own_interfaces_are_no_rivals() -> None:
 @pytest.mark.usefixtures("network")
 @BOTH
 async def test_one_that_answers_elsewhere_is_told_by_its_hardware_address(vip: Vip, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The other end of the wire is this very host, whose own interfaces are no rivals: so the rival is a made-up answer."""
+    """The probe is faked, because the peer interface belongs to this host and so never counts as a conflict."""
     asked: list[IPv4Address | IPv6Address] = []
 
     async def answers(_: Link, address: IPv4Address | IPv6Address) -> bytes:
@@ -91,7 +91,7 @@ async def test_what_a_hand_put_there_with_another_prefix_is_taken_off_too(vip: V
     for name in ("near", "far"):
         ip("addr", "add", f"{vip.text}/{prefix}", "dev", name)
     assert await NetlinkVip(vip).is_present()
-    assert not await NetlinkVip(vip).renew(lambda: 5.0), "it does not stand right"
+    assert not await NetlinkVip(vip).renew(lambda: 5.0), "the address has the wrong prefix"
     await NetlinkVip(vip).remove()
     assert not await NetlinkVip(vip).is_present()
     assert vip.text not in ip("addr", "show")
@@ -99,7 +99,7 @@ async def test_what_a_hand_put_there_with_another_prefix_is_taken_off_too(vip: V
 
 @pytest.mark.usefixtures("network")
 async def test_the_vip_itself_is_no_reason_to_leave_its_route_out() -> None:
-    """Where no other address brings the route to its network along, the VIP does; and a renewal renews both."""
+    """If no other address provides the route to its subnet, the VIP does, and a renewal extends both."""
     alone = Vip(ip_interface("2001:db8:0:1::64/64"), "far")
     await NetlinkVip(alone).assign(GUARD, lambda: 5.0)
     assert await NetlinkVip(alone).renew(lambda: 600.0)
@@ -125,7 +125,7 @@ async def test_an_address_on_another_interface_is_no_reason_either() -> None:
         ("2001:db8::64/64", {"far": "2001:db8::2/112"}, "far"),
         ("192.0.2.100/24", {"far": "192.0.2.100/25"}, "near"),
     ],
-    ids=["nearer", "wider", "wider ipv6", "nearer ipv6", "the vip by hand"],
+    ids=["narrower", "wider", "wider ipv6", "narrower ipv6", "manually added vip"],
 )
 async def test_it_goes_where_the_nearest_address_is(text: str, others: dict[str, str], where: str) -> None:
     for name, address in others.items():

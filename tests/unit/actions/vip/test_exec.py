@@ -20,13 +20,13 @@ SH = "/bin/sh"
 
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Everybody waits for what takes its time, on a busy machine, too."""
+    """Raise the waiting times, so that commands finish even on a busy machine."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 20.0)
     monkeypatch.setattr(vip_exec, "CHECK_WAIT_S", 20.0)
 
 
 def moved(folder: Path, up: str = "touch here", down: str = "rm -f here", check: str = "test -e here") -> ExecVip:
-    """A VIP that stands where the folder has a file `here`. A shell, because this user names one."""
+    """Return a VIP that is present while the directory contains the file `here`. Its commands explicitly invoke a shell."""
     commands = {name: (SH, "-c", f"cd {folder}; {script}") for name, script in (("up", up), ("down", down), ("check", check))}
     options = ExecVipOptions.model_validate({"mode": "exec", "address": "192.0.2.100/24", "timeout": 20.0, **commands})
     return ExecVip(Vip(ip_interface("192.0.2.100/24"), "eth0"), options, "pg-main", "pg1")

@@ -46,7 +46,7 @@ SITUATIONS: Mapping[str, Situation] = {
     **{f"remove {one.text}": Situation(lambda one=one: NetlinkVip(one).remove(), by_hand(one), others=(one,)) for one in VIPS},  # type: ignore[misc]
     "run a hook": Situation(lambda: run_hook((sys.executable, "-c", "print(1)"), 20.0, OCCASION, GUARD)),
 }
-ALL = pytest.mark.parametrize("situation", SITUATIONS.values(), ids=SITUATIONS)
+ALL = pytest.mark.parametrize("scenario", SITUATIONS.values(), ids=SITUATIONS)
 
 
 @pytest.fixture(autouse=True)
@@ -56,25 +56,25 @@ def network() -> Iterator[None]:
 
 
 @ALL
-async def test_applied_it_is_done_and_twice_is_harmless(situation: Situation) -> None:
-    situation.before()
-    assert await situation.is_so() is not bool(situation.stands or situation.others)
+async def test_applied_it_is_done_and_twice_is_harmless(scenario: Situation) -> None:
+    scenario.before()
+    assert await scenario.is_so() is not bool(scenario.stands or scenario.others)
     for _ in range(2):
-        await situation.do()
-        assert await situation.is_so()
+        await scenario.do()
+        assert await scenario.is_so()
 
 
 @ALL
-async def test_one_that_is_cancelled_is_mended_by_the_next(situation: Situation) -> None:
-    situation.before()
-    running = asyncio.ensure_future(situation.do())
+async def test_one_that_is_cancelled_is_mended_by_the_next(scenario: Situation) -> None:
+    scenario.before()
+    running = asyncio.ensure_future(scenario.do())
     for _ in range(20):
         await asyncio.sleep(0)
     running.cancel()
     done, _ = await asyncio.wait({running}, timeout=240)
     assert done
-    await situation.do()
-    assert await situation.is_so()
+    await scenario.do()
+    assert await scenario.is_so()
 
 
 @pytest.mark.parametrize("one", VIPS, ids=lambda one: one.text)

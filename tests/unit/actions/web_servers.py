@@ -1,4 +1,4 @@
-"""Real web servers of a test's own, over TCP or a Unix socket."""
+"""Real web servers for tests, over TCP or a Unix socket."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 @asynccontextmanager
 async def served(handler: Handler, socket: Path | None = None) -> AsyncIterator[int]:
-    """A real server; its port, or 0 on a Unix socket."""
+    """Run a server with this handler and yield its port, or 0 if it listens on a Unix socket."""
     app = web.Application()
     app.router.add_route("*", "/{rest:.*}", handler)
-    runner = web.AppRunner(app, shutdown_timeout=0.1)  # a handler that never answers is not waited for
+    runner = web.AppRunner(app, shutdown_timeout=0.1)  # do not wait for a handler that never responds
     await runner.setup()
     site = web.TCPSite(runner, "127.0.0.1", 0) if socket is None else web.UnixSite(runner, str(socket))
     await site.start()

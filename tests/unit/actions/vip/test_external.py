@@ -14,7 +14,7 @@ from tests.polling import eventually_async
 
 
 class Slow(ExternalVip):
-    """Moved by the test. `done`: lets the work end; `fault`: what it then fails with."""
+    """A VIP whose operations wait until the test sets `may_finish`, and then fail with `fault` if that is set."""
 
     def __init__(self) -> None:
         super().__init__(Vip(ip_interface("192.0.2.100/24")))
@@ -51,7 +51,7 @@ def slow(monkeypatch: pytest.MonkeyPatch) -> Slow:
 async def test_what_takes_its_time_holds_up_nobody_and_is_begun_once(slow: Slow) -> None:
     for _ in range(2):
         await slow.assign(GUARD, lambda: 5.0)
-    assert await slow.is_present(), "it is on its way"
+    assert await slow.is_present(), "an assignment in progress counts as present"
     slow.done.set()
     await eventually_async(lambda: slow.here)
     slow.here = False

@@ -19,7 +19,7 @@ ADDRESS = "192.0.2.100/24"
 
 @pytest.fixture(autouse=True)
 def network(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """No keepalived runs there: what a real one does is in tests/contract/test_follower.py."""
+    """A private network without keepalived. tests/contract/test_follower.py tests a real one."""
     monkeypatch.setattr(vip_moved, "WAIT_S", 10.0)
     with wired():
         yield

@@ -24,7 +24,7 @@ TUNNEL = Link(1, "lo", None, frozenset())
 
 @pytest.fixture
 def far() -> Iterator[socket.socket]:
-    """Hears and says whatever it likes at the other end of the wire."""
+    """A raw socket on the peer interface, which receives and sends arbitrary frames."""
     with wired(), socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.htons(3)) as raw:
         raw.bind(("far", 3))
         yield raw
@@ -46,7 +46,7 @@ async def test_an_announcement_is_heard_at_the_other_end(far: socket.socket) -> 
 
 @pytest.mark.parametrize("stands_still_s", [0.0, 2 * PROBE_S])
 async def test_whoever_answers_is_the_rival(far: socket.socket, stands_still_s: float) -> None:
-    """Also for an agent that gets no processor until the time for listening is over."""
+    """This also holds if the agent gets no CPU time until the listening period is over."""
 
     async def answer(frame: bytes, marker: bytes) -> None:
         async with asyncio.timeout(60):

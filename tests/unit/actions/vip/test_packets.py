@@ -23,10 +23,10 @@ VIP6 = IPv6Address("2001:db8::64")
 
 def test_an_arp_probe_byte_by_byte() -> None:
     assert arp_probe(MAC, VIP).hex(" ", 2) == (
-        "ffff ffff ffff 0200 0000 0001 0806 "  # to everybody, from us, ARP
+        "ffff ffff ffff 0200 0000 0001 0806 "  # broadcast, from our MAC address, ARP
         "0001 0800 0604 0001 "  # Ethernet, IPv4, 6 and 4 bytes, request
-        "0200 0000 0001 0000 0000 "  # from our hardware, of nobody
-        "0000 0000 0000 c000 0264"  # for whoever is 192.0.2.100
+        "0200 0000 0001 0000 0000 "  # sender: our MAC address and no IP address
+        "0000 0000 0000 c000 0264"  # target: 192.0.2.100
     )
 
 
@@ -41,7 +41,7 @@ def test_a_neighbour_probe_byte_by_byte() -> None:
     assert neighbour_probe(MAC, VIP6).hex(" ", 2) == (
         "3333 ff00 0064 0200 0000 0001 86dd "
         "6000 0000 0018 3aff "  # version 6, 24 bytes, ICMPv6, hop limit 255
-        "0000 0000 0000 0000 0000 0000 0000 0000 "  # from nobody
+        "0000 0000 0000 0000 0000 0000 0000 0000 "  # from the unspecified address
         "ff02 0000 0000 0000 0000 0001 ff00 0064 "
         "8700 4c27 0000 0000 2001 0db8 0000 0000 0000 0000 0000 0064"
     )
@@ -53,8 +53,8 @@ def test_a_neighbour_announcement_byte_by_byte() -> None:
         "6000 0000 0020 3aff "
         "2001 0db8 0000 0000 0000 0000 0000 0064 "
         "ff02 0000 0000 0000 0000 0000 0000 0001 "
-        "8800 f864 2000 0000 2001 0db8 0000 0000 0000 0000 0000 0064 "  # override, nobody asked
-        "0201 0200 0000 0001"  # our hardware
+        "8800 f864 2000 0000 2001 0db8 0000 0000 0000 0000 0000 0064 "  # override flag, unsolicited
+        "0201 0200 0000 0001"  # our MAC address
     )
 
 

@@ -23,7 +23,8 @@ async def test_weights_are_applied_read_back_and_counted(traefik, sides):
     proxy = weights_of(traefik)
     assert ((await proxy.read()).weights, (await proxy.counters(0.3)).sides) == ({}, {"blue": Counters(), "green": Counters()})
     await proxy.update({"blue": 95, "green": 5})
-    sides["green"].fault, sides["green"].every = "500", 2
+    sides["green"].fault = "500"
+    sides["green"].every = 2
     assert await answers(traefik.clients, 200) == {"blue": 190, "green": 5, "500": 5}
     assert await proxy.read() == ProxyState({"blue": 95, "green": 5})
     assert (await proxy.counters(5.0)).sides == {"blue": Counters(190, by_weight=190), "green": Counters(10, 5, by_weight=10)}

@@ -47,4 +47,4 @@ def test_garbage_has_no_end(data: bytes, text: str) -> None:
 def test_a_token_in_its_last_tenth_is_renewed_by_nobody() -> None:
     hour = token({"iat": 10000, "exp": 13600})
     assert [is_near_expiry(hour, now_wall_s) for now_wall_s in (10000, 13239, 13241, 14000)] == [False, False, True, True]
-    assert not is_near_expiry(token({"exp": 13600}), 13599), "nobody knows for how long it was meant"
+    assert not is_near_expiry(token({"exp": 13600}), 13599), "without iat, the lifetime is unknown"

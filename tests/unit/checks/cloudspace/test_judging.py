@@ -19,7 +19,7 @@ SILENT = Failure(Reason.TIMEOUT, "it gave no answer")
 
 
 def new(phase: str, age_min: float, **more: object) -> ProviderFacts:
-    """A cloudspace that has never been ready."""
+    """Return the facts of a cloudspace that has never been ready."""
     return replace(READY, phase=phase, created_wall_s=NOW - age_min * MIN, was_ready=False, **more)
 
 
@@ -33,7 +33,7 @@ def reading(
     facts = CloudspaceFacts("alpha-east", service_answers=service, pools=pools_of(provider, cluster), cluster=cluster, provider=provider)
     failure = SILENT if cluster is None else None
     given: dict[str, object] = {"api_failure": failure, "provider_state": ProviderState(provider), **more}
-    return Reading(facts, **given)  # type: ignore[arg-type]  # each test names its own
+    return Reading(facts, **given)  # type: ignore[arg-type]  # each test passes different fields
 
 
 def nodes(count: int, **waiting: Waiting) -> Cluster:

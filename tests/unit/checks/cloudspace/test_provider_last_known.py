@@ -10,7 +10,7 @@ FAILED = ProviderFacts(phase="Error")
 
 
 class Scripted(Provider):
-    """Says one thing after the other; None: it does not answer."""
+    """A provider that returns these replies in order. For None, it fails."""
 
     target = "the provider's API"
 

@@ -19,7 +19,7 @@ REPLICA = ReplicaFacts("pg2", "streaming", "async", 100 * MIB, 100 * MIB, 100 * 
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
-    """For the contract's tests."""
+    """Return the options for a check of this address, for tests/contract/test_check.py."""
     return {"dsn": f"host={host} port={port} user=quorate dbname=postgres", "password": "hunter2"}
 
 

@@ -21,7 +21,7 @@ def ruleset() -> str:
     """Return the packet filter's rules as `nft` shows them, independently of our own code. Skips the test if `nft` is missing."""
     program = shutil.which("nft")
     if program is None:
-        left_out("no nft: what the packet filter's own program says of our rules", "apt-get install nftables")
+        left_out("no nft: reading the packet filter's rules back", "apt-get install nftables")
     return subprocess.run([program, "list", "ruleset"], check=True, capture_output=True, text=True, timeout=240).stdout
 
 
@@ -40,13 +40,13 @@ def own_loopback(*addresses: str) -> Iterator[None]:
 def own_network() -> Iterator[None]:
     """Enter an empty network namespace, whose only interface is a loopback that is down."""
     if os.geteuid() != 0:
-        left_out("no root: the kernel's lease of a port", "run the tests as root")
+        left_out("no root: tests in a private network namespace", "run the tests as root")
     libc = ctypes.CDLL(None, use_errno=True)
     before = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         if libc.unshare(CLONE_NEWNET) != 0:
             left_out(
-                f"no network namespaces ({os.strerror(ctypes.get_errno())}): the kernel's lease of a port",
+                f"no network namespaces ({os.strerror(ctypes.get_errno())}): tests in a private network namespace",
                 "run the tests as root of the host",
             )
         try:

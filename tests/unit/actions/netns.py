@@ -26,7 +26,7 @@ esac
 def ip(*words: str) -> str:
     program = shutil.which("ip")
     if program is None:
-        left_out("no ip: addresses of a network of the test's own", "apt-get install iproute2")
+        left_out("no ip: addresses in a private network namespace", "apt-get install iproute2")
     return subprocess.run([program, *words], check=True, capture_output=True, text=True, timeout=240).stdout
 
 

@@ -15,7 +15,7 @@ OTHER = 65534
 @pytest.fixture(autouse=True)
 def as_root() -> None:
     if os.geteuid() != 0:
-        left_out("no root: nobody else may give files away", "run the tests as root")
+        left_out("no root: changing the owner of files", "run the tests as root")
 
 
 def test_a_file_and_a_folder_become_somebody_elses(tmp_path: Path) -> None:

@@ -57,12 +57,12 @@ pathlib.Path({str(pids)!r}).write_text(f"{{os.getpid()}} {{child.pid}}")
 time.sleep(60)
 """
     running = asyncio.create_task(run(script))
-    while not (pids.exists() and len(pids.read_text().split()) == 2):  # noqa: ASYNC110 (another process makes it)
+    while not (pids.exists() and len(pids.read_text().split()) == 2):  # noqa: ASYNC110 (another process writes the file)
         await asyncio.sleep(0)
     running.cancel()
     with pytest.raises(asyncio.CancelledError):
         await running
-    eventually(lambda: not any(_runs(pid) for pid in pids.read_text().split()), what="both ended")
+    eventually(lambda: not any(_runs(pid) for pid in pids.read_text().split()), what="the command and its child have exited")
 
 
 def _runs(pid: str) -> bool:
@@ -73,7 +73,7 @@ def _runs(pid: str) -> bool:
 
 
 async def test_one_that_no_signal_ends_is_not_waited_for(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """As a program does that touches a dead share."""
+    """A program that accesses a dead network share cannot be killed either."""
     monkeypatch.setattr(command_module.os, "killpg", lambda *_: None)
     monkeypatch.setattr(command_module, "KILL_WAIT_S", 0.1)
     words = ("sh", "-c", f"echo $$ > {tmp_path}/pid; exec sleep 600")

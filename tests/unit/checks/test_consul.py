@@ -12,7 +12,7 @@ THREE = ("192.0.2.1:8300", "192.0.2.2:8300", "192.0.2.3:8300")
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
-    """For the contract's tests."""
+    """Return the options for a check of this address, for tests/contract/test_check.py."""
     return {"url": f"http://{host}:{port}", "token": "hunter2"}
 
 

@@ -56,7 +56,7 @@ async def test_what_a_real_server_says(server: BindServer, options: dict[str, ob
 
 @pytest.mark.slow
 async def test_this_hosts_own_servers_are_asked_in_turn(server: BindServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    """One that is silent holds up everybody: that shows although the next one answers."""
+    """A silent server delays every client, so it is reported even though the next one responds."""
     monkeypatch.setattr("checks.dns.PORT", server.port)
     monkeypatch.setattr(dns.resolver, "Resolver", lambda: SimpleNamespace(nameservers=["127.0.0.2", server.address]))
     result = await asked(2.0, name=NAME, slow_after="60s")
@@ -73,7 +73,7 @@ Responder = Callable[[dns.message.Message], bytes | None]
 
 @asynccontextmanager
 async def name_server(respond: Responder, host: str = "127.0.0.1", port: int = 0) -> AsyncIterator[int]:
-    """Yields its port. A query for which `respond` returns None is lost."""
+    """Run a name server and yield its port. A query for which `respond` returns None is dropped."""
 
     class Protocol(asyncio.DatagramProtocol):
         def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
@@ -137,7 +137,8 @@ async def test_only_nxdomain_is_final(code: dns.rcode.Rcode, status: Status, mon
 
 
 async def test_a_damaged_response_is_never_an_internal_error() -> None:
-    chance, statuses = random.Random(1), set()  # noqa: S311 - seeded test data
+    chance = random.Random(1)  # noqa: S311 - seeded test data
+    statuses = set()
 
     def damaged(query: dns.message.Message) -> bytes:
         wire = bytearray(response_to(query))

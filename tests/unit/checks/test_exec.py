@@ -43,7 +43,7 @@ async def test_one_that_does_not_end_is_unhealthy_and_leaves_nothing(tmp_path: P
     result = await ran(f"sleep 600 & echo $! > {tmp_path}/pid; wait", timeout_s=1.0)
     assert result.status is Status.UNHEALTHY
     child = int((tmp_path / "pid").read_text())
-    await eventually_async(lambda: not _lives(child), 10, "its child is ended, too")
+    await eventually_async(lambda: not _lives(child), 10, "the command's child has exited too")
 
 
 def _lives(pid: int) -> bool:

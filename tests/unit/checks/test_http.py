@@ -7,7 +7,7 @@ from checks.http import HttpOptions
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
-    """For the contract's tests."""
+    """Return the options for a check of this address, for tests/contract/test_check.py."""
     return {"url": f"http://{host}:{port}/health", "expect_text": "well"}
 
 

@@ -40,7 +40,7 @@ RESPONSES = {
 
 @asynccontextmanager
 async def serving(response: bytes, requests: list[tuple[bytes, list[bytes]]]) -> AsyncIterator[int]:
-    """Records the request line and the sorted headers of each connection's first request."""
+    """Run a server that records the request line and the sorted headers of each connection's first request."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         line, *headers = (await reader.readuntil(b"\r\n\r\n")).split(b"\r\n")
@@ -56,7 +56,7 @@ async def serving(response: bytes, requests: list[tuple[bytes, list[bytes]]]) ->
 
 
 async def both(url: str, method: str = "GET", headers: Mapping[str, str] | None = None) -> list[object]:
-    """What a session and an HttpRequest report: the response or the failure, and the steps."""
+    """Return what a session and an HttpRequest each report: the response or the failure, and the steps."""
     client = HttpClient("the server", url, Tls())
     limit_bytes = 500_000
     reports = list[object]()

@@ -91,7 +91,7 @@ async def test_a_deadline_in_a_lookup_only_alerts() -> None:
 
 
 class Gone(asyncio.WriteTransport):
-    """A TLS transport whose connection is gone, as Python before 3.11.4 has it: it has no socket left to end."""
+    """A TLS transport whose connection has closed. As in Python before 3.11.4, aborting it raises AttributeError."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -142,7 +142,7 @@ async def test_whoever_answers_where_a_lost_name_led_may_be_a_stranger(monkeypat
     ("kind", "place", "protocol"), [("redis", "redis://{}", "Redis"), ("http", "http://{}/", "HTTP"), ("consul", "http://{}", "HTTP")]
 )
 async def test_who_takes_the_connection_and_says_nothing_is_told_from_who_is_not_there(kind: str, place: str, protocol: str) -> None:
-    """Another program on that port, or one that hangs: a person looks elsewhere than for one that cannot be reached."""
+    """The port may belong to another program, or the server may hang. An operator investigates either differently from an outage."""
 
     async def asked(port: int) -> Result:
         loaded = load_kind(kind)

@@ -1,4 +1,4 @@
-"""Asked of real file systems: a small one that fills up, and one that hangs, as a share does whose server is gone."""
+"""Tests on real file systems: a small one that fills up, and one that hangs like a network share whose server is gone."""
 
 from __future__ import annotations
 
@@ -111,11 +111,11 @@ run("umount", place)
 def test_one_that_is_full_and_one_that_hangs(tmp_path: Path) -> None:
     wanted = ("unshare", "mkfs.ext4", "fsfreeze", "losetup")
     if os.geteuid() != 0 or any(shutil.which(program) is None for program in wanted):
-        left_out("no root, or no file system of its own: nobody tried one that is full or hangs", "run the tests as root, with e2fsprogs")
+        left_out("no root or no file system tools: a full or hung file system", "run the tests as root, with e2fsprogs")
     command = ["unshare", "--mount", sys.executable, "-c", IN_A_NAMESPACE, str(tmp_path), os.readlink("/proc/self/ns/mnt")]  # noqa: PTH115
     done = subprocess.run(command, check=False, capture_output=True, text=True, cwd=ROOT, timeout=240)
     if "mount" in done.stderr and not done.stdout:
-        left_out("no loop device: nobody tried a file system that hangs", "run the tests where loop devices may be used")
+        left_out("no loop device: a hung file system", "run the tests where loop devices may be used")
     assert done.stdout.splitlines() == [
         "healthy",
         *["unhealthy disk_full disk"] * 2,

@@ -7,7 +7,7 @@ from checks.tcp import TcpOptions
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
-    """For the contract's tests."""
+    """Return the options for a check of this address, for tests/contract/test_check.py."""
     return {"address": f"{host}:{port}"}
 
 

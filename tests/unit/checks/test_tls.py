@@ -1,4 +1,4 @@
-"""Asked of a small TLS server, and of a real Postgres."""
+"""The TLS check against a small TLS server and a real Postgres."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.servers.postgres import PostgresServer, chown_to_os_user
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
-    """For the contract's tests."""
+    """Return the options for a check of this address, for tests/contract/test_check.py."""
     return {"address": f"{host}:{port}"}
 
 

@@ -134,7 +134,7 @@ async def test_a_name_with_several_addresses_is_tried_at_the_next_one_when_nobod
 
 
 async def test_a_leader_whose_name_went_with_its_host_takes_no_writes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its observers could not tell, so that nobody ever voted it down."""
+    """Otherwise the observers could not determine its state, and would never vote against it."""
     names = NameService(monkeypatch)
     gone, never = (parse_target(f"host={name}.example.test port=1 user=u") for name in ("gone", "never"))
     seen = [await is_writable(gone, 5.0)]
@@ -147,7 +147,7 @@ async def test_a_leader_whose_name_went_with_its_host_takes_no_writes(monkeypatc
 async def test_a_primary_where_a_lost_name_led_may_be_a_stranger(
     monkeypatch: pytest.MonkeyPatch, in_recovery: bool, seen: list[bool | None]
 ) -> None:
-    """Its address may be another's by now. Taken for the old leader it would keep everybody from promoting, and be fenced."""
+    """The address may now belong to another server. Mistaken for the former leader, it would block every promotion and be fenced."""
     names = NameService(monkeypatch)
     target = parse_target("host=db.example.test user=u")
     monkeypatch.setattr("checks.postgres.client._connect_once", AsyncMock())

@@ -27,7 +27,7 @@ async def unreached() -> AsyncIterator[int]:
         (lambda: answering(b"", after_bytes=8), "Postgres"),
         (lambda: answering(b"R\0\0\0\x08\0\0\0\0", after_bytes=8), ""),
     ],
-    ids=["takes the connection and says nothing", "takes no connection", "hangs up without a word", "hangs up after the first word"],
+    ids=["accepts and stays silent", "accepts no connection", "closes without a reply", "closes after its first message"],
 )
 async def test_it_is_known_whether_a_server_ever_said_a_word(server: object, awaits: str) -> None:
     progress = Progress(RunLog())

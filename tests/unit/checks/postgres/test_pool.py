@@ -1,4 +1,4 @@
-"""Only what needs no server; the rest is in tests/integration/test_check_postgres_kept.py."""
+"""Tests that need no server. The others are in tests/integration/test_check_postgres_kept.py."""
 
 from __future__ import annotations
 

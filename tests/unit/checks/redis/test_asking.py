@@ -18,7 +18,7 @@ from tests.servers.streams import serving
 
 @asynccontextmanager
 async def answering(answer: bytes) -> AsyncIterator[Server]:
-    """Somebody who says this to whatever he hears; nothing at all for an empty one."""
+    """Run a server that sends this reply to every request, or never replies if it is empty."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError):
@@ -117,13 +117,13 @@ async def test_a_kept_connection_is_used_again_and_opened_anew_when_it_has_ended
         connection = PooledConnection(lambda: Server(target, Login()))
         assert [await connection.execute(5.0, "INFO") for _ in range(3)] == ["1", "1", "1"]
         assert await asyncio.gather(connection.execute(5.0, "INFO"), connection.execute(5.0, "INFO")) == ["1", "2"], (
-            "one question at a time"
+            "a connection carries one command at a time"
         )
         for writer in opened:
             writer.close()
         assert await connection.execute(5.0, "INFO") == "3"
         with pytest.raises(ProbeFailed, match="did not respond"):
             await connection.execute(0.2, "WAIT")
-        assert await connection.execute(5.0, "INFO") == "4", "the late answer would be taken for this one's"
+        assert await connection.execute(5.0, "INFO") == "4", "on the old connection, the late reply would be mistaken for this one"
         await connection.close()
         await connection.close()

@@ -19,7 +19,7 @@ OTHER = replace(MASTER, role=Role.REPLICA, link=LINK, replicas=())
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
-    """For the contract's tests."""
+    """Return the options for a check of this address, for tests/contract/test_check.py."""
     return {"host": host, "port": port, "user": "quorate", "password": "hunter2"}
 
 

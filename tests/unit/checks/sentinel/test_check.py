@@ -15,7 +15,7 @@ WELL = SentinelFacts("a:1", 1, is_down=False, is_failing_over=False, is_tilted=F
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
-    """For the contract's tests."""
+    """Return the options for a check of this address, for tests/contract/test_check.py."""
     return {"host": host, "port": port, "user": "quorate", "password": "hunter2"}
 
 

@@ -1,4 +1,4 @@
-"""What it makes of a server's answers; tests/integration/test_check_sentinel.py asks real ones."""
+"""How the client interprets a server's replies. tests/integration/test_check_sentinel.py queries real Sentinels."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.servers.streams import serving
 
 @asynccontextmanager
 async def saying(answers: bytes) -> AsyncIterator[int]:
-    """A server that answers the first words it hears with all of this."""
+    """Run a server that sends all of these replies to the first request."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read(4096)

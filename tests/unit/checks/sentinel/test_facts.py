@@ -20,7 +20,7 @@ def facts(
 
 
 def test_who_is_master_is_not_what_is_monitored() -> None:
-    """While a failover ends, a Sentinel sends clients to the new master before it monitors that."""
+    """At the end of a failover, a Sentinel sends clients to the new master before it starts to monitor it."""
     found = facts()
     assert (found.master, found.epoch, found.sentinels, found.quorum) == ("192.0.2.9:6379", 3, 3, 2)
     assert (found.is_down, found.is_failing_over, found.is_tilted) == (False, False, False)
@@ -41,13 +41,13 @@ def test_a_replica_that_lost_its_master_lately_would_still_be_chosen() -> None:
         return facts({**MASTER, **master}, lost).instances[1].is_stale
 
     assert [is_stale(0), is_stale(5000), is_stale(5001)] == [False, False, True]
-    assert not is_stale(65_000, **{"s-down-time": "60000"}), "the master is down: nobody has a link to it"
+    assert not is_stale(65_000, **{"s-down-time": "60000"}), "time for which the master itself was down does not count"
 
 
 def test_flags_and_tilt() -> None:
     found = facts({**MASTER, "flags": "master,s_down,o_down,failover_in_progress"}, info="sentinel_tilt:1\r\n")
     assert (found.is_down, found.is_failing_over, found.is_tilted) == (True, True, True)
-    assert not facts({**MASTER, "flags": "master,s_down"}).is_down  # its own opinion alone
+    assert not facts({**MASTER, "flags": "master,s_down"}).is_down  # s_down is only this Sentinel's opinion
 
 
 @pytest.mark.parametrize("answer", [None, "text", ["odd"], [1, 2], [["a", "b"]]])

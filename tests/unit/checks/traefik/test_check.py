@@ -13,7 +13,7 @@ CALM = Overview(http=Section(routers=Count(4), services=Count(5)))
 
 
 def options_at(host: str, port: int) -> dict[str, object]:
-    """For the contract's tests."""
+    """Return the options for a check of this address, for tests/contract/test_check.py."""
     return {"url": f"http://{host}:{port}", "user": "quorate", "password": "hunter2"}
 
 

@@ -50,8 +50,8 @@ def test_only_a_file_that_waits_for_too_long_is_told(tmp_path: Path) -> None:
     assert f"{tmp_path}/refused.yml changed" in found[0][1]
     (tmp_path / "below.d" / "deeper").mkdir(parents=True)
     changed(tmp_path / "below.d" / "deeper" / "lost.yaml", 102.0)
-    assert len(list(reload_findings([tmp_path], 100, 200, 10))) == 2, "Traefik reads folders in folders, too"
-    assert list(reload_findings([tmp_path / "notes.txt"], 100, 200, 10))  # a file that is named is one of Traefik's
+    assert len(list(reload_findings([tmp_path], 100, 200, 10))) == 2, "Traefik also reads subdirectories"
+    assert list(reload_findings([tmp_path / "notes.txt"], 100, 200, 10))  # an explicitly named file counts whatever its extension
 
 
 def test_a_file_that_cannot_be_read_is_our_fault(tmp_path: Path) -> None:
